@@ -1,5 +1,5 @@
-// How quickly the API answers reads while a deploy is going on, beside a bare Bun.serve route that gives the same bytes, in the same run:
-// fifty requests a second to each, one after the other in turns, over unix sockets.
+// Measures API read latency during a deploy and compares it with a bare Bun.serve route that returns the same bytes.
+// Both get 50 requests per second, alternately, over Unix sockets.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,7 +13,7 @@ const MAX_RATIO = 3;
 const REPLICAS = 12;
 const READS = ["/v1/nodes", "/v1/services", "/v1/tasks"] as const;
 
-async function timed(unix: string, path: string): Promise<number> {
+async function timeRequest(unix: string, path: string): Promise<number> {
   const started = performance.now();
   const answer = await fetch(`http://api${path}`, { unix });
   await answer.arrayBuffer();
@@ -21,7 +21,7 @@ async function timed(unix: string, path: string): Promise<number> {
   return performance.now() - started;
 }
 
-/** Scales a service up and down until it is told to stop. */
+/** Scales a service up and down until `isOver` returns true. */
 async function keepDeploying(cluster: Cluster, isOver: () => boolean): Promise<void> {
   for (let round = 0; !isOver(); round++) {
     const replicas = round % 2 === 0 ? REPLICAS : 3;
@@ -44,13 +44,13 @@ export async function measureApi(cluster: Cluster, runs: number): Promise<readon
     stdin: new Blob([JSON.stringify([...bodies])]),
     stdout: "pipe",
   });
-  // its first word says that it listens
+  // The first output of the server signals that it is listening.
   await child.stdout.getReader().read();
   const ours: number[] = [];
   const theirs: number[] = [];
   try {
     for (let run = 0; run < runs; run++) {
-      const { api, bare } = await oneRun(cluster, socket);
+      const { api, bare } = await measureRun(cluster, socket);
       ours.push(percentile(api, 99));
       theirs.push(percentile(bare, 99));
     }
@@ -71,7 +71,7 @@ export async function measureApi(cluster: Cluster, runs: number): Promise<readon
   ];
 }
 
-async function oneRun(
+async function measureRun(
   cluster: Cluster,
   bareSocket: string,
 ): Promise<{ api: readonly number[]; bare: readonly number[] }> {
@@ -84,8 +84,8 @@ async function oneRun(
   for (let at = 0; (at * 1000) / PER_SECOND < RUN_MS; at++) {
     const path = READS[at % READS.length] ?? READS[0];
     requests.push(
-      timed(cluster.coordinator.socketPath, path).then((ms) => api.push(ms)),
-      Bun.sleep(500 / PER_SECOND).then(async () => bare.push(await timed(bareSocket, path))),
+      timeRequest(cluster.coordinator.socketPath, path).then((ms) => api.push(ms)),
+      Bun.sleep(500 / PER_SECOND).then(async () => bare.push(await timeRequest(bareSocket, path))),
     );
     await Bun.sleep(Math.max(0, started + ((at + 1) * 1000) / PER_SECOND - performance.now()));
   }

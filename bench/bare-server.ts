@@ -1,5 +1,5 @@
-// The bare Bun.serve route that the API is compared with: a process of its own that gives fixed JSON texts over a unix socket.
-// Usage: bun bench/bare-server.ts SOCKET <'[["/path", "text"], …]'
+// Serves fixed JSON responses over a Unix socket, in a separate process, as the baseline for the API benchmark. Usage:
+// `bun bench/bare-server.ts SOCKET`, with `[["/path", "text"], …]` on stdin.
 
 const entries = (await Bun.stdin.json()) as readonly (readonly [string, string])[];
 const bodies = new Map(entries);

@@ -1,6 +1,6 @@
-// One load of a stack in a process of its own, for bench/compose.ts: prints milliseconds of the first load and of a second one, or of the
-// YAML library alone for the same texts.
-// Usage: bun bench/compose-run.ts DIRECTORY SERVICES [library]
+// Loads a stack twice in a fresh process and prints both durations in milliseconds, for bench/compose.ts. With
+// `library` it times only the YAML library on the same files. Usage: `bun bench/compose-run.ts DIRECTORY SERVICES
+// [library]`
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +20,7 @@ function load(): void {
     profiles: [],
     read: readDiskFile,
     hash: hashBytes,
-    nextTick: createCalendar(),
+    nextRunTime: createCalendar(),
   });
   if (stack?.services.length !== Number(services)) throw new Error(JSON.stringify(problems.slice(0, 3)));
 }
@@ -29,11 +29,11 @@ function parse(): void {
   for (const name of readdirSync(directory)) parseAllDocuments(readFileSync(join(directory, name), "utf8"));
 }
 
-function timed(run: () => void): number {
+function measureMs(run: () => void): number {
   const from = performance.now();
   run();
   return performance.now() - from;
 }
 
-const measured = only === "library" ? { library: timed(parse) } : { load: timed(load), again: timed(load) };
+const measured = only === "library" ? { library: measureMs(parse) } : { load: measureMs(load), again: measureMs(load) };
 console.log(JSON.stringify(measured));

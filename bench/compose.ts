@@ -1,5 +1,5 @@
-// How long it takes to load a stack of 500 services out of files with anchors, merges, includes and extends: each run in a process of its
-// own, as a command is, beside what the YAML library alone needs for the same texts.
+// Measures how long it takes to load 500 services from Compose files with anchors, merges, includes and extends. Each
+// run uses a fresh process, as a CLI command does. The baseline is the YAML library alone on the same files.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +11,7 @@ const SERVICES = 500;
 const FILES = 10;
 const LIMIT_MS = 150;
 
-/** Compose files on the disk, `compose.yaml` first. */
+/** Writes the Compose files. `compose.yaml` is the entry point. */
 function writeFiles(directory: string): void {
   const names = Array.from({ length: FILES }, (_, at) => `part-${at}.yaml`);
   writeFileSync(join(directory, "base.yaml"), BASE);
@@ -20,7 +20,7 @@ function writeFiles(directory: string): void {
     join(directory, "compose.yaml"),
     `name: big\ninclude:\n${names.map((name) => `  - ${name}\n`).join("")}services:\n  front: {image: front}\n`,
   );
-  for (const [at, name] of names.entries()) writeFileSync(join(directory, name), part(at));
+  for (const [at, name] of names.entries()) writeFileSync(join(directory, name), renderIncludedFile(at));
 }
 
 const BASE = `services:
@@ -31,7 +31,7 @@ const BASE = `services:
     deploy: {update_config: {order: start-first, parallelism: 2}}
 `;
 
-function part(file: number): string {
+function renderIncludedFile(file: number): string {
   const services = Array.from({ length: SERVICES / FILES - (file === 0 ? 1 : 0) }, (_, at) => {
     const number = file * 100 + at;
     return `  svc${number}:
@@ -56,19 +56,19 @@ ${services.join("")}volumes:
 `;
 }
 
-type Measured = Readonly<Record<"load" | "again" | "library", number>>;
+type Timings = Readonly<Record<"load" | "again" | "library", number>>;
 
-/** Rows of the table. Needs no hosts. */
+/** Returns the result rows. Needs no lab hosts. */
 export async function measureCompose(runs: number): Promise<readonly Row[]> {
   const directory = mkdtempSync(join(tmpdir(), "davit-bench-compose-"));
   const script = join(import.meta.dirname, "compose-run.ts");
-  const run = async (...more: readonly string[]): Promise<Partial<Measured>> =>
-    JSON.parse(await mustRun([process.execPath, script, directory, String(SERVICES), ...more])) as Partial<Measured>;
+  const run = async (...more: readonly string[]): Promise<Partial<Timings>> =>
+    JSON.parse(await mustRun([process.execPath, script, directory, String(SERVICES), ...more])) as Partial<Timings>;
   try {
     writeFiles(directory);
-    const all: Partial<Measured>[] = [];
+    const all: Partial<Timings>[] = [];
     for (let at = 0; at < runs; at++) all.push({ ...(await run()), ...(await run("library")) });
-    const of = (key: keyof Measured): number => median(all.map((one) => one[key] ?? Number.NaN));
+    const of = (key: keyof Timings): number => median(all.map((one) => one[key] ?? Number.NaN));
     return [
       {
         what: `load ${SERVICES} services from ${FILES + 2} Compose files`,

@@ -1,5 +1,6 @@
-// How busy the dashboard keeps the browser while all services restart at once, with 1,000 tasks beside 100. API and planner are real; the ten
-// nodes are modelled, because no small machine runs so many containers.
+// Measures the browser's CPU time for the dashboard while all services restart at once, with 1,000 tasks and with 100.
+// The API and the planner are real. The ten nodes are simulated, because a small machine cannot run that many
+// containers.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,7 +11,7 @@ import { createSigner } from "../src/auth/signer.ts";
 import { createVerifier } from "../src/auth/verifier.ts";
 import { createClient } from "../src/client/client.ts";
 import { createSystemClock } from "../src/system/clock.ts";
-import { expectText, go, startChromium, visit } from "../test/browser/chromium.ts";
+import { expectText, navigate, startChromium, visit } from "../test/browser/chromium.ts";
 import { Harness } from "../test/cli/harness.ts";
 import { createTestBackend } from "../test/fakes/backend.ts";
 import { silentLog } from "../test/fakes/silent-log.ts";
@@ -71,7 +72,7 @@ async function measure(browser: Browser, path: string, tasks: number): Promise<r
     await waitUntil("the dashboard listens", 30_000, () => cli.canInterrupt);
     const { page } = await visit(browser, cli.stdout.trim());
     await expectText(page.getByRole("main"), `${tasks} tasks`);
-    await go(page, path);
+    await navigate(page, path);
     const times = await busyTimes(page, () => backend.run(1_500));
     await page.close();
     return times;
@@ -82,7 +83,7 @@ async function measure(browser: Browser, path: string, tasks: number): Promise<r
   }
 }
 
-/** Milliseconds of processor time in the tab's main thread for each change: script, style, layout and paint. */
+/** Returns the CPU time of the tab's main thread for each change, in milliseconds: script, style, layout and paint. */
 async function busyTimes(page: Page, change: () => void): Promise<readonly number[]> {
   const session = await page.context().newCDPSession(page);
   await session.send("Performance.enable", { timeDomain: "threadTicks" });

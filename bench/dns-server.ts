@@ -1,4 +1,5 @@
-// A process of its own for the bench: the agent's name server with a thousand services of three tasks, for one asker on loopback.
+// Runs the agent's DNS server in a separate process for the DNS benchmark. It serves 1,000 services with three tasks
+// each to one client on loopback.
 
 import { createSystemClock } from "../src/system/clock.ts";
 import { asId } from "../src/core/model/ids.ts";

@@ -1,14 +1,15 @@
-// The engines of lab hosts asked directly, over their own sockets: what davit's times are compared with and checked by.
+// Calls the Docker engines of lab hosts directly through their sockets. Benchmarks use this to measure baselines and to
+// check independently of davit which containers run.
 
 import { waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
 
-/** Between two looks at the engines. Half of it is the error of a time. */
-const LOOK_MS = 25;
-/** For an engine that starts on a busy machine. */
-const START_MS = 60_000;
+/** Interval for polling the engines. The measurement error is half of it. */
+const POLL_INTERVAL_MS = 25;
+/** Long enough for an engine to start on a busy machine. */
+const START_TIMEOUT_MS = 60_000;
 
-/** One host's engine. Reopen it after the host was off. */
+/** A client for the engine of one host. Reopen it after the host was powered off. */
 export class DirectEngine {
   readonly host: string;
   readonly #socket: string;
@@ -20,18 +21,18 @@ export class DirectEngine {
 
   static async open(lab: Lab, host: string): Promise<DirectEngine> {
     const engine = new DirectEngine(lab, host);
-    await waitUntil(`the engine of ${host} answers`, START_MS, () => engine.#answers());
+    await waitUntil(`the engine of ${host} answers`, START_TIMEOUT_MS, () => engine.#ping());
     return engine;
   }
 
-  #answers(): Promise<boolean> {
+  #ping(): Promise<boolean> {
     return this.call("GET", "/_ping").then(
       () => true,
       () => false,
     );
   }
 
-  /** The parsed answer; throws with the engine's words on an error. */
+  /** Returns the parsed response. Throws with the engine's message on an error. */
   async call(method: string, path: string, body?: unknown): Promise<unknown> {
     const answer = await fetch(`http://engine${path}`, {
       unix: this.#socket,
@@ -43,14 +44,14 @@ export class DirectEngine {
     return text.startsWith("{") || text.startsWith("[") ? JSON.parse(text) : text;
   }
 
-  /** Ids of running containers with a label. */
+  /** Returns the IDs of the running containers that have the label. */
   async running(label: string): Promise<readonly string[]> {
     const filters = encodeURIComponent(JSON.stringify({ label: [label], status: ["running"] }));
     const list = (await this.call("GET", `/containers/json?filters=${filters}`)) as readonly { readonly Id: string }[];
     return list.map(({ Id }) => Id);
   }
 
-  /** Creates and starts a container on a network; its id. */
+  /** Creates and starts a container on a network, and returns its ID. */
   async run(name: string, image: string, network: string): Promise<string> {
     const created = await this.call("POST", `/containers/create?name=${name}`, {
       Image: image,
@@ -62,7 +63,7 @@ export class DirectEngine {
     return Id;
   }
 
-  /** As an orchestrator does: SIGTERM, and SIGKILL after so many seconds. */
+  /** Stops a container as an orchestrator does: SIGTERM, then SIGKILL after `graceSeconds`. */
   async stop(id: string, graceSeconds: number): Promise<void> {
     await this.call("POST", `/containers/${id}/stop?t=${graceSeconds}`);
   }
@@ -72,7 +73,10 @@ export class DirectEngine {
   }
 }
 
-/** Milliseconds until exactly `count` containers with a label run, and none of those that are to be `replaced`. */
+/**
+ * Waits until exactly `count` containers with the label run and none of them is in `replaced`. Returns the elapsed
+ * milliseconds.
+ */
 export async function untilRunning(
   engines: readonly DirectEngine[],
   label: string,
@@ -85,31 +89,31 @@ export async function untilRunning(
     const ids = (await Promise.all(engines.map((engine) => engine.running(label)))).flat();
     if (ids.length === count && !ids.some((id) => replaced.has(id))) return performance.now() - started;
     if (performance.now() - started > timeoutMs) throw new Error(`${count} containers with ${label} do not run`);
-    await Bun.sleep(LOOK_MS);
+    await Bun.sleep(POLL_INTERVAL_MS);
   }
 }
 
-export type Containers = {
+export type StartedContainers = {
   readonly tookMs: number;
   readonly containers: readonly { readonly engine: DirectEngine; readonly id: string }[];
   readonly clean: () => Promise<void>;
 };
 
-/** Containers straight through the engines, each with its share, `parallel` at once on each. */
+/** Starts containers directly on the engines, evenly distributed, with `parallel` concurrent starts per engine. */
 export async function runMany(
   engines: readonly DirectEngine[],
   wanted: { readonly image: string; readonly network: string; readonly count: number; readonly parallel: number },
-): Promise<Containers> {
+): Promise<StartedContainers> {
   const share = wanted.count / engines.length;
   const started = performance.now();
   const made = await Promise.all(
     engines.map(async (engine) => {
       const ids: string[] = [];
       let next = 0;
-      const lane = async (): Promise<void> => {
+      const worker = async (): Promise<void> => {
         while (next < share) ids.push(await engine.run(`floor-${next++}`, wanted.image, wanted.network));
       };
-      await Promise.all(Array.from({ length: wanted.parallel }, lane));
+      await Promise.all(Array.from({ length: wanted.parallel }, worker));
       return ids.map((id) => ({ engine, id }));
     }),
   );

@@ -1,5 +1,6 @@
-// A function beside a container that runs the same file with Bun from an image: how soon a change answers on all nodes, how long the first
-// caller waits after sleep, and the memory of both. The container's images are built and pulled beforehand, which is in its favour.
+// Compares a function with a container that runs the same file with Bun. Measures the time until all nodes serve a
+// change, the first response after scale to zero, and memory use. The container's image is built and pulled in advance,
+// which favours the container.
 
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,25 +8,25 @@ import { join } from "node:path";
 import type { Cluster } from "../test/lab/cluster.ts";
 import { mustRun } from "../test/lab/run-command.ts";
 import { LabStack } from "../test/lab/stack.ts";
-import { librariesIn } from "../workers/agent/engine/function-engine.ts";
+import { parseLibraryPaths } from "../workers/agent/engine/function-engine.ts";
 import { DirectEngine } from "./engine.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const MAX_CHANGE_MS = 2_000;
-const MAX_MORE_MS = 100;
-const WAIT_MS = 60_000;
-const LOOK_MS = 20;
-/** For the hosts to finish what the last step began. */
-const REST_MS = 1_500;
-/** The network of tasks, and the default bridge, where the engine sets up no resolver in the container. */
-const FLOOR_NETWORKS = ["davit0", "bridge"];
+const MAX_OVERHEAD_MS = 100;
+const TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 20;
+/** Pause that lets the hosts finish the work of the previous step. */
+const PAUSE_MS = 1_500;
+/** The task network, and the default bridge, on which the engine sets up no resolver in the container. */
+const BASELINE_NETWORKS = ["davit0", "bridge"];
 
-type Wanted = { readonly version: number; readonly replicas: number; readonly sleeps: boolean };
+type DeployOptions = { readonly version: number; readonly replicas: number; readonly sleeps: boolean };
 type Subject = {
   readonly stack: LabStack;
   readonly port: number;
   readonly command: string;
-  readonly deploy: (wanted: Wanted) => Promise<unknown>;
+  readonly deploy: (wanted: DeployOptions) => Promise<unknown>;
 };
 type Pair = readonly [ours: Subject, container: Subject];
 
@@ -40,11 +41,11 @@ export async function measureFunctions(cluster: Cluster, runs: number): Promise<
   }
 }
 
-/** One image with Bun and every version of the file. */
+/** Pushes one image that contains Bun and every version of the file. */
 async function pushImage({ lab, nodes }: Cluster, folder: string, runs: number): Promise<string> {
   for (let version = 0; version <= runs; version++)
     writeFileSync(join(folder, `v${version}.ts`), `export default { fetch: () => new Response("v${version}") };\n`);
-  for (const path of librariesIn(await mustRun(["ldd", process.execPath])))
+  for (const path of parseLibraryPaths(await mustRun(["ldd", process.execPath])))
     cpSync(path, join(folder, path), { dereference: true });
   cpSync(process.execPath, join(folder, "bun"));
   await lab.pushImage("bun:bench", folder, ["/bun", "/v0.ts"], ["PORT=8080", "NODE_ENV=production"]);
@@ -55,7 +56,7 @@ async function pushImage({ lab, nodes }: Cluster, folder: string, runs: number):
 
 function functionOf(cluster: Cluster, cwd: string): Subject {
   const port = 8_081;
-  const deploy = ({ version, replicas, sleeps }: Wanted): Promise<string> => {
+  const deploy = ({ version, replicas, sleeps }: DeployOptions): Promise<string> => {
     const flags = [
       "--name",
       "web",
@@ -73,7 +74,7 @@ function functionOf(cluster: Cluster, cwd: string): Subject {
 function containerOf(cluster: Cluster, image: string): Subject {
   const port = 8_082;
   const stack = new LabStack(cluster, "boxed");
-  const deploy = ({ version, replicas, sleeps }: Wanted): Promise<void> =>
+  const deploy = ({ version, replicas, sleeps }: DeployOptions): Promise<void> =>
     stack.mustDeploy({
       web: {
         image,
@@ -90,7 +91,7 @@ function containerOf(cluster: Cluster, image: string): Subject {
 async function call({ stack, port }: Subject, node: string): Promise<string> {
   const answer = await fetch(`http://${stack.cluster.lab.ip(node)}:${port}/`, {
     keepalive: false,
-    signal: AbortSignal.timeout(WAIT_MS),
+    signal: AbortSignal.timeout(TIMEOUT_MS),
   });
   if (!answer.ok) throw new Error(`${answer.url}: ${answer.status}`);
   return await answer.text();
@@ -112,8 +113,8 @@ async function measureChange({ nodes }: Cluster, pair: Pair, runs: number): Prom
   };
 }
 
-/** From the start of the command until no node gives an old answer any more. */
-async function timeChange(subject: Subject, wanted: Wanted): Promise<number> {
+/** Returns the time from the start of the command until no node returns an old response. */
+async function timeChange(subject: Subject, wanted: DeployOptions): Promise<number> {
   const startMs = performance.now();
   const done = new AbortController();
   let newSinceMs: number | undefined;
@@ -123,14 +124,14 @@ async function timeChange(subject: Subject, wanted: Wanted): Promise<number> {
       newSinceMs = answers.every((text) => text === `v${wanted.version}`)
         ? (newSinceMs ?? performance.now())
         : undefined;
-      await Bun.sleep(LOOK_MS);
+      await Bun.sleep(POLL_INTERVAL_MS);
     }
   };
   await Promise.all([
     watch(),
     subject
       .deploy(wanted)
-      .then(() => Bun.sleep(REST_MS))
+      .then(() => Bun.sleep(PAUSE_MS))
       .finally(() => done.abort()),
   ]);
   return (newSinceMs ?? Infinity) - startMs;
@@ -142,20 +143,20 @@ async function measureSleep({ lab }: Cluster, pair: Pair, image: string, runs: n
   const times: number[][] = [[], [], [], []];
   let asleep: readonly number[] = [];
   for (let run = 0; run < runs; run++) {
-    for (const { stack } of pair) await stack.untilRunning("web", 0, WAIT_MS);
-    await Bun.sleep(REST_MS);
+    for (const { stack } of pair) await stack.untilRunning("web", 0, TIMEOUT_MS);
+    await Bun.sleep(PAUSE_MS);
     asleep = await Promise.all(pair.map(memoryMib));
     const steps = [
       ...pair.map((subject) => () => call(subject, "n1")),
-      ...FLOOR_NETWORKS.map((network) => () => engine.run(`floor-${network}`, image, network)),
+      ...BASELINE_NETWORKS.map((network) => () => engine.run(`floor-${network}`, image, network)),
     ];
     for (const [at, step] of steps.entries()) {
       const startMs = performance.now();
       await step();
       times[at]?.push(performance.now() - startMs);
-      await Bun.sleep(REST_MS);
+      await Bun.sleep(PAUSE_MS);
     }
-    for (const network of FLOOR_NETWORKS) await engine.remove(`floor-${network}`);
+    for (const network of BASELINE_NETWORKS) await engine.remove(`floor-${network}`);
   }
   const awake = await Promise.all(pair.map(memoryMib));
   const [ours = Number.NaN, theirs = Number.NaN, floor = Number.NaN, onDefault] = times.map((each) =>
@@ -166,8 +167,8 @@ async function measureSleep({ lab }: Cluster, pair: Pair, image: string, runs: n
       what: "first answer of a function that was asleep",
       davit: `${ours} ms (+ ${ours - floor} ms)`,
       floor: `${floor} ms for the engine to start a container (${onDefault} ms on its default bridge); ${theirs} ms for the sleeping container's answer`,
-      target: `≤ the engine's own start + ${MAX_MORE_MS} ms`,
-      holds: ours - floor <= MAX_MORE_MS,
+      target: `≤ the engine's own start + ${MAX_OVERHEAD_MS} ms`,
+      holds: ours - floor <= MAX_OVERHEAD_MS,
     },
     {
       what: "private memory of a function's processes",
@@ -179,7 +180,7 @@ async function measureSleep({ lab }: Cluster, pair: Pair, image: string, runs: n
   ];
 }
 
-/** Asks the kernel, for all processes on the hosts that have the subject's command line. */
+/** Sums the anonymous resident memory of all processes on the hosts that run the subject's command. */
 async function memoryMib({ stack: { cluster }, command }: Subject): Promise<number> {
   const script = `for p in /proc/[0-9]*; do if head -zn1 $p/cmdline | grep -qzx ${command}; then grep RssAnon $p/status; fi; done 2>/dev/null`;
   const lines = await Promise.all(cluster.nodes.map((node) => cluster.lab.on(node, script)));

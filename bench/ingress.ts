@@ -1,6 +1,6 @@
-// What the ingress costs: requests a second through a node's own, beside a HAProxy with settings written by hand for the same containers, on
-// the same host, with the same headers and retries and none of what makes the ingress change without a reload; asked by wrk in turns, over HTTP
-// and over HTTPS with the same certificate.
+// Measures the throughput of a node's ingress with wrk, over HTTP and HTTPS. The baseline is a hand-configured HAProxy
+// on the same host with the same containers, headers, retries and certificate. It lacks the settings that let the
+// ingress change without a reload.
 
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
@@ -11,24 +11,26 @@ import { median, type Row } from "./statistics.ts";
 const HOST = "bench.test";
 const NODE = "n1";
 const SECONDS = 2;
-/** Of each, in a run: short ones in turns, so that what else the machine does meets both. */
-const PULLS = 6;
+/**
+ * Samples of each proxy per run. They are short and alternate, so that background load affects both proxies equally.
+ */
+const SAMPLES_PER_RUN = 6;
 const CONNECTIONS = 32;
-const LEAST_RATIO = 0.95;
-const BY_HAND = { http: 8_180, https: 8_543 } as const;
-const OWN = { http: 80, https: 443 } as const;
+const MIN_RATIO = 0.95;
+const BASELINE_PORTS = { http: 8_180, https: 8_543 } as const;
+const INGRESS_PORTS = { http: 80, https: 443 } as const;
 
-type Scheme = keyof typeof OWN;
+type Scheme = keyof typeof INGRESS_PORTS;
 
 export async function measureIngress(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const { lab } = cluster;
   await installWrk();
   const image = await pushTalker(lab, ["v1"]);
   await cluster.coordinator.must(["deploy", "-f", "-", "--name", "bench"], { stdin: stackText(`${image}:v1`) });
-  await startByHand(lab, await endpoints(cluster));
+  await startBaselineProxy(lab, await endpoints(cluster));
   for (const scheme of ["http", "https"] as const)
-    for (const port of [OWN[scheme], BY_HAND[scheme]])
-      await waitUntil(`port ${port} answers`, 30_000, async () => await answers(lab, scheme, port));
+    for (const port of [INGRESS_PORTS[scheme], BASELINE_PORTS[scheme]])
+      await waitUntil(`port ${port} answers`, 30_000, async () => await respondsOk(lab, scheme, port));
   const rows: Row[] = [];
   for (const scheme of ["http", "https"] as const) rows.push(await measure(lab, scheme, runs));
   await cluster.coordinator.must(["stack", "rm", "bench"]);
@@ -42,7 +44,7 @@ function stackText(image: string): string {
   return JSON.stringify({ name: "bench", services: { web } });
 }
 
-/** The addresses of its containers. */
+/** Returns the addresses of the service's containers. */
 async function endpoints(cluster: Cluster): Promise<readonly string[]> {
   const lists = await Promise.all(cluster.nodes.map((node) => cluster.lab.containers(node, "davit.service=bench_web")));
   return lists.flat().map(({ Id, NetworkSettings }) => {
@@ -52,8 +54,8 @@ async function endpoints(cluster: Cluster): Promise<readonly string[]> {
   });
 }
 
-/** What one would write for this host and these containers, and no more. */
-async function startByHand(lab: Lab, addresses: readonly string[]): Promise<void> {
+/** Starts HAProxy with a minimal hand-written configuration for this host and these containers. */
+async function startBaselineProxy(lab: Lab, addresses: readonly string[]): Promise<void> {
   const servers = addresses.map((address, at) => `  server s${at + 1} ${address}:8080 check\n`).join("");
   const config = `global
   user haproxy
@@ -73,14 +75,14 @@ defaults
   timeout server 60s
 
 frontend door
-  bind :${BY_HAND.http}
-  bind :${BY_HAND.https} ssl crt /tmp/by-hand/site.pem alpn h2,http/1.1
+  bind :${BASELINE_PORTS.http}
+  bind :${BASELINE_PORTS.https} ssl crt /tmp/by-hand/site.pem alpn h2,http/1.1
   http-request set-header X-Forwarded-Host %[req.hdr(host)]
   http-request set-header X-Forwarded-Port %[dst_port]
   http-request set-header X-Forwarded-Proto https if { ssl_fc }
   http-request set-header X-Forwarded-Proto http unless { ssl_fc }
   http-request disable-l7-retry unless { method GET HEAD OPTIONS }
-  use_backend web if { hdr(host) -i ${HOST} ${HOST}:${BY_HAND.http} ${HOST}:${BY_HAND.https} }
+  use_backend web if { hdr(host) -i ${HOST} ${HOST}:${BASELINE_PORTS.http} ${HOST}:${BASELINE_PORTS.https} }
 
 backend web
 ${servers}`;
@@ -96,7 +98,7 @@ systemd-run -q --unit=by-hand haproxy -W -db -f /tmp/by-hand/haproxy.cfg`,
   );
 }
 
-async function answers(lab: Lab, scheme: Scheme, port: number): Promise<boolean> {
+async function respondsOk(lab: Lab, scheme: Scheme, port: number): Promise<boolean> {
   const at = `${HOST}:${port}:${lab.ip(NODE)}`;
   const { stdout } = await runCommand([
     "curl",
@@ -111,28 +113,33 @@ async function answers(lab: Lab, scheme: Scheme, port: number): Promise<boolean>
   return stdout === "200";
 }
 
-/** Each is first in every other pair. */
+/** The two proxies swap order after each pair of samples. */
 async function measure(lab: Lab, scheme: Scheme, runs: number): Promise<Row> {
   const rates: Record<"own" | "hand", number[]> = { own: [], hand: [] };
-  for (let run = 0; run < runs * PULLS; run++) {
+  for (let run = 0; run < runs * SAMPLES_PER_RUN; run++) {
     const both = ["own", "hand"] as const;
     for (const which of run % 2 === 0 ? both : both.toReversed())
-      rates[which].push(await pull(lab, scheme, which === "own" ? OWN[scheme] : BY_HAND[scheme]));
+      rates[which].push(
+        await measureRate(lab, scheme, which === "own" ? INGRESS_PORTS[scheme] : BASELINE_PORTS[scheme]),
+      );
   }
   const [own, hand] = [median(rates.own), median(rates.hand)];
-  // of pairs that were asked one after the other
+  // Each ratio compares two samples that were taken back to back.
   const ratio = median(rates.own.map((rate, at) => rate / (rates.hand[at] ?? Number.NaN)));
   return {
     what: `ingress, ${scheme.toUpperCase()}: requests a second`,
     davit: `${own.toFixed(0)}/s, ${ratio.toFixed(2)} ×`,
     floor: `HAProxy by hand ${hand.toFixed(0)}/s`,
-    target: `≥ ${LEAST_RATIO} ×`,
-    holds: ratio >= LEAST_RATIO,
+    target: `≥ ${MIN_RATIO} ×`,
+    holds: ratio >= MIN_RATIO,
   };
 }
 
-/** Requests a second; throws if one was not answered with 200. The name leads to the node for this program alone. */
-async function pull(lab: Lab, scheme: Scheme, port: number): Promise<number> {
+/**
+ * Returns the requests per second, and throws if a request failed. A private /etc/hosts resolves the host name to the
+ * node for wrk only.
+ */
+async function measureRate(lab: Lab, scheme: Scheme, port: number): Promise<number> {
   const url = `${scheme}://${HOST}:${port}/`;
   const hosts = `${lab.directory}/bench-hosts`;
   await Bun.write(hosts, `127.0.0.1 localhost\n${lab.ip(NODE)} ${HOST}\n`);

@@ -1,4 +1,5 @@
-// How long `davit node add` of one bare host takes, beside the installation of the same packages by hand on another one, in turns.
+// Measures how long `davit node add` takes for one bare host. The baseline is a manual installation of the same
+// packages on another host. The two alternate.
 
 import type { CoordinatorProcess } from "../test/lab/cluster.ts";
 import { joinNodes } from "../test/lab/cluster.ts";
@@ -8,7 +9,7 @@ import { median, type Row, seconds } from "./statistics.ts";
 const MAX_RATIO = 1.2;
 const PACKAGES = "docker.io iptables ca-certificates";
 
-async function freshHost(lab: Lab, name: string): Promise<void> {
+async function createHost(lab: Lab, name: string): Promise<void> {
   await lab.add(name, "bare");
   await lab.localApt(name);
 }
@@ -16,12 +17,12 @@ async function freshHost(lab: Lab, name: string): Promise<void> {
 export async function measureJoins(lab: Lab, coordinator: CoordinatorProcess, runs: number): Promise<readonly Row[]> {
   const ours: number[] = [];
   const theirs: number[] = [];
-  // the first join packs the agent, once for each build
-  await freshHost(lab, "warm");
+  // Warm-up: the first join after each build packs the agent binary.
+  await createHost(lab, "warm");
   await joinNodes(lab, coordinator, ["warm"]);
-  await forget(lab, coordinator, "warm");
+  await removeNode(lab, coordinator, "warm");
   for (let run = 0; run < runs; run++) {
-    await freshHost(lab, "hand");
+    await createHost(lab, "hand");
     const byHand = performance.now();
     await lab.on(
       "hand",
@@ -29,11 +30,11 @@ export async function measureJoins(lab: Lab, coordinator: CoordinatorProcess, ru
     );
     theirs.push(performance.now() - byHand);
     await lab.destroy("hand");
-    await freshHost(lab, "added");
+    await createHost(lab, "added");
     const added = performance.now();
     await joinNodes(lab, coordinator, ["added"]);
     ours.push(performance.now() - added);
-    await forget(lab, coordinator, "added");
+    await removeNode(lab, coordinator, "added");
   }
   const ratio = median(ours) / median(theirs);
   return [
@@ -47,7 +48,7 @@ export async function measureJoins(lab: Lab, coordinator: CoordinatorProcess, ru
   ];
 }
 
-async function forget(lab: Lab, coordinator: CoordinatorProcess, name: string): Promise<void> {
+async function removeNode(lab: Lab, coordinator: CoordinatorProcess, name: string): Promise<void> {
   await coordinator.must(["node", "rm", name, "--force"]);
   await lab.destroy(name);
 }

@@ -1,7 +1,6 @@
-// `npm run bench`: davit's numbers on three lab hosts, each beside what it is compared with in the same run. Prints a table, writes it as
-// JSON, and ends with 1 if a target is missed.
-// Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins] [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [swarm]
-// [volumes] [restore]]
+// Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
+// and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
+// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [swarm] [volumes] [restore]]
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -29,11 +28,11 @@ import { renderTable, type Row } from "./statistics.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const NODES = 3;
-const FEWEST_RUNS = 3;
+const DEFAULT_RUNS = 3;
 
-type Part = (lab: Lab, runs: number) => Promise<readonly Row[]>;
+type Benchmark = (lab: Lab, runs: number) => Promise<readonly Row[]>;
 
-const PARTS: Readonly<Record<string, Part>> = {
+const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   replicas: inCluster(measureReplicas),
   idle: inCluster(measureIdle),
   api: inCluster(measureApi),
@@ -52,8 +51,8 @@ const PARTS: Readonly<Record<string, Part>> = {
   restore: inCluster(measureRestore, 10),
 };
 
-/** Each part has a cluster of its own: what one leaves behind is not the next one's load. */
-function inCluster(measure: (cluster: Cluster, runs: number) => Promise<readonly Row[]>, nodes = NODES): Part {
+/** Gives a benchmark its own cluster, so that its leftovers do not slow down the next one. */
+function inCluster(measure: (cluster: Cluster, runs: number) => Promise<readonly Row[]>, nodes = NODES): Benchmark {
   return async (lab, runs) => {
     const cluster = await startCluster({ lab, nodes });
     try {
@@ -66,11 +65,11 @@ function inCluster(measure: (cluster: Cluster, runs: number) => Promise<readonly
 
 async function main(): Promise<number> {
   const { values, positionals } = parseArgs({ options: { runs: { type: "string" } }, allowPositionals: true });
-  const runs = Math.max(1, Number(values.runs ?? FEWEST_RUNS));
-  const wanted = positionals.length === 0 ? Object.keys(PARTS) : positionals;
-  const unknown = wanted.filter((name) => PARTS[name] === undefined);
+  const runs = Math.max(1, Number(values.runs ?? DEFAULT_RUNS));
+  const wanted = positionals.length === 0 ? Object.keys(BENCHMARKS) : positionals;
+  const unknown = wanted.filter((name) => BENCHMARKS[name] === undefined);
   if (unknown.length > 0) {
-    console.error(`bench: no part ${unknown.join(", ")}; there are ${Object.keys(PARTS).join(", ")}`);
+    console.error(`bench: no part ${unknown.join(", ")}; there are ${Object.keys(BENCHMARKS).join(", ")}`);
     return 2;
   }
   await mustRun([process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"], { cwd: ROOT });
@@ -82,7 +81,7 @@ async function main(): Promise<number> {
   for (const name of wanted) {
     console.log(`bench: ${name}, ${runs} runs …`);
     try {
-      rows.push(...((await PARTS[name]?.(lab, runs)) ?? []));
+      rows.push(...((await BENCHMARKS[name]?.(lab, runs)) ?? []));
     } catch (error) {
       broken.push(name);
       console.error(`bench: ${name}: ${error instanceof Error ? error.message : String(error)}`);

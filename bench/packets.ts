@@ -1,5 +1,6 @@
-// What the kernel's packet rules cost: a service's address and a published port beside the container's own address, over the same way, in turns;
-// and how long a thousand services take to be put in force, and one change among them.
+// Measures the overhead of the kernel's packet rules by comparing a service address and a published port with the
+// container's own address. Also measures how long it takes to apply the rules for 1,000 services, and to change one
+// endpoint.
 
 import { asId } from "../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../src/core/model/routes.ts";
@@ -9,14 +10,14 @@ import { NetworkHosts } from "../test/lab/network/hosts.ts";
 import { median, type Row } from "./statistics.ts";
 
 const SERVICES = 1_000;
-/** Of one endpoint, in each run: it leaves and comes back in turns. */
+/** Changes per run. One endpoint is alternately removed and added back. */
 const CHANGES = 6;
-const PULL_SECONDS = 1;
-const QUESTIONS = 2_000;
-const LEAST_THROUGHPUT = 0.9;
-const MOST_LATENCY = 1.1;
-const ALL_WITHIN_MS = 300;
-const ONE_WITHIN_MS = 40;
+const DOWNLOAD_SECONDS = 1;
+const REQUESTS = 2_000;
+const MIN_THROUGHPUT_RATIO = 0.9;
+const MAX_LATENCY_RATIO = 1.1;
+const MAX_APPLY_ALL_MS = 300;
+const MAX_APPLY_ONE_MS = 40;
 
 const web = service(1, "web", [endpoint("10.210.1.10")], {
   ports: [{ published: 8_000, target: 8_080, protocol: "tcp" }],
@@ -24,8 +25,11 @@ const web = service(1, "web", [endpoint("10.210.1.10")], {
 const far = service(2, "far", [endpoint("10.210.2.10")]);
 const caller = service(3, "caller", [endpoint("10.210.1.11")]);
 
-/** A way to one of the two containers: from where, and each address by what it is called. */
-type Way = {
+/**
+ * A network path to one of the two containers: the source, the container's own address, and the address that the rules
+ * route to it.
+ */
+type NetworkPath = {
   readonly what: string;
   readonly from: string;
   readonly direct: readonly [string, number];
@@ -37,9 +41,9 @@ export async function measurePackets(lab: Lab, runs: number): Promise<readonly R
   try {
     await hosts.up();
     await hosts.startKeeping();
-    await hosts.make([web, far, caller]);
+    await hosts.applyView([web, far, caller]);
     for (const each of [web, far, caller]) await hosts.run(each);
-    const ways: readonly Way[] = [
+    const ways: readonly NetworkPath[] = [
       {
         what: "service address, same host",
         from: "docker exec caller-n1 ",
@@ -55,15 +59,15 @@ export async function measurePackets(lab: Lab, runs: number): Promise<readonly R
       { what: "published port", from: "", direct: ["10.210.1.10", 8_080], led: [lab.ip("n1"), 8_000] },
     ];
     const rows: Row[] = [];
-    for (const way of ways) rows.push(...(await measureWay(lab, way, runs)));
+    for (const way of ways) rows.push(...(await measurePath(lab, way, runs)));
     return [...rows, ...(await measureRules(hosts, runs))];
   } finally {
     await lab.down();
   }
 }
 
-/** In turns: what else the machine does meets both. */
-async function measureWay(lab: Lab, { what, from, direct, led }: Way, runs: number): Promise<readonly Row[]> {
+/** Alternates between the two addresses, so that background load affects both equally. */
+async function measurePath(lab: Lab, { what, from, direct, led }: NetworkPath, runs: number): Promise<readonly Row[]> {
   const pulled = { direct: [] as number[], led: [] as number[] };
   const asked = { direct: [] as number[], led: [] as number[] };
   for (let run = 0; run < runs * 2; run++) {
@@ -71,8 +75,8 @@ async function measureWay(lab: Lab, { what, from, direct, led }: Way, runs: numb
       ["direct", direct],
       ["led", led],
     ] as const) {
-      pulled[kind].push(Number(await lab.on("n1", `${from}origin pull ${address} ${port} ${PULL_SECONDS}`)));
-      asked[kind].push(Number(await lab.on("n1", `${from}origin ask ${address} ${port} ${QUESTIONS}`)));
+      pulled[kind].push(Number(await lab.on("n1", `${from}origin pull ${address} ${port} ${DOWNLOAD_SECONDS}`)));
+      asked[kind].push(Number(await lab.on("n1", `${from}origin ask ${address} ${port} ${REQUESTS}`)));
     }
   }
   const throughput = median(pulled.led) / median(pulled.direct);
@@ -82,30 +86,30 @@ async function measureWay(lab: Lab, { what, from, direct, led }: Way, runs: numb
       what: `${what}: throughput`,
       davit: `${median(pulled.led).toFixed(0)} MB/s`,
       floor: `${median(pulled.direct).toFixed(0)} MB/s direct`,
-      target: `≥ ${LEAST_THROUGHPUT} × (${throughput.toFixed(2)} ×)`,
-      holds: throughput >= LEAST_THROUGHPUT,
+      target: `≥ ${MIN_THROUGHPUT_RATIO} × (${throughput.toFixed(2)} ×)`,
+      holds: throughput >= MIN_THROUGHPUT_RATIO,
     },
     {
       what: `${what}: latency`,
       davit: `${median(asked.led).toFixed(0)} µs`,
       floor: `${median(asked.direct).toFixed(0)} µs direct`,
-      target: `≤ ${MOST_LATENCY} × (${latency.toFixed(2)} ×)`,
-      holds: latency <= MOST_LATENCY,
+      target: `≤ ${MAX_LATENCY_RATIO} × (${latency.toFixed(2)} ×)`,
+      holds: latency <= MAX_LATENCY_RATIO,
     },
   ];
 }
 
 async function measureRules(hosts: NetworkHosts, runs: number): Promise<readonly Row[]> {
-  const thousand = Array.from({ length: SERVICES }, (_, at) => bulk(at));
+  const thousand = Array.from({ length: SERVICES }, (_, at) => bulkService(at));
   const whole: number[] = [];
   const change: number[] = [];
   for (let run = 0; run < runs; run++) {
-    await hosts.makeInTurn([web, far, caller]);
-    whole.push(...(await hosts.makeInTurn([web, far, caller, ...thousand])));
+    await hosts.applyViewInTurn([web, far, caller]);
+    whole.push(...(await hosts.applyViewInTurn([web, far, caller, ...thousand])));
     const [first = web, ...others] = thousand;
     const less = { ...first, endpoints: first.endpoints.slice(1) };
     for (let time = 0; time < CHANGES; time++)
-      change.push(...(await hosts.makeInTurn([web, far, caller, time % 2 === 0 ? less : first, ...others])));
+      change.push(...(await hosts.applyViewInTurn([web, far, caller, time % 2 === 0 ? less : first, ...others])));
   }
   const row = (what: string, times: readonly number[], within: number): Row => ({
     what,
@@ -114,12 +118,12 @@ async function measureRules(hosts: NetworkHosts, runs: number): Promise<readonly
     holds: median(times) <= within,
   });
   return [
-    row(`${SERVICES} services × 3 endpoints in force`, whole, ALL_WITHIN_MS),
-    row("one endpoint of them leaves or comes", change, ONE_WITHIN_MS),
+    row(`${SERVICES} services × 3 endpoints in force`, whole, MAX_APPLY_ALL_MS),
+    row("one endpoint of them leaves or comes", change, MAX_APPLY_ONE_MS),
   ];
 }
 
-function bulk(at: number): ServiceRoutes {
+function bulkService(at: number): ServiceRoutes {
   const group = Math.floor(at / 250);
   const endpoints = [1, 2, 3].map((node) => endpoint(`10.210.${100 + node + 3 * group}.${2 + (at % 250)}`));
   const address = `10.210.${230 + group}.${2 + (at % 250)}`;

@@ -1,37 +1,37 @@
-// What davit's processes cost when nothing happens: resident memory and processor time of an agent with ten containers and of the
-// coordinator with its nodes, read from /proc.
+// Measures the resident memory and CPU time of an idle agent with ten containers, and of the idle coordinator. Reads
+// the values from /proc.
 
 import { readFileSync } from "node:fs";
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import { median, type Row } from "./statistics.ts";
 
 const WINDOW_MS = 20_000;
-/** Clock ticks a second in /proc/…/stat. */
-const TICKS = 100;
-const MIB = 1024;
+/** Clock ticks per second in /proc/PID/stat. */
+const TICKS_PER_SECOND = 100;
+const KIB_PER_MIB = 1024;
 const CONTAINERS_PER_NODE = 10;
 const LIMITS = { agent: { mib: 60, percent: 0.5 }, coordinator: { mib: 100, percent: 1 } } as const;
 
 type Sample = { readonly mib: number; readonly ticks: number; readonly atMs: number };
 
-/** The files of one process: its status, a line of its own, and its stat. */
-function sampleOf(status: string, stat: string): Sample {
+/** Parses the contents of /proc/PID/status and /proc/PID/stat. */
+function parseSample(status: string, stat: string): Sample {
   const rss = Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1]);
   // fields 14 and 15 of stat, counted after the name in parentheses
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return { mib: rss / MIB, ticks: Number(fields[11]) + Number(fields[12]), atMs: performance.now() };
+  return { mib: rss / KIB_PER_MIB, ticks: Number(fields[11]) + Number(fields[12]), atMs: performance.now() };
 }
 
 async function agentSample(cluster: Cluster, node: string): Promise<Sample> {
   const pid = "$(systemctl show -p MainPID --value davit-agent)";
   const text = await cluster.lab.on(node, `p=${pid}; cat /proc/$p/status; echo ---; cat /proc/$p/stat`);
   const [status = "", stat = ""] = text.split("---\n");
-  return sampleOf(status, stat);
+  return parseSample(status, stat);
 }
 
 function coordinatorSample(cluster: Cluster): Promise<Sample> {
   const folder = `/proc/${cluster.coordinator.pid}`;
-  return Promise.resolve(sampleOf(readFileSync(`${folder}/status`, "utf8"), readFileSync(`${folder}/stat`, "utf8")));
+  return Promise.resolve(parseSample(readFileSync(`${folder}/status`, "utf8"), readFileSync(`${folder}/stat`, "utf8")));
 }
 
 async function measure(runs: number, sample: () => Promise<Sample>): Promise<{ mib: number; percent: number }> {
@@ -42,7 +42,7 @@ async function measure(runs: number, sample: () => Promise<Sample>): Promise<{ m
     await Bun.sleep(WINDOW_MS);
     const after = await sample();
     mib.push(after.mib);
-    percent.push(((after.ticks - before.ticks) / TICKS / ((after.atMs - before.atMs) / 1000)) * 100);
+    percent.push(((after.ticks - before.ticks) / TICKS_PER_SECOND / ((after.atMs - before.atMs) / 1000)) * 100);
   }
   return { mib: median(mib), percent: median(percent) };
 }
@@ -53,7 +53,7 @@ export async function measureIdle(cluster: Cluster, runs: number): Promise<reado
   const stdin = JSON.stringify({ name: "idle", services });
   await cluster.coordinator.must(["deploy", "-f", "-", "--name", "idle"], { stdin });
   const [node = ""] = cluster.nodes;
-  // what starting left behind is gone by then
+  // Wait until the effects of the start-up have worn off.
   await Bun.sleep(WINDOW_MS);
   const agent = await measure(runs, () => agentSample(cluster, node));
   const coordinator = await measure(runs, () => coordinatorSample(cluster));

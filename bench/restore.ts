@@ -1,4 +1,5 @@
-// A lost coordinator comes back from a backup: how long it takes from `davit restore` until a new task has a node, and whether containers restart.
+// Restores a lost coordinator from a backup. Measures the time from `davit restore` until a new task is assigned to a
+// node, and counts the containers that restart.
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +8,7 @@ import { LabStack } from "../test/lab/stack.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const MAX_MS = 5_000;
-const PATIENCE_MS = 60_000;
+const WAIT_TIMEOUT_MS = 60_000;
 
 export async function measureRestore(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const { coordinator, lab, nodes } = cluster;
@@ -26,12 +27,12 @@ export async function measureRestore(cluster: Cluster, runs: number): Promise<re
     await coordinator.must(["restore", file, "--yes", "--data-dir", coordinator.dataDir]);
     await coordinator.start();
     await coordinator.must(["service", "scale", `kept_web=${replicas}`, "--detach"]);
-    await waitUntil("the new task has a node", PATIENCE_MS, async () => {
+    await waitUntil("the new task has a node", WAIT_TIMEOUT_MS, async () => {
       const placed = (await stack.tasks("web")).filter(({ node }) => node !== undefined);
       return placed.length === replicas;
     });
     times.push(performance.now() - startedMs);
-    await stack.untilRunning("web", replicas, PATIENCE_MS);
+    await stack.untilRunning("web", replicas, WAIT_TIMEOUT_MS);
     const after = await containersOf(cluster);
     restarted += before.filter((container) => !after.includes(container)).length;
     rmSync(file);
@@ -46,7 +47,7 @@ export async function measureRestore(cluster: Cluster, runs: number): Promise<re
   ];
 }
 
-/** Each with the time of its start. */
+/** Returns the ID and start time of every running container. */
 async function containersOf({ lab, nodes }: Cluster): Promise<readonly string[]> {
   const list = "docker ps -q | xargs -r docker inspect -f '{{.Id}} {{.State.StartedAt}}'";
   return (await Promise.all(nodes.map((node) => lab.on(node, list)))).flatMap((text) => text.match(/.+/g) ?? []);

@@ -1,5 +1,6 @@
-// How long after a container's first good answer to its probe every node leads to it: a service has no task, gets one, and each node's published
-// port is asked until it answers. The container says when it was asked first, by the clock that all lab hosts share.
+// Measures the time from a container's first successful probe until every node routes to it. Scales a service from 0 to
+// 1 and polls the published port on each node. The container reports the time of its first request, and all lab hosts
+// share one clock.
 
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
@@ -7,11 +8,11 @@ import { pushTalker } from "../test/lab/talker-image.ts";
 import { median, percentile, type Row } from "./statistics.ts";
 
 const PORT = 8_080;
-const WITHIN_MS = 300;
-/** Of a new task, in a run. */
+const MAX_P95_MS = 300;
+/** Task starts per run. */
 const STARTS_PER_RUN = 6;
-const LOOK_MS = 5;
-const ANSWERS_WITHIN_MS = 30_000;
+const POLL_INTERVAL_MS = 5;
+const WAIT_TIMEOUT_MS = 30_000;
 
 export async function measureRoutes(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const { lab, coordinator, nodes } = cluster;
@@ -28,12 +29,12 @@ export async function measureRoutes(cluster: Cluster, runs: number): Promise<rea
   const slowest: number[] = [];
   for (let start = 0; start < runs * STARTS_PER_RUN; start++) {
     await coordinator.must(["service", "scale", "door_web=0"]);
-    await waitUntil("no node answers", ANSWERS_WITHIN_MS, async () => {
-      const answers = await Promise.all(nodes.map((node) => ask(lab, node)));
+    await waitUntil("no node answers", WAIT_TIMEOUT_MS, async () => {
+      const answers = await Promise.all(nodes.map((node) => fetchReadyTime(lab, node)));
       return answers.every((answer) => answer === undefined);
     });
     const scaled = coordinator.must(["service", "scale", "door_web=1"]);
-    slowest.push(Math.max(...(await Promise.all(nodes.map((node) => untilLed(lab, node))))));
+    slowest.push(Math.max(...(await Promise.all(nodes.map((node) => untilRouted(lab, node))))));
     await scaled;
   }
   await coordinator.must(["stack", "rm", "door"]);
@@ -42,25 +43,28 @@ export async function measureRoutes(cluster: Cluster, runs: number): Promise<rea
     {
       what: `a new task led to by all ${nodes.length} nodes, after its readiness`,
       davit: `${median(slowest).toFixed(0)} ms, p95 ${worst.toFixed(0)} ms of ${slowest.length}`,
-      target: `p95 ≤ ${WITHIN_MS} ms`,
-      holds: worst <= WITHIN_MS,
+      target: `p95 ≤ ${MAX_P95_MS} ms`,
+      holds: worst <= MAX_P95_MS,
     },
   ];
 }
 
-/** Milliseconds from the task's readiness to this node's first answer from it. */
-async function untilLed(lab: Lab, node: string): Promise<number> {
-  const deadlineMs = Date.now() + ANSWERS_WITHIN_MS;
+/** Returns the milliseconds from the task's readiness to its first response through this node. */
+async function untilRouted(lab: Lab, node: string): Promise<number> {
+  const deadlineMs = Date.now() + WAIT_TIMEOUT_MS;
   while (Date.now() < deadlineMs) {
-    const readyAtMs = await ask(lab, node);
+    const readyAtMs = await fetchReadyTime(lab, node);
     if (readyAtMs !== undefined) return Date.now() - readyAtMs;
-    await Bun.sleep(LOOK_MS);
+    await Bun.sleep(POLL_INTERVAL_MS);
   }
-  throw new Error(`${node} does not lead to the new task within ${ANSWERS_WITHIN_MS / 1_000} s`);
+  throw new Error(`${node} does not lead to the new task within ${WAIT_TIMEOUT_MS / 1_000} s`);
 }
 
-/** When the task behind this node's port was asked first; undefined while the port refuses. */
-async function ask(lab: Lab, node: string): Promise<number | undefined> {
+/**
+ * Returns the time at which the task behind this node's port got its first request, or undefined while the port refuses
+ * connections.
+ */
+async function fetchReadyTime(lab: Lab, node: string): Promise<number | undefined> {
   const request = { signal: AbortSignal.timeout(2_000), headers: { connection: "close" } };
   try {
     const answer = await fetch(`http://${lab.ip(node)}:${PORT}/`, request);

@@ -1,5 +1,5 @@
-// How long davit takes to have thirty replicas running, beside the engines' own floor in the same run; and how long until the tasks of
-// a host that died, or that was cut off, run elsewhere.
+// Measures how long davit takes to start 30 replicas, compared with starting them directly on the engines. Also
+// measures how long it takes to reschedule the tasks of a crashed or partitioned host.
 
 import { type Cluster, startCluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
@@ -25,25 +25,27 @@ async function remove(cluster: Cluster, engines: readonly DirectEngine[], name: 
   await untilRunning(engines, `davit.stack=${name}`, 0);
 }
 
-/** Thirty containers straight through the engines, `parallel` at once on each; milliseconds until all run. */
-async function floor(engines: readonly DirectEngine[], image: string, parallel: number): Promise<number> {
+/**
+ * Starts 30 containers directly on the engines, `parallel` at a time on each. Returns the milliseconds until all run.
+ */
+async function measureBaseline(engines: readonly DirectEngine[], image: string, parallel: number): Promise<number> {
   const { tookMs, clean } = await runMany(engines, { image, network: NETWORK, count: REPLICAS, parallel });
   await clean();
   return tookMs;
 }
 
-/** Thirty replicas beside the floor, runs alternating. */
+/** Measures the start of 30 replicas and the baseline in alternating runs. */
 export async function measureReplicas(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const engines = await Promise.all(cluster.nodes.map((node) => DirectEngine.open(cluster.lab, node)));
   const image = `${cluster.lab.registry}/web:v1`;
   const ours: number[] = [];
   const theirs = new Map<number, number[]>(PARALLEL.map((parallel) => [parallel, []]));
-  // the image and the network are there before anybody's clock runs
+  // Warm-up: pull the image and create the network before measuring.
   await deploy(cluster, "warm", engines.length);
   await untilRunning(engines, "davit.stack=warm", engines.length);
   await remove(cluster, engines, "warm");
   for (let run = 0; run < runs; run++) {
-    for (const [parallel, times] of theirs) times.push(await floor(engines, image, parallel));
+    for (const [parallel, times] of theirs) times.push(await measureBaseline(engines, image, parallel));
     const started = performance.now();
     await deploy(cluster, "thirty", REPLICAS);
     await untilRunning(engines, "davit.stack=thirty", REPLICAS);
@@ -64,30 +66,33 @@ export async function measureReplicas(cluster: Cluster, runs: number): Promise<r
   ];
 }
 
-type Loss = {
+type HostFailure = {
   readonly what: string;
   readonly victim: string;
-  readonly lose: (lab: Lab) => Promise<unknown>;
-  readonly bringBack: (lab: Lab) => Promise<unknown>;
+  readonly inject: (lab: Lab) => Promise<unknown>;
+  readonly recover: (lab: Lab) => Promise<unknown>;
 };
 
-/** Two victims: a node that is lost twice in ten minutes gets nothing new for a while. */
-const LOSSES: readonly Loss[] = [
-  { what: "a host killed", victim: "n3", lose: (lab) => lab.crash("n3"), bringBack: (lab) => lab.start("n3") },
-  { what: "a host cut off", victim: "n2", lose: (lab) => lab.cut("n2", "all"), bringBack: (lab) => lab.heal() },
+/** Uses two different nodes, because a node that is lost twice in ten minutes gets no new tasks for a while. */
+const HOST_FAILURES: readonly HostFailure[] = [
+  { what: "a host killed", victim: "n3", inject: (lab) => lab.crash("n3"), recover: (lab) => lab.start("n3") },
+  { what: "a host cut off", victim: "n2", inject: (lab) => lab.cut("n2", "all"), recover: (lab) => lab.heal() },
 ];
 
-/** A host killed, and one cut off: until its tasks run on the others. Each run has a cluster of its own. */
+/**
+ * Kills one host and partitions another, and measures the time until their tasks run on the other hosts. Each run has
+ * its own cluster.
+ */
 export async function measureHealing(lab: Lab, runs: number): Promise<readonly Row[]> {
-  const times = new Map<Loss, number[]>(LOSSES.map((loss) => [loss, []]));
+  const times = new Map<HostFailure, number[]>(HOST_FAILURES.map((loss) => [loss, []]));
   let touched = 0;
   for (let run = 0; run < runs; run++) {
     const cluster = await startCluster({ lab, nodes: 3 });
     try {
       await deploy(cluster, "heal", HEALING_REPLICAS);
       for (const [loss, list] of times) {
-        await balanced(cluster);
-        const healed = await heal(cluster, loss);
+        await rebalance(cluster);
+        const healed = await measureRecovery(cluster, loss);
         list.push(healed.tookMs);
         touched += healed.touched;
       }
@@ -103,32 +108,35 @@ export async function measureHealing(lab: Lab, runs: number): Promise<readonly R
   }));
 }
 
-/** One loss: how long it took, and how many containers of healthy hosts did not outlive it. */
-async function heal(cluster: Cluster, loss: Loss): Promise<{ readonly tookMs: number; readonly touched: number }> {
+/** Causes one host failure. Returns the recovery time and the number of containers on healthy hosts that stopped. */
+async function measureRecovery(
+  cluster: Cluster,
+  loss: HostFailure,
+): Promise<{ readonly tookMs: number; readonly touched: number }> {
   const others = cluster.nodes.filter((node) => node !== loss.victim);
   const engines = await Promise.all(others.map((node) => DirectEngine.open(cluster.lab, node)));
   const label = "davit.stack=heal";
   try {
     const before = await Promise.all(engines.map((engine) => engine.running(label)));
     const started = performance.now();
-    await loss.lose(cluster.lab);
+    await loss.inject(cluster.lab);
     await untilRunning(engines, label, HEALING_REPLICAS);
     const tookMs = performance.now() - started;
     const after = await Promise.all(engines.map((engine) => engine.running(label)));
     const still = new Set(after.flat());
     return { tookMs, touched: before.flat().filter((id) => !still.has(id)).length };
   } finally {
-    await loss.bringBack(cluster.lab);
+    await loss.recover(cluster.lab);
   }
 }
 
-/** All nodes are ready, and each has its share of the tasks, all of which run. */
-async function balanced(cluster: Cluster): Promise<void> {
+/** Waits until all nodes are ready, then spreads the tasks over all nodes and waits until they run. */
+async function rebalance(cluster: Cluster): Promise<void> {
   await waitUntil("all nodes are ready", 60_000, async () => {
     const nodes = await cluster.coordinator.get<readonly { readonly presence: string }[]>("/v1/nodes");
     return nodes.every(({ presence }) => presence === "ready");
   });
-  // running tasks do not move by themselves to a node that came back
+  // Running tasks do not move automatically to a node that has recovered.
   await cluster.coordinator.must(["service", "update", "heal_web", "--force"], { timeoutMs: 180_000 });
   await waitUntil("tasks run on every node", 60_000, async () => {
     const lists = await Promise.all(cluster.nodes.map((node) => cluster.lab.containers(node, "davit.stack=heal")));

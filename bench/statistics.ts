@@ -1,10 +1,10 @@
-// Medians, percentiles, and the table of results. Pure.
+// Computes medians and percentiles, and renders the table of benchmark results. Does no I/O.
 
 export type Row = {
   readonly what: string;
   /** The measured value with its unit. */
   readonly davit: string;
-  /** What it is compared with, if anything. */
+  /** The baseline that the value is compared with, if any. */
   readonly floor?: string;
   readonly target: string;
   readonly holds: boolean;
@@ -14,7 +14,7 @@ export function median(values: readonly number[]): number {
   return percentile(values, 50);
 }
 
-/** The value that `percent` of the values do not exceed. NaN of nothing. */
+/** Returns the value that `percent` of the values do not exceed, or NaN for an empty list. */
 export function percentile(values: readonly number[], percent: number): number {
   const sorted = [...values].sort((a, b) => a - b);
   if (percent === 50 && sorted.length % 2 === 0 && sorted.length > 0) {
@@ -28,7 +28,7 @@ export function seconds(milliseconds: number): string {
   return `${(milliseconds / 1000).toFixed(2)} s`;
 }
 
-/** A table for a terminal and for markdown. */
+/** Renders a Markdown table that is also aligned for a terminal. */
 export function renderTable(rows: readonly Row[]): string {
   const cells = [
     ["what", "davit", "beside", "target", ""],

@@ -1,5 +1,6 @@
-// davit beside Docker Swarm on the same three hosts, in turns: until tasks run, until an update is through, and until the tasks of a dead host run
-// elsewhere. Beside them is the floor: the same containers made through the engines' own API, as many at a time.
+// Compares davit with Docker Swarm on the same three hosts: the time to start tasks, to finish an update, and to
+// reschedule the tasks of a dead host. The baseline (`floor`) starts the same containers through the Docker API with
+// the same concurrency.
 
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
@@ -9,34 +10,37 @@ import { median, type Row, seconds } from "./statistics.ts";
 type Order = "stop-first" | "start-first";
 type Tag = "v1" | "v2";
 
-/** Whoever runs the service `web`: one at a time has tasks, or is there at all. */
-type Contender = {
+/** An orchestrator that runs the service `web`. Only one is in use at a time. */
+type Orchestrator = {
   readonly label: string;
-  readonly begin: () => Promise<void>;
+  readonly setUp: () => Promise<void>;
   readonly create: (replicas: number) => Promise<unknown>;
   readonly update: (tag: Tag, order: Order) => Promise<unknown>;
   readonly remove: () => Promise<unknown>;
-  readonly end: () => Promise<void>;
+  readonly tearDown: () => Promise<void>;
 };
 
 type Measurement = {
   readonly what: string;
-  /** Of davit's median to Swarm's. */
+  /** Upper limit for davit's median divided by Swarm's. */
   readonly maxRatio: number;
-  readonly run: (contender: Contender, engines: readonly DirectEngine[]) => Promise<number>;
+  readonly run: (contender: Orchestrator, engines: readonly DirectEngine[]) => Promise<number>;
   readonly floor?: (engines: readonly DirectEngine[]) => Promise<number>;
 };
 
-/** As many containers as the agent starts at a time on two cores. */
+/** The number of containers that the agent starts concurrently on two cores. */
 const STARTS_AT_ONCE = 4;
-const UPDATED = 6;
+const UPDATE_REPLICAS = 6;
 const GRACE_S = 1;
-/** Not the default bridge: on every other network the engine sets up a resolver in each container, for Swarm and davit alike. */
+/**
+ * Not the default bridge: on every other network the engine sets up a resolver in each container, as it does for Swarm
+ * and davit.
+ */
 const PLAIN_NETWORK = "floor";
-/** For what an orchestrator or an engine may be slow with: thirty tasks on a busy machine. */
-const PATIENCE_MS = 300_000;
+/** Long enough for an orchestrator or an engine to start 30 tasks on a busy machine. */
+const WAIT_TIMEOUT_MS = 300_000;
 
-/** Runs alternate, so that a change of the machine's speed meets both. */
+/** Runs alternate, so that a change in the machine's speed affects both orchestrators. */
 export async function measureAgainstSwarm(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const image = (tag: Tag): string => `${cluster.lab.registry}/web:${tag}`;
   for (const tag of ["v1", "v2"] as const)
@@ -54,12 +58,12 @@ export async function measureAgainstSwarm(cluster: Cluster, runs: number): Promi
   for (let run = 0; run < runs; run++) {
     for (const name of ["swarm", "davit"] as const) {
       const contender = contenders[name];
-      await contender.begin();
+      await contender.setUp();
       try {
         for (const [measurement, { [name]: list }] of times)
           list.push(await withEngines(cluster, (engines) => measurement.run(contender, engines)));
       } finally {
-        await contender.end();
+        await contender.tearDown();
       }
     }
     for (const [{ floor }, list] of times) if (floor !== undefined) list.floor.push(await withEngines(cluster, floor));
@@ -77,14 +81,14 @@ function rowOf({ what, maxRatio }: Measurement, { davit, swarm, floor }: Times):
   const ratio = median(davit) / median(swarm);
   return {
     what,
-    davit: `${withSpread(davit)} (× ${ratio.toFixed(2)})`,
-    floor: `Swarm ${withSpread(swarm)}${floor.length === 0 ? "" : `; engines alone ${withSpread(floor)}`}`,
+    davit: `${formatWithRange(davit)} (× ${ratio.toFixed(2)})`,
+    floor: `Swarm ${formatWithRange(swarm)}${floor.length === 0 ? "" : `; engines alone ${formatWithRange(floor)}`}`,
     target: `≤ ${maxRatio} × Swarm`,
     holds: ratio <= maxRatio,
   };
 }
 
-function withSpread(times: readonly number[]): string {
+function formatWithRange(times: readonly number[]): string {
   return `${seconds(median(times))} [${seconds(Math.min(...times))} – ${seconds(Math.max(...times))}]`;
 }
 
@@ -102,7 +106,7 @@ function creation(replicas: number, maxRatio: number, image: string): Measuremen
     async run(contender, engines) {
       const started = performance.now();
       await contender.create(replicas);
-      await untilRunning(engines, contender.label, replicas, PATIENCE_MS);
+      await untilRunning(engines, contender.label, replicas, WAIT_TIMEOUT_MS);
       const tookMs = performance.now() - started;
       await remove(contender, engines);
       return tookMs;
@@ -122,22 +126,22 @@ function creation(replicas: number, maxRatio: number, image: string): Measuremen
 
 function update(order: Order, maxRatio: number, image: (tag: Tag) => string): Measurement {
   return {
-    what: `rolling update of ${UPDATED} tasks, ${order}`,
+    what: `rolling update of ${UPDATE_REPLICAS} tasks, ${order}`,
     maxRatio,
     async run(contender, engines) {
-      await contender.create(UPDATED);
-      await untilRunning(engines, contender.label, UPDATED, PATIENCE_MS);
+      await contender.create(UPDATE_REPLICAS);
+      await untilRunning(engines, contender.label, UPDATE_REPLICAS, WAIT_TIMEOUT_MS);
       const before = new Set((await Promise.all(engines.map((engine) => engine.running(contender.label)))).flat());
       const started = performance.now();
       await contender.update("v2", order);
-      await untilRunning(engines, contender.label, UPDATED, PATIENCE_MS, before);
+      await untilRunning(engines, contender.label, UPDATE_REPLICAS, WAIT_TIMEOUT_MS, before);
       const tookMs = performance.now() - started;
       await remove(contender, engines);
       return tookMs;
     },
     async floor(engines) {
       const share = { network: PLAIN_NETWORK, parallel: STARTS_AT_ONCE };
-      const old = await runMany(engines, { ...share, image: image("v1"), count: UPDATED });
+      const old = await runMany(engines, { ...share, image: image("v1"), count: UPDATE_REPLICAS });
       const made: { readonly engine: DirectEngine; readonly id: string }[] = [];
       const started = performance.now();
       for (const [at, { engine, id }] of old.containers.entries()) {
@@ -153,10 +157,13 @@ function update(order: Order, maxRatio: number, image: (tag: Tag) => string): Me
   };
 }
 
-/** The first node has Swarm's manager. Of the others another one dies each time: davit gives a node that dies again and again less work. */
+/**
+ * The first node is the Swarm manager. The other nodes take turns to crash, because davit places fewer tasks on a node
+ * that fails repeatedly.
+ */
 function hostLoss({ lab, coordinator, nodes }: Cluster): Measurement {
   const victims = nodes.slice(1);
-  const seen = new Map<Contender, number>();
+  const seen = new Map<Orchestrator, number>();
   return {
     what: "a host killed → its tasks run elsewhere",
     maxRatio: 0.36,
@@ -165,15 +172,15 @@ function hostLoss({ lab, coordinator, nodes }: Cluster): Measurement {
       seen.set(contender, turn + 1);
       const victim = victims[turn % victims.length] ?? "";
       const others = engines.filter(({ host }) => host !== victim);
-      await contender.create(UPDATED);
-      await untilRunning(engines, contender.label, UPDATED, PATIENCE_MS);
+      await contender.create(UPDATE_REPLICAS);
+      await untilRunning(engines, contender.label, UPDATE_REPLICAS, WAIT_TIMEOUT_MS);
       const started = performance.now();
       await lab.crash(victim);
-      await untilRunning(others, contender.label, UPDATED, PATIENCE_MS);
+      await untilRunning(others, contender.label, UPDATE_REPLICAS, WAIT_TIMEOUT_MS);
       const tookMs = performance.now() - started;
       await lab.start(victim);
       await lab.wait(victim);
-      await waitUntil("all nodes are ready", PATIENCE_MS, async () => {
+      await waitUntil("all nodes are ready", WAIT_TIMEOUT_MS, async () => {
         const views = await coordinator.get<readonly { readonly presence: string }[]>("/v1/nodes");
         return views.every(({ presence }) => presence === "ready");
       });
@@ -183,12 +190,12 @@ function hostLoss({ lab, coordinator, nodes }: Cluster): Measurement {
   };
 }
 
-async function remove(contender: Contender, engines: readonly DirectEngine[]): Promise<void> {
+async function remove(contender: Orchestrator, engines: readonly DirectEngine[]): Promise<void> {
   await contender.remove();
-  await untilRunning(engines, contender.label, 0, PATIENCE_MS);
+  await untilRunning(engines, contender.label, 0, WAIT_TIMEOUT_MS);
 }
 
-function davitOn({ coordinator }: Cluster, image: (tag: Tag) => string): Contender {
+function davitOn({ coordinator }: Cluster, image: (tag: Tag) => string): Orchestrator {
   let replicas = 0;
   const deploy = (tag: Tag, order: Order): Promise<string> => {
     const web = { image: image(tag), stop_grace_period: `${GRACE_S}s`, deploy: { replicas, update_config: { order } } };
@@ -197,24 +204,24 @@ function davitOn({ coordinator }: Cluster, image: (tag: Tag) => string): Contend
   };
   return {
     label: "davit.stack=race",
-    begin: () => Promise.resolve(),
+    setUp: () => Promise.resolve(),
     create(count) {
       replicas = count;
       return deploy("v1", "stop-first");
     },
     update: deploy,
     remove: () => coordinator.must(["stack", "rm", "race"]),
-    end: () => Promise.resolve(),
+    tearDown: () => Promise.resolve(),
   };
 }
 
-/** With an overlay network, as stacks have one. It leaves its hosts as it found them. */
-function swarmOn({ lab, nodes }: Cluster, image: (tag: Tag) => string): Contender {
+/** Runs the service on an overlay network, as a stack would. All hosts leave the swarm at the end. */
+function swarmOn({ lab, nodes }: Cluster, image: (tag: Tag) => string): Orchestrator {
   const [manager = "", ...workers] = nodes;
   const onManager = (command: string): Promise<string> => lab.on(manager, `docker ${command}`);
   return {
     label: "com.docker.swarm.service.name=race",
-    async begin() {
+    async setUp() {
       await onManager(`swarm init --advertise-addr ${lab.ip(manager)}`);
       const token = await onManager("swarm join-token -q worker");
       await joinAll(lab, workers, token, lab.ip(manager));
@@ -226,7 +233,7 @@ function swarmOn({ lab, nodes }: Cluster, image: (tag: Tag) => string): Contende
       ),
     update: (tag, order) => onManager(`service update --detach --update-order ${order} --image ${image(tag)} race`),
     remove: () => onManager("service rm race"),
-    async end() {
+    async tearDown() {
       await Promise.all(nodes.map((node) => lab.shell(node, "docker swarm leave --force")));
     },
   };

@@ -1,4 +1,5 @@
-// How long the first caller of a service that is asleep waits for its answer, beside the engine's own time to make and start the same container.
+// Measures how long the first request to a service that is scaled to zero takes. The baseline is the engine's time to
+// create and start the same container.
 
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import type { ServiceDetailView } from "../src/contract/services.ts";
@@ -6,11 +7,14 @@ import { DirectEngine, untilRunning } from "./engine.ts";
 import { median, type Row } from "./statistics.ts";
 
 const PORT = 8_080;
-const MAX_MORE_MS = 60;
+const MAX_OVERHEAD_MS = 60;
 const NETWORK = "davit0";
-const ASLEEP_WITHIN_MS = 60_000;
+const SLEEP_TIMEOUT_MS = 60_000;
 
-/** Runs alternate. The probe looks as often as it may, so that being ready is not what is measured. */
+/**
+ * Alternates between davit and the baseline. The probe runs at its shortest interval, so that it adds as little delay
+ * as possible.
+ */
 export async function measureWaking(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const { lab, coordinator, nodes } = cluster;
   const engines = await Promise.all(nodes.map((node) => DirectEngine.open(lab, node)));
@@ -29,7 +33,7 @@ export async function measureWaking(cluster: Cluster, runs: number): Promise<rea
   const ours: number[] = [];
   const floors: number[] = [];
   for (let run = 0; run < runs; run++) {
-    await waitUntil("the service is asleep", ASLEEP_WITHIN_MS, async () => {
+    await waitUntil("the service is asleep", SLEEP_TIMEOUT_MS, async () => {
       const { desired } = await coordinator.json<ServiceDetailView>(["service", "inspect", "nap_web"]);
       return desired === 0;
     });
@@ -38,7 +42,7 @@ export async function measureWaking(cluster: Cluster, runs: number): Promise<rea
     const id = await engine.run(`floor-${run}`, image, NETWORK);
     floors.push(performance.now() - started);
     await engine.remove(id);
-    ours.push(await call(`http://${lab.ip(nodes[0] ?? "")}:${PORT}/`));
+    ours.push(await timeRequest(`http://${lab.ip(nodes[0] ?? "")}:${PORT}/`));
   }
   const more = median(ours) - median(floors);
   return [
@@ -46,13 +50,13 @@ export async function measureWaking(cluster: Cluster, runs: number): Promise<rea
       what: "first answer of a service that was asleep",
       davit: `${Math.round(median(ours))} ms (+ ${Math.round(more)} ms)`,
       floor: `${Math.round(median(floors))} ms to make and start its container`,
-      target: `≤ the engine's own start + ${MAX_MORE_MS} ms`,
-      holds: more <= MAX_MORE_MS,
+      target: `≤ the engine's own start + ${MAX_OVERHEAD_MS} ms`,
+      holds: more <= MAX_OVERHEAD_MS,
     },
   ];
 }
 
-async function call(url: string): Promise<number> {
+async function timeRequest(url: string): Promise<number> {
   const started = performance.now();
   const answer = await fetch(url, { signal: AbortSignal.timeout(30_000) });
   await answer.text();

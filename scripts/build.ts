@@ -1,8 +1,7 @@
-// Builds dist/: davit for Linux on x64 (baseline: no AVX2 needed) and arm64, its command line for macOS, SHA256SUMS, and the licenses of what is
-// in it. The same sources give the same bytes, wherever they lie.
-// A target whose inputs are those of its last build is left as it is. Bun fetches the runtimes of other platforms from the npm
-// registry into its own cache, outside the lockfile: their hashes are pinned here, in bun-runtimes.json.
-// Usage: bun scripts/build.ts [--target linux-x64]… [--out DIR]
+// Builds dist/: davit for Linux on x64 (no AVX2 needed) and arm64, the CLI for macOS, SHA256SUMS and the licenses. The
+// build is reproducible and skips targets whose inputs have not changed. Bun downloads the runtimes of other platforms
+// from the npm registry, outside the lockfile, so bun-runtimes.json pins their hashes. Usage: bun scripts/build.ts
+// [--target linux-x64]… [--out DIR]
 
 import { createHash } from "node:crypto";
 import { createReadStream, existsSync } from "node:fs";
@@ -16,7 +15,7 @@ import pinned from "./bun-runtimes.json" with { type: "json" };
 import { renderLicenses } from "./licenses.ts";
 
 const ROOT = join(import.meta.dirname, "..");
-/** Workers are entry points of their own: they are started by these paths inside the binary. */
+/** Workers are separate entry points, because they are started by these paths inside the binary. */
 const ENTRIES = ["src/main.ts", "workers/store/main.ts", "workers/agent/function/watchdog.ts"];
 const INPUT_FOLDERS = ["src", "workers", "migrations"];
 const INPUT_FILES = [
@@ -29,14 +28,14 @@ const INPUT_FILES = [
 ];
 
 /** A Bun executable loads these files of the current folder by default. They belong to the user's project, not to davit. */
-const NOTHING_FROM_THE_FOLDER = {
+const NO_AUTOLOAD = {
   autoloadDotenv: false,
   autoloadBunfig: false,
   autoloadTsconfig: false,
   autoloadPackageJson: false,
 };
 
-/** ssh2 works without its native parts, which are not built: it catches their absence. */
+/** Leaves out the native modules of ssh2, which are not built. ssh2 catches the import error and works without them. */
 const withoutNativeParts: Bun.BunPlugin = {
   name: "without native parts",
   setup(builder) {
@@ -49,7 +48,7 @@ const withoutNativeParts: Bun.BunPlugin = {
   },
 };
 
-/** The binary has no sources to bundle the dashboard's page from, so it gets the result. */
+/** Embeds the bundled dashboard page, because the binary has no sources to bundle it from. */
 function withPage(assets: Assets): Bun.BunPlugin {
   const contents = `export const loadAssets = async () => (${JSON.stringify(assets)});`;
   return {
@@ -91,16 +90,16 @@ async function main(): Promise<number> {
   return failed.length === 0 ? 0 : 1;
 }
 
-/** Builds one target; says why it could not. */
+/** Builds one target. Returns an error message on failure. */
 async function build(target: Target, out: string, inputs: string): Promise<string | undefined> {
   const path = join(out, `davit-${target.name}`);
   const stamp = join(out, `.davit-${target.name}.inputs`);
-  if (existsSync(path) && (await textOf(stamp)) === `${inputs} ${await hashOf(path)}`) {
+  if (existsSync(path) && (await readTextOrEmpty(stamp)) === `${inputs} ${await hashOf(path)}`) {
     console.log(`build: ${target.name} is current`);
     return undefined;
   }
   const started = performance.now();
-  // a folder of its own, because Bun leaves source maps beside the binary that holds them already
+  // Use a scratch folder: Bun writes source maps next to the binary, although the binary already contains them.
   const scratch = await mkdtemp(join(out, ".build-"));
   try {
     const problem = await compile(target, join(scratch, "davit"), join(out, "LICENSES.txt"));
@@ -114,7 +113,7 @@ async function build(target: Target, out: string, inputs: string): Promise<strin
   return undefined;
 }
 
-/** Compiles to a path; says why it could not, or why the result must not be used. */
+/** Compiles a target to a path. Returns an error message if that fails or if the result must not be used. */
 async function compile(target: Target, unfinished: string, licenses: string): Promise<string | undefined> {
   const isOwnKind = target.name === `${process.platform}-${process.arch}`;
   const page = await bundlePage();
@@ -125,11 +124,11 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
     format: "esm",
     minify: true,
     sourcemap: "inline",
-    // each role loads its own chunks only; bytecode is for machines like this one, others parse the source
+    // With splitting, each role loads only its own chunks. Bytecode is generated only for this machine's platform.
     splitting: true,
     bytecode: isOwnKind,
-    compile: { target: target.bunTarget, outfile: unfinished, ...NOTHING_FROM_THE_FOLDER },
-    // packages that ask where they lie would be told this folder: the same sources give the same bytes anywhere
+    compile: { target: target.bunTarget, outfile: unfinished, ...NO_AUTOLOAD },
+    // Otherwise packages that use these variables would embed the build path, and the build would not be reproducible.
     define: { __dirname: '"/davit"', __filename: '"/davit/davit.js"' },
     plugins: [withoutNativeParts, withPage(page.assets)],
     metafile: true,
@@ -141,7 +140,7 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
       ? said
       : `its runtime (${runtimeName(target)}) could not be fetched from the npm registry: ${said}`;
   }
-  const outside = importsFromOutside(built.metafile);
+  const outside = externalImports(built.metafile);
   if (outside.length > 0) return `these imports would be looked up in the user's folder: ${outside.join(", ")}`;
   await chmod(unfinished, 0o755);
   await writeFile(licenses, await renderLicenses(ROOT, [...Object.keys(built.metafile?.inputs ?? {}), ...page.inputs]));
@@ -149,13 +148,13 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
 }
 
 /**
- * What the binary would import when it runs. Bun looks for such modules in node_modules of the current folder and of those above it, and
- * runs what it finds there.
+ * Returns the modules that the binary would import at run time. Bun would look them up in node_modules of the current
+ * folder and its parents, and run whatever it finds there.
  */
-function importsFromOutside(metafile: Bun.BuildMetafile | undefined): readonly string[] {
+function externalImports(metafile: Bun.BuildMetafile | undefined): readonly string[] {
   if (metafile === undefined) return ["unknown: Bun wrote no list of imports"];
   const imports = Object.values(metafile.inputs).flatMap((input) => input.imports);
-  // relative ones are parts of the binary, or were left out because nothing uses them
+  // Relative imports are bundled, or were dropped as unused.
   const outside = imports.filter(
     ({ path, external }) => external === true && !/^\.|^bun:/.test(path) && !isBuiltin(path),
   );
@@ -173,7 +172,10 @@ function runtimePath(target: Target): string {
   return join(cache, runtimeName(target));
 }
 
-/** What goes wrong with the runtime that Bun put into its cache. Absent when Bun compiled with its own executable. */
+/**
+ * Checks the Bun version and the hash of the runtime in Bun's cache, and returns an error message on a mismatch. There
+ * is no cached runtime if Bun compiled with its own executable.
+ */
 async function checkRuntime(target: Target): Promise<string | undefined> {
   if (Bun.version !== pinned.version)
     return `Bun ${Bun.version} runs, hashes are pinned for ${pinned.version}: run npm ci, or pin anew`;
@@ -209,11 +211,11 @@ async function hashOf(path: string): Promise<string> {
   return hash.digest("hex");
 }
 
-async function textOf(path: string): Promise<string> {
+async function readTextOrEmpty(path: string): Promise<string> {
   return existsSync(path) ? await readFile(path, "utf8") : "";
 }
 
-/** SHA256SUMS over all that is in the folder, which install.sh checks. */
+/** Writes SHA256SUMS for all binaries in the folder. install.sh verifies it. */
 async function writeSums(out: string): Promise<void> {
   const names = (await readdir(out)).filter((name) => TARGETS.some((target) => name === `davit-${target.name}`)).sort();
   const lines = await Promise.all(names.map(async (name) => `${await hashOf(join(out, name))}  ${name}\n`));

@@ -1,94 +1,104 @@
-// `npm run demo`: three bare hosts on this machine, joined over SSH, running the shop of examples/, one of them killed and brought back.
-// Every claim it prints was looked up in the engines themselves or in a page with a nonce, not in davit's own word.
-// With --once it takes everything down and ends with the count of its claims; else the lab is left running, to be tried out.
+// Runs the demo (`npm run demo`): joins three bare local hosts over SSH, deploys the shop from examples/, then kills
+// and restarts one host. Checks use the Docker engines and pages with a nonce instead of trusting davit's status. With
+// --once the demo removes everything and prints the check counts; otherwise the lab keeps running.
 
 import { join } from "node:path";
 import { BINARY, cleanLab, joinNodes, waitUntil } from "../test/lab/cluster.ts";
 import { mustRun } from "../test/lab/run-command.ts";
 import { pushShopImages } from "./demo/shop-images.ts";
-import { createStage, fetchPage, perHost, seen, type Seen, SHOP, SHOP_HOST, visit, visitsOf } from "./demo/stage.ts";
-import { seconds, Teller } from "./demo/teller.ts";
+import {
+  createDemoEnvironment,
+  fetchPage,
+  formatCountsPerHost,
+  runningContainers,
+  type ShopContainer,
+  SHOP,
+  SHOP_HOST,
+  fetchThroughIngress,
+  visitsOf,
+} from "./demo/stage.ts";
+import { seconds, Reporter } from "./demo/teller.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const HOSTS = ["n1", "n2", "n3"] as const;
 const VICTIM = "n2";
 const SURVIVORS = ["n1", "n3"] as const;
 const WEB_REPLICAS = 4;
-/** The lease of a node is 6 s; then come the indirect probe and the start of the replacements. */
+/** A node's lease lasts 6 s. The indirect probe and the start of the replacements follow. */
 const HEALED_WITHIN_MS = 8_000;
-const PATIENCE_MS = 60_000;
+const WAIT_TIMEOUT_MS = 60_000;
 
 const once = process.argv.includes("--once");
-const stage = createStage();
-const { lab, coordinator } = stage;
-const teller = new Teller();
+const demo = createDemoEnvironment();
+const { lab, coordinator } = demo;
+const reporter = new Reporter();
 
 async function main(): Promise<number> {
   await prepare();
   await joinHosts();
-  await openShop();
-  const before = await look();
+  await deployShop();
+  const before = await checkHealthyShop();
   await killVictim(before);
   await powerVictimOn(before);
   if (once) {
-    await teller.step("takes everything down", () => cleanLab(lab));
-    console.log(`\n${teller.passed} passed, ${teller.failed} failed, 0 skipped`);
-  } else await sayWhatNext();
-  return teller.failed === 0 ? 0 : 1;
+    await reporter.step("takes everything down", () => cleanLab(lab));
+    console.log(`\n${reporter.passed} passed, ${reporter.failed} failed, 0 skipped`);
+  } else await printNextSteps();
+  return reporter.failed === 0 ? 0 : 1;
 }
 
 async function prepare(): Promise<void> {
-  teller.act("Bare hosts");
-  await teller.step("builds davit", async () => {
+  reporter.section("Bare hosts");
+  await reporter.step("builds davit", async () => {
     await mustRun([process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"], { cwd: ROOT });
   });
-  await teller.step("takes down what an earlier demo left", () => cleanLab(lab));
-  await teller.step("boots three hosts with systemd and an SSH server, and nothing of Docker", async () => {
+  await reporter.step("takes down what an earlier demo left", () => cleanLab(lab));
+  await reporter.step("boots three hosts with systemd and an SSH server, and nothing of Docker", async () => {
     await lab.up(HOSTS.length, "bare");
-    // a demo needs no network: the hosts' packages come from this machine
+    // The hosts get their packages from this machine, so the demo needs no network.
     await lab.localApt(...HOSTS);
   });
-  await teller.step("makes the shop's images for a registry of its own", async () => {
+  await reporter.step("makes the shop's images for a registry of its own", async () => {
     await lab.registryUp();
     await pushShopImages(lab, "v1");
   });
 }
 
 async function joinHosts(): Promise<void> {
-  teller.act("Two commands: davit up, davit node add");
-  await teller.step("starts the coordinator", () => coordinator.start());
-  await teller.step("joins the three hosts over SSH, Docker's installation included", async () => {
-    await joinNodes(lab, coordinator, HOSTS, teller.passOn);
+  reporter.section("Two commands: davit up, davit node add");
+  await reporter.step("starts the coordinator", () => coordinator.start());
+  await reporter.step("joins the three hosts over SSH, Docker's installation included", async () => {
+    await joinNodes(lab, coordinator, HOSTS, reporter.printOutput);
   });
 }
 
-async function openShop(): Promise<void> {
-  teller.act("One more: davit deploy");
+async function deployShop(): Promise<void> {
+  reporter.section("One more: davit deploy");
   const files = [join(SHOP, "compose.yaml"), join(SHOP, "compose.lab.yaml")];
   const env = { REGISTRY: lab.registry, STORE_NODE: VICTIM };
   const argv = ["deploy", ...files.flatMap((file) => ["-f", file]), "--name", "shop", "--timeout", "2m"];
-  await teller.step(`deploys the shop: ${WEB_REPLICAS} × web, api on every node, store on ${VICTIM}`, () =>
-    coordinator.must(argv, { env, onOutput: teller.passOn }),
+  await reporter.step(`deploys the shop: ${WEB_REPLICAS} × web, api on every node, store on ${VICTIM}`, () =>
+    coordinator.must(argv, { env, onOutput: reporter.printOutput }),
   );
 }
 
-type Before = { readonly survivors: ReadonlySet<string>; readonly visits: number };
+type StateBeforeCrash = { readonly survivors: ReadonlySet<string>; readonly visits: number };
 
-/** What the engines and the pages say of the shop in good order. */
-async function look(): Promise<Before> {
-  const web = await seen(lab, HOSTS, "web");
-  const api = await seen(lab, HOSTS, "api");
-  const store = await seen(lab, HOSTS, "store");
-  await teller.claim(`the engines run ${WEB_REPLICAS} containers of web, spread over the nodes`, async () => ({
+/** Checks the healthy shop through the engines and its pages. Returns the state to compare with after the crash. */
+async function checkHealthyShop(): Promise<StateBeforeCrash> {
+  const web = await runningContainers(lab, HOSTS, "web");
+  const api = await runningContainers(lab, HOSTS, "api");
+  const store = await runningContainers(lab, HOSTS, "store");
+  await reporter.check(`the engines run ${WEB_REPLICAS} containers of web, spread over the nodes`, async () => ({
     holds: web.length === WEB_REPLICAS && new Set(web.map(({ host }) => host)).size === HOSTS.length,
-    detail: perHost(web),
+    detail: formatCountsPerHost(web),
   }));
-  await teller.claim("one api on every node, and the store where its data shall be", async () => ({
-    holds: perHost(api) === "n1: 1, n2: 1, n3: 1" && perHost(store) === `${VICTIM}: 1`,
-    detail: `api ${perHost(api)}; store ${perHost(store)}`,
+  await reporter.check("one api on every node, and the store where its data shall be", async () => ({
+    holds: formatCountsPerHost(api) === "n1: 1, n2: 1, n3: 1" && formatCountsPerHost(store) === `${VICTIM}: 1`,
+    detail: `api ${formatCountsPerHost(api)}; store ${formatCountsPerHost(store)}`,
   }));
   let visits = 0;
-  await teller.claim("each web serves its page, by an api of any node and the store", async () => {
+  await reporter.check("each web serves its page, by an api of any node and the store", async () => {
     for (const task of web) {
       const page = await fetchPage(lab, task);
       const isByOne = api.some(({ id }) => page.text.includes(`api: version=v1 host=${id.slice(0, 12)} `));
@@ -97,19 +107,21 @@ async function look(): Promise<Before> {
     }
     return { holds: web.length > 0, detail: `the store has counted ${visits} visits` };
   });
-  await claimHttps(web);
+  await checkHttps(web);
   const survivors = [...web, ...api].filter(({ host }) => host !== VICTIM).map(({ id }) => id);
   return { survivors: new Set(survivors), visits };
 }
 
-/** By every node, over its own ingress: the page tells who made it and whom it sees. */
-async function claimHttps(web: readonly Seen[]): Promise<void> {
-  await teller.claim(
+/**
+ * Checks HTTPS through the ingress of every node. The page names the container that served it and the client's address.
+ */
+async function checkHttps(web: readonly ShopContainer[]): Promise<void> {
+  await reporter.check(
     `https://${SHOP_HOST} answers on every node, names the container and sees the visitor`,
     async () => {
       const told: string[] = [];
       for (const host of HOSTS) {
-        const page = await visit(stage, host);
+        const page = await fetchThroughIngress(demo, host);
         const [, by = "", nonce = "", client] = /host=(\S+) nonce=(\S+) client=(\S+)/.exec(page.text) ?? [];
         const isOurs = page.url.endsWith(nonce) && client === lab.gateway;
         if (by === "" || !isOurs || !web.some(({ id }) => id.startsWith(by)))
@@ -121,23 +133,23 @@ async function claimHttps(web: readonly Seen[]): Promise<void> {
   );
 }
 
-async function killVictim(before: Before): Promise<void> {
-  teller.act(`The plug of ${VICTIM} is pulled`);
-  await teller.step(`kills ${VICTIM}`, () => lab.crash(VICTIM));
-  const tookMs = await teller.step(`waits until ${WEB_REPLICAS} web run on the others`, () =>
-    waitUntil("web runs elsewhere", PATIENCE_MS, async () => (await survivingWeb()).length === WEB_REPLICAS),
+async function killVictim(before: StateBeforeCrash): Promise<void> {
+  reporter.section(`The plug of ${VICTIM} is pulled`);
+  await reporter.step(`kills ${VICTIM}`, () => lab.crash(VICTIM));
+  const tookMs = await reporter.step(`waits until ${WEB_REPLICAS} web run on the others`, () =>
+    waitUntil("web runs elsewhere", WAIT_TIMEOUT_MS, async () => (await survivingWeb()).length === WEB_REPLICAS),
   );
-  await teller.claim(`the engines of the others run all ${WEB_REPLICAS} web`, async () => ({
+  await reporter.check(`the engines of the others run all ${WEB_REPLICAS} web`, async () => ({
     holds: tookMs <= HEALED_WITHIN_MS,
-    detail: `${perHost(await survivingWeb())}, ${seconds(tookMs)} after the crash`,
+    detail: `${formatCountsPerHost(await survivingWeb())}, ${seconds(tookMs)} after the crash`,
   }));
-  await claimUntouched(before);
-  await teller.claim("the store is not started on an empty volume: it waits, and says for what", async () => {
-    const elsewhere = await seen(lab, SURVIVORS, "store");
+  await checkSurvivorsUntouched(before);
+  await reporter.check("the store is not started on an empty volume: it waits, and says for what", async () => {
+    const elsewhere = await runningContainers(lab, SURVIVORS, "store");
     const reasons = await waitForStoreReason();
-    return { holds: elsewhere.length === 0 && reasons.includes(storeWaits), detail: reasons };
+    return { holds: elsewhere.length === 0 && reasons.includes(storeWaitReason), detail: reasons };
   });
-  await teller.claim("pages are served by every web that is left, without the store", async () => {
+  await reporter.check("pages are served by every web that is left, without the store", async () => {
     const pages = await Promise.all((await survivingWeb()).map((task) => fetchPageWhenReady(task)));
     return {
       holds: pages.length === WEB_REPLICAS && pages.every(({ text }) => text.includes("store: does not answer")),
@@ -145,14 +157,14 @@ async function killVictim(before: Before): Promise<void> {
   });
 }
 
-const storeWaits = `its data is on ${VICTIM}, which is down`;
+const storeWaitReason = `its data is on ${VICTIM}, which is down`;
 
-async function survivingWeb(): Promise<readonly Seen[]> {
-  return await seen(lab, SURVIVORS, "web");
+async function survivingWeb(): Promise<readonly ShopContainer[]> {
+  return await runningContainers(lab, SURVIVORS, "web");
 }
 
 /** A container that has just started may not listen yet. */
-async function fetchPageWhenReady(task: Seen): ReturnType<typeof fetchPage> {
+async function fetchPageWhenReady(task: ShopContainer): ReturnType<typeof fetchPage> {
   const deadline = performance.now() + 5_000;
   for (;;) {
     try {
@@ -169,14 +181,16 @@ async function waitForStoreReason(): Promise<string> {
   await waitUntil("the store's task says why it waits", 5_000, async () => {
     const tasks = await coordinator.json<readonly { readonly reason: string }[]>(["service", "ps", "shop_store"]);
     reasons = tasks.map(({ reason }) => reason).join("; ");
-    return reasons.includes(storeWaits);
+    return reasons.includes(storeWaitReason);
   }).catch(() => undefined);
   return reasons;
 }
 
-async function claimUntouched(before: Before): Promise<void> {
-  await teller.claim("no container of a healthy node was touched", async () => {
-    const now = new Set([...(await survivingWeb()), ...(await seen(lab, SURVIVORS, "api"))].map(({ id }) => id));
+async function checkSurvivorsUntouched(before: StateBeforeCrash): Promise<void> {
+  await reporter.check("no container of a healthy node was touched", async () => {
+    const now = new Set(
+      [...(await survivingWeb()), ...(await runningContainers(lab, SURVIVORS, "api"))].map(({ id }) => id),
+    );
     const lost = [...before.survivors].filter((id) => !now.has(id));
     return {
       holds: lost.length === 0 && before.survivors.size > 0,
@@ -185,18 +199,22 @@ async function claimUntouched(before: Before): Promise<void> {
   });
 }
 
-async function powerVictimOn(before: Before): Promise<void> {
-  teller.act(`${VICTIM} comes back`);
-  await teller.step(`boots ${VICTIM}, and waits for the store`, async () => {
+async function powerVictimOn(before: StateBeforeCrash): Promise<void> {
+  reporter.section(`${VICTIM} comes back`);
+  await reporter.step(`boots ${VICTIM}, and waits for the store`, async () => {
     await lab.start(VICTIM);
     await lab.wait(VICTIM);
-    await waitUntil("the store runs", PATIENCE_MS, async () => (await storeThere()).length === 1);
+    await waitUntil("the store runs", WAIT_TIMEOUT_MS, async () => (await storeOnVictim()).length === 1);
   });
-  await teller.step("waits until each web is there once", () =>
-    waitUntil("web is complete", PATIENCE_MS, async () => (await seen(lab, HOSTS, "web")).length === WEB_REPLICAS),
+  await reporter.step("waits until each web is there once", () =>
+    waitUntil(
+      "web is complete",
+      WAIT_TIMEOUT_MS,
+      async () => (await runningContainers(lab, HOSTS, "web")).length === WEB_REPLICAS,
+    ),
   );
-  await teller.claim("the store goes on with its data", async () => {
-    const [task] = await seen(lab, SURVIVORS, "web");
+  await reporter.check("the store goes on with its data", async () => {
+    const [task] = await runningContainers(lab, SURVIVORS, "web");
     if (task === undefined) return { holds: false, detail: "no web runs" };
     let visits = 0;
     await waitUntil("the store answers", 15_000, async () => {
@@ -207,17 +225,17 @@ async function powerVictimOn(before: Before): Promise<void> {
   });
 }
 
-async function storeThere(): Promise<readonly Seen[]> {
-  return await seen(lab, [VICTIM], "store").catch(() => []);
+async function storeOnVictim(): Promise<readonly ShopContainer[]> {
+  return await runningContainers(lab, [VICTIM], "store").catch(() => []);
 }
 
-async function sayWhatNext(): Promise<void> {
-  teller.act("What runs where");
-  teller.say(await coordinator.must(["ps"]));
-  teller.act("Try it");
-  const [task] = await seen(lab, HOSTS, "web");
+async function printNextSteps(): Promise<void> {
+  reporter.section("What runs where");
+  reporter.print(await coordinator.must(["ps"]));
+  reporter.section("Try it");
+  const [task] = await runningContainers(lab, HOSTS, "web");
   const page = task === undefined ? "" : `  curl http://${lab.ip(task.host)}:8080/\n`;
-  teller.say(`  export DAVIT_HOST=${coordinator.environment["DAVIT_HOST"] ?? ""} ; alias davit=${BINARY}
+  reporter.print(`  export DAVIT_HOST=${coordinator.environment["DAVIT_HOST"] ?? ""} ; alias davit=${BINARY}
   davit node ls
   davit service scale shop_web=6
   davit service logs -f shop_web
@@ -227,7 +245,7 @@ ${page}  davit certificate authority > /tmp/shop-ca.pem
   npm run lab -- crash n1       # and: start n1, cut n3 all, heal, ssh n1
   npm run lab -- down           # takes the hosts down; npm run demo starts anew
 
-${teller.failed === 0 ? "All" : `${teller.passed} of ${teller.passed + teller.failed}`} claims were found true.`);
+${reporter.failed === 0 ? "All" : `${reporter.passed} of ${reporter.passed + reporter.failed}`} claims were found true.`);
 }
 
 let isEnding = false;
@@ -242,14 +260,14 @@ for (const signal of ["SIGINT", "SIGTERM"] as const)
 try {
   process.exitCode = await main();
 } catch (error) {
-  // an interrupt ends the program that was running first, and is heard here just after
+  // An interrupt ends the running child process first. Give the signal handler above time to run.
   await Bun.sleep(200);
   if (!isEnding) {
     console.error(`demo: ${error instanceof Error ? error.message : String(error)}`);
     console.error(`--- coordinator\n${coordinator.log.split("\n").slice(-30).join("\n")}`);
     if (once) {
       await cleanLab(lab);
-      console.log(`${teller.passed} passed, ${teller.failed + 1} failed, 0 skipped`);
+      console.log(`${reporter.passed} passed, ${reporter.failed + 1} failed, 0 skipped`);
     }
     process.exitCode = 1;
   }

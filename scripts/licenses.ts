@@ -1,4 +1,4 @@
-// The licenses of what is inside the binary: whoever passes it on has to pass them on too.
+// Collects the licenses of the software bundled in the binary. They must be included when the binary is redistributed.
 
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ const BUN = `davit is under the Apache License 2.0. Its binary contains Bun, whi
 libraries: https://bun.com/docs/project/license names them and says where their sources are. It also contains these packages.
 `;
 
-/** Of the packages that files came from, given as paths below `root`. */
+/** Renders the licenses of the packages that contain `files`. The paths are relative to `root`. */
 export async function renderLicenses(root: string, files: readonly string[]): Promise<string> {
   const folders = files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/.exec(file)?.[0] ?? "");
   const parts = [...new Set(folders)].filter((folder) => folder !== "").sort();

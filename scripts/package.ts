@@ -1,6 +1,6 @@
-// Makes dist/packages/: a Debian package and an archive for each platform, an npm package, and SHA256SUMS over all. Each has the agents for both
-// kinds of Linux hosts, because the coordinator uploads them to its nodes. The same sources give the same packages, byte for byte.
-// Usage: bun scripts/package.ts [--revision N], N of the Debian packages
+// Builds dist/packages/ reproducibly: Debian packages, an archive for each platform, an npm package and SHA256SUMS.
+// Each package contains the agents for both Linux architectures, because the coordinator uploads them to its nodes.
+// Usage: bun scripts/package.ts [--revision N], where N is the Debian revision.
 
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
@@ -30,7 +30,7 @@ async function main(): Promise<number> {
   }
   const build = [process.execPath, join(ROOT, "scripts", "build.ts")];
   if (Bun.spawnSync(build, { stdout: "inherit", stderr: "inherit" }).exitCode !== 0) return 1;
-  // what an earlier version or a killed run left is none of these packages
+  // Remove the leftovers of an earlier version or an aborted run.
   await rm(OUT, { recursive: true, force: true });
   await mkdir(OUT, { recursive: true });
   const sums = await writePackages(values.revision);
@@ -73,7 +73,10 @@ async function writePackages(revision: string): Promise<readonly string[]> {
   return sums;
 }
 
-/** A coordinator's own binary is the agent for hosts of its kind; it looks for the others beside it. */
+/**
+ * The coordinator uses its own binary as the agent for hosts of the same platform. It finds the other agents in the
+ * same folder.
+ */
 function programsFor(platform: string, binaries: Binaries): readonly Entry[] {
   const others = AGENTS.filter((agent) => agent.platform !== platform);
   return [
@@ -88,7 +91,7 @@ function program(path: string, platform: string, binaries: Binaries): Entry {
   return { kind: "file", path, content, isExecutable: true };
 }
 
-/** Gives its line for SHA256SUMS. */
+/** Writes a package and returns its line for SHA256SUMS. */
 async function write(name: string, content: Uint8Array): Promise<string> {
   await writeFile(join(OUT, name), content);
   console.log(`package: ${name}, ${(content.length / 1e6).toFixed(0)} MB`);

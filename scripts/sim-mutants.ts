@@ -1,5 +1,6 @@
-// Runs the simulator with each mutant put in, and says which invariant caught it and with which seed. Exit code 1 when one survives, or
-// when something is found without any. Usage: npm run sim:mutants [-- --seeds N] [--workers N] [--only words of a name]
+// Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. Exits with 1
+// if a mutant survives, or if the unmodified code violates an invariant. Usage: npm run sim:mutants [-- --seeds N]
+// [--workers N] [--only PART_OF_NAME]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -8,10 +9,10 @@ import type { Mutant } from "../test/sim/mutants/mutant.ts";
 import { readSweep } from "../test/sim/sweep.ts";
 
 const ROOT = join(import.meta.dirname, "..");
-/** A seed takes a second; one that takes so long spins, which is a way to be caught. */
-const STANDSTILL_MS = 90_000;
+/** A seed normally takes a second. One that takes this long is in an endless loop, and the mutant counts as caught. */
+const HANG_TIMEOUT_MS = 90_000;
 
-type Outcome = { readonly isCaught: boolean; readonly words: string };
+type Outcome = { readonly isCaught: boolean; readonly message: string };
 
 const { values } = parseArgs({
   options: {
@@ -21,7 +22,7 @@ const { values } = parseArgs({
   },
 });
 
-/** First seeds in which little but what triggers it happens, then any. */
+/** First runs seeds that are restricted to the mutant's triggers, then unrestricted seeds. */
 async function run(mutant: Mutant): Promise<Outcome> {
   const all = Number(values.seeds);
   const trigger = [
@@ -34,7 +35,7 @@ async function run(mutant: Mutant): Promise<Outcome> {
     const outcome = await simulate(mutant, ["--seeds", `${Math.ceil(all / rounds.length)}`, ...more]);
     if (outcome.isCaught) return outcome;
   }
-  return { isCaught: false, words: `survived ${all} seeds` };
+  return { isCaught: false, message: `survived ${all} seeds` };
 }
 
 async function simulate(mutant: Mutant | undefined, more: readonly string[]): Promise<Outcome> {
@@ -47,35 +48,35 @@ async function simulate(mutant: Mutant | undefined, more: readonly string[]): Pr
     stderr: "pipe",
   });
   const output = new Response(child.stdout).text();
-  const { lastSeed, errors } = await watch(child);
+  const { lastSeed, errors } = await watchProgress(child);
   await child.exited;
   if (errors.includes("does not fit")) throw new Error(/error: .*does not fit.*/.exec(errors)?.[0] ?? errors);
   if (child.signalCode !== null)
     return {
       isCaught: true,
-      words: `standstill with seed ${lastSeed}: it simulates nothing further within ${STANDSTILL_MS / 1_000} s`,
+      message: `standstill with seed ${lastSeed}: it simulates nothing further within ${HANG_TIMEOUT_MS / 1_000} s`,
     };
   const line = (await output).split("\n").find((one) => one.startsWith("{"));
   if (line === undefined) throw new Error(`${mutant?.name ?? "no mutant"}: ended without a word: ${errors}`);
   const [first] = readSweep(line).violations;
-  if (first === undefined) return { isCaught: false, words: "" };
-  // the first two say how many seeds
+  if (first === undefined) return { isCaught: false, message: "" };
+  // Skip the first two arguments, `--seeds N`.
   const how = ["--seed", first.seed, ...more.slice(2)].join(" ");
-  return { isCaught: true, words: `${first.invariant} with ${how}: ${first.sentence}` };
+  return { isCaught: true, message: `${first.invariant} with ${how}: ${first.sentence}` };
 }
 
-/** Reads which seed a run has come to, and ends a run that comes to no other. */
-async function watch(child: {
+/** Reads the current seed from the child's progress output, and kills the child if it stops making progress. */
+async function watchProgress(child: {
   readonly stderr: ReadableStream<Uint8Array>;
   kill(): void;
 }): Promise<{ lastSeed: string; errors: string }> {
   const decoder = new TextDecoder();
   let errors = "";
-  let timer = setTimeout(() => child.kill(), STANDSTILL_MS);
+  let timer = setTimeout(() => child.kill(), HANG_TIMEOUT_MS);
   for await (const bytes of child.stderr) {
     errors += decoder.decode(bytes, { stream: true });
     clearTimeout(timer);
-    timer = setTimeout(() => child.kill(), STANDSTILL_MS);
+    timer = setTimeout(() => child.kill(), HANG_TIMEOUT_MS);
   }
   clearTimeout(timer);
   const seeds = [...errors.matchAll(/^seed (\d+)$/gm)];
@@ -86,7 +87,7 @@ async function main(): Promise<number> {
   const startedMs = performance.now();
   const sound = await simulate(undefined, ["--seeds", "20"]);
   if (sound.isCaught) {
-    console.log(`the simulator finds something without any mutant: ${sound.words}`);
+    console.log(`the simulator finds something without any mutant: ${sound.message}`);
     return 1;
   }
   const chosen = MUTANTS.filter(({ name }) => name.includes(values.only));
@@ -95,7 +96,7 @@ async function main(): Promise<number> {
   const work = async (): Promise<void> => {
     for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
       const begunMs = performance.now();
-      const { isCaught, words } = await run(mutant);
+      const { isCaught, message: words } = await run(mutant);
       if (!isCaught) survivors.push(mutant.name);
       const seconds = ((performance.now() - begunMs) / 1_000).toFixed(1);
       const text = words.replaceAll(/\s+/g, " ").slice(0, 200);

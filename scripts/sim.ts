@@ -1,15 +1,27 @@
-// Runs seeds of the simulator and says what they found. Exit code 1 when an invariant was violated, 2 when it was asked wrongly.
-// Usage: npm run sim -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N] [--stop] [--progress]
-// --seed alone runs that one; with --seeds it is the first.
+// Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
+// with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
+// -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
+// [--stop] [--progress]
 
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
 import { FAULTS } from "../test/sim/story/faults.ts";
-import { addSeed, addSweep, emptySweep, readSweep, renderFound, renderMatrix, renderSweep } from "../test/sim/sweep.ts";
+import {
+  addSeed,
+  addSweep,
+  emptySweep,
+  readSweep,
+  renderViolation,
+  renderMatrix,
+  renderSweep,
+} from "../test/sim/sweep.ts";
 import type { Sweep } from "../test/sim/sweep.ts";
 
 const DEFAULT_SEEDS = 100;
-/** A worker's process takes so many seeds, then another takes over: memory stays small, and the last ones end together. */
+/**
+ * Each worker process runs this many seeds and is then replaced. This limits memory use and lets all workers finish at
+ * about the same time.
+ */
 const SEEDS_PER_PROCESS = 50;
 
 const { values } = parseArgs({
@@ -28,7 +40,7 @@ const { values } = parseArgs({
   },
 });
 
-function whole(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
+function integerOption(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
   const value = Number(values[name]);
   if (Number.isInteger(value) && value >= least) return value;
   console.error(`sim: --${name} must be a whole number from ${least}, not "${values[name]}"`);
@@ -39,14 +51,14 @@ function optionsOf(seed: number): RunOptions {
   return {
     seed,
     isTraced: values.trace,
-    ...(values.storm === undefined ? {} : { stormMs: whole("storm", 1) * 1_000 }),
-    ...(values.nodes === undefined ? {} : { nodes: whole("nodes", 1) }),
-    ...(values.jobs === undefined ? {} : { jobs: whole("jobs", 0) }),
-    ...(values.faults === undefined ? {} : { faults: faultsOf(values.faults) }),
+    ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
+    ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
+    ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
+    ...(values.faults === undefined ? {} : { faults: parseFaults(values.faults) }),
   };
 }
 
-function faultsOf(text: string): readonly string[] {
+function parseFaults(text: string): readonly string[] {
   const names = text.split(",");
   const unknown = names.find((name) => !FAULTS.some((fault) => fault.name === name));
   if (unknown === undefined) return names;
@@ -54,16 +66,17 @@ function faultsOf(text: string): readonly string[] {
   process.exit(2);
 }
 
-/** One seed, with all that happened in it if asked for. */
+/** Runs one seed, and prints its full trace if requested. */
 function replay(seed: number): number {
   const { violation, lines, hash, nodes, faults } = runSeed(optionsOf(seed));
   if (values.trace) for (const line of lines) console.log(line);
-  if (violation !== undefined) console.log(renderFound({ seed, ...violation, nodes, faults, lines: lines.slice(-30) }));
+  if (violation !== undefined)
+    console.log(renderViolation({ seed, ...violation, nodes, faults, lines: lines.slice(-30) }));
   console.log(`hash ${hash}`);
   return violation === undefined ? 0 : 1;
 }
 
-function sweepHere(first: number, count: number): Sweep {
+function sweepInThisProcess(first: number, count: number): Sweep {
   const sweep = emptySweep();
   for (let seed = first; seed < first + count; seed++) {
     if (values.progress) console.error(`seed ${seed}`);
@@ -80,10 +93,10 @@ async function sweepInProcesses(first: number, count: number, workers: number): 
     while (next < first + count && !(values.stop && sweep.violations.length > 0)) {
       const from = next;
       next = Math.min(from + SEEDS_PER_PROCESS, first + count);
-      const part = await sweepThere(from, next - from);
+      const part = await sweepInChildProcess(from, next - from);
       addSweep(sweep, part);
       if (!values.progress) continue;
-      // what was found need not be waited for until the last seed has run
+      // Print violations immediately instead of after the last seed.
       for (const { seed, invariant, sentence } of part.violations)
         console.error(`seed ${seed} violates ${invariant}: ${sentence}`);
       console.error(`${sweep.seeds} of ${count} seeds, ${sweep.violations.length} violations`);
@@ -94,7 +107,7 @@ async function sweepInProcesses(first: number, count: number, workers: number): 
   return sweep;
 }
 
-async function sweepThere(first: number, count: number): Promise<Sweep> {
+async function sweepInChildProcess(first: number, count: number): Promise<Sweep> {
   const passed = (["storm", "nodes", "faults", "jobs"] as const).flatMap((name) =>
     values[name] === undefined ? [] : [`--${name}`, values[name]],
   );
@@ -108,17 +121,17 @@ async function sweepThere(first: number, count: number): Promise<Sweep> {
 }
 
 async function main(): Promise<number> {
-  if (values.seed !== undefined && values.seeds === undefined && !values.json) return replay(whole("seed", 0));
-  const first = values.seed === undefined ? 1 : whole("seed", 0);
+  if (values.seed !== undefined && values.seeds === undefined && !values.json) return replay(integerOption("seed", 0));
+  const first = values.seed === undefined ? 1 : integerOption("seed", 0);
   const isOne = values.seed !== undefined && values.seeds === undefined;
-  const count = values.seeds === undefined ? (isOne ? 1 : DEFAULT_SEEDS) : whole("seeds", 1);
-  const workers = whole("workers", 1);
+  const count = values.seeds === undefined ? (isOne ? 1 : DEFAULT_SEEDS) : integerOption("seeds", 1);
+  const workers = integerOption("workers", 1);
   const startedMs = performance.now();
-  const sweep = workers === 1 ? sweepHere(first, count) : await sweepInProcesses(first, count, workers);
+  const sweep = workers === 1 ? sweepInThisProcess(first, count) : await sweepInProcesses(first, count, workers);
   if (values.json) console.log(renderSweep(sweep));
   else {
     const seconds = (performance.now() - startedMs) / 1_000;
-    for (const found of sweep.violations) console.log(`${renderFound(found)}\n`);
+    for (const found of sweep.violations) console.log(`${renderViolation(found)}\n`);
     console.log(renderMatrix(sweep.matrix));
     const speed = Math.round(sweep.simulatedMs / 1_000 / seconds);
     console.log(

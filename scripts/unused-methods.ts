@@ -1,6 +1,6 @@
-// Lists the methods and getters of classes and interfaces in src/ and workers/ that no code there uses: at most tests call them. knip finds
-// unused exports, but no members. A method that tests must have is marked with @internal in its comment, as for knip. Exit code 1 if there are any.
-// Usage: bun scripts/unused-methods.ts [PROJECT_FOLDER]
+// Lists the methods and getters in src/ and workers/ that are unused or used only by tests, and exits with 1 if there
+// are any. knip finds unused exports but not unused members. As for knip, mark a method that tests need with @internal
+// in its comment. Usage: bun scripts/unused-methods.ts [PROJECT_FOLDER]
 
 import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
@@ -13,9 +13,12 @@ type Member = { readonly path: string; readonly name: string; readonly isGetter:
 const CONFIGS = ["tsconfig.json", "src/dashboard/page/tsconfig.json"];
 
 const members: Member[] = [];
-/** Members that are used through their own class, by `keyOf`. */
+/** Members that are used through their own class, keyed by `keyOf`. */
 const usedDirectly = new Set<string>();
-/** Names that are used through an interface or object type. Any class may implement them, also without saying so. */
+/**
+ * Names that are used through an interface or object type. Any class may implement them, even without an `implements`
+ * clause.
+ */
 const usedNames = { called: new Set<string>(), read: new Set<string>() };
 
 const root = resolve(process.argv[2] ?? join(import.meta.dirname, ".."));
@@ -48,7 +51,8 @@ async function scan({ program, checker }: Project, path: string): Promise<void> 
     if (name !== undefined && !isInternal(node))
       members.push({ path, name, isGetter: is.isGetAccessorDeclaration(node) });
     const key = is.isBindingElement(node) ? (node.propertyName ?? node.name) : undefined;
-    if (key !== undefined && is.isIdentifier(key) && is.isObjectBindingPattern(node.parent)) noteName(key.text, true);
+    if (key !== undefined && is.isIdentifier(key) && is.isObjectBindingPattern(node.parent))
+      recordUsedName(key.text, true);
   }
   const accesses = nodes.filter((node) => is.isPropertyAccessExpression(node));
   const symbols = await checker.getSymbolAtLocation(accesses.map(({ name }) => name));
@@ -58,12 +62,12 @@ async function scan({ program, checker }: Project, path: string): Promise<void> 
     for (const { kind, path: declaredIn } of symbols[at]?.declarations ?? []) {
       if (kind === SyntaxKind.MethodDeclaration || kind === SyntaxKind.GetAccessor)
         usedDirectly.add(keyOf(declaredIn, name));
-      else noteName(name, isCalled || kind === SyntaxKind.MethodSignature);
+      else recordUsedName(name, isCalled || kind === SyntaxKind.MethodSignature);
     }
   }
 }
 
-function noteName(name: string, mayBeMethod: boolean): void {
+function recordUsedName(name: string, mayBeMethod: boolean): void {
   usedNames.read.add(name);
   if (mayBeMethod) usedNames.called.add(name);
 }

@@ -4,7 +4,7 @@
 import process from "node:process";
 
 /** The coordinator code that the CLI needs, loaded on demand. */
-const ofCoordinator = {
+const coordinatorLoaders = {
   restorer: async () => (await import("./coordinator/main.ts")).createDataRestorer(),
   helpOfUp: async () => (await import("./coordinator/options.ts")).UP_HELP,
 };
@@ -15,7 +15,7 @@ async function main(argv: readonly string[]): Promise<number> {
       const { runCoordinator } = await import("./coordinator/main.ts");
       return await runCoordinator(argv.slice(1), async (node, dataDir) => {
         const { runRestore } = await import("./cli/main.ts");
-        return await runRestore(node, dataDir, ofCoordinator);
+        return await runRestore(node, dataDir, coordinatorLoaders);
       });
     }
     case "agent": {
@@ -28,7 +28,7 @@ async function main(argv: readonly string[]): Promise<number> {
     }
     default: {
       const { runCli } = await import("./cli/main.ts");
-      return await runCli(argv, ofCoordinator);
+      return await runCli(argv, coordinatorLoaders);
     }
   }
 }

@@ -6,7 +6,7 @@ import { WORLDS } from "./fakes/world-model.ts";
 
 afterEach(() => {
   for (const world of WORLDS.splice(0)) {
-    world.rest();
+    world.planUntilIdle();
     expect(world.plan(), "planning again changes nothing").toEqual([]);
   }
 });

@@ -149,7 +149,7 @@ describe("oxlint", () => {
 
   beforeAll(() => {
     for (const [module, other] of forbidden) {
-      if (other === "main" || isHeldByTidyOnly(module, other)) continue;
+      if (other === "main" || isEnforcedByTidyOnly(module, other)) continue;
       const path = plantedIn(module).replace("planted", `planted-${other.replaceAll("/", "-")}`);
       imports[path] = importOf(path, other);
     }
@@ -195,7 +195,7 @@ describe("oxlint", () => {
  * Whether an import rule is too fine-grained for oxlint's patterns: it separates modules in one folder, or allows an
  * import only in certain files.
  */
-function isHeldByTidyOnly(module: string, other: string): boolean {
+function isEnforcedByTidyOnly(module: string, other: string): boolean {
   return (
     other === "system" ||
     other === "contract" ||

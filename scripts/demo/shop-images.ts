@@ -1,4 +1,5 @@
-// Builds the shop's lab images from what this machine has, a static busybox and a few shell scripts, and pushes them to the lab's registry.
+// Builds the images of the example shop from a local static busybox and a few shell scripts, and pushes them to the
+// lab's registry.
 
 import { chmod, copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -9,14 +10,14 @@ const SOURCE = join(import.meta.dirname, "..", "..", "examples", "shop", "lab");
 const APPLETS = ["sh", "httpd", "wget", "hostname", "cat", "kill", "sync", "timeout", "wc"];
 const ROLES = { web: 8080, api: 8080, store: 6379 } as const;
 
-/** Pushes shop-web, shop-api and shop-store with a version as their tag; returns the images' names. */
+/** Pushes shop-web, shop-api and shop-store, tagged with the version. Returns the image names. */
 export async function pushShopImages(lab: Lab, version: string): Promise<readonly string[]> {
   const pushed: string[] = [];
   for (const [role, port] of Object.entries(ROLES)) {
     const name = `shop-${role}:${version}`;
     const folder = await mkdtemp(join(tmpdir(), "davit-shop-"));
     try {
-      await layOut(folder, role);
+      await writeRootFs(folder, role);
       const env = [`SHOP_ROLE=${role}`, `SHOP_VERSION=${version}`, `PORT=${port}`];
       await lab.pushImage(name, folder, ["/bin/serve"], env);
     } finally {
@@ -27,8 +28,8 @@ export async function pushShopImages(lab: Lab, version: string): Promise<readonl
   return pushed;
 }
 
-/** The files of one image. */
-async function layOut(folder: string, role: string): Promise<void> {
+/** Writes the root file system of one image. */
+async function writeRootFs(folder: string, role: string): Promise<void> {
   for (const part of ["bin", "etc", "tmp", "data", "www/cgi-bin"]) await mkdir(join(folder, part), { recursive: true });
   await chmod(folder, 0o755);
   const busybox = Bun.which("busybox");

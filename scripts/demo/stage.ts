@@ -1,4 +1,5 @@
-// Where the demo plays: its lab, its coordinator, and the shop as its engines and its visitors see it, never as davit says.
+// Creates the demo's lab and coordinator, and inspects the shop through the Docker engines and HTTP, independently of
+// davit's own status.
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,19 +11,23 @@ export const SHOP = join(import.meta.dirname, "..", "..", "examples", "shop");
 export const WEB_PORT = 8080;
 export const SHOP_HOST = "shop.internal";
 
-export type Stage = { readonly lab: Lab; readonly coordinator: CoordinatorProcess };
+export type DemoEnvironment = { readonly lab: Lab; readonly coordinator: CoordinatorProcess };
 
-export function createStage(): Stage {
+export function createDemoEnvironment(): DemoEnvironment {
   const lab = new Lab(placeFrom(process.env, DEMO_PLACE));
-  // "data-" makes it part of the lab: whoever cleans the lab ends it
+  // The prefix "data-" marks it as part of the lab, so cleaning the lab also stops this coordinator.
   return { lab, coordinator: new CoordinatorProcess(join(lab.directory, "data-demo")) };
 }
 
-/** A container of the shop on a host, as that host's engine lists it. */
-export type Seen = { readonly host: string; readonly id: string; readonly container: EngineContainer };
+/** A container of the shop, as listed by its host's engine. */
+export type ShopContainer = { readonly host: string; readonly id: string; readonly container: EngineContainer };
 
-/** Running containers of a service of the shop on these hosts. */
-export async function seen(lab: Lab, hosts: readonly string[], service: string): Promise<readonly Seen[]> {
+/** Lists the running containers of one shop service on these hosts. */
+export async function runningContainers(
+  lab: Lab,
+  hosts: readonly string[],
+  service: string,
+): Promise<readonly ShopContainer[]> {
   const lists = await Promise.all(
     hosts.map(async (host) => {
       const containers = await lab.containers(host, `davit.service=shop_${service}`);
@@ -34,8 +39,8 @@ export async function seen(lab: Lab, hosts: readonly string[], service: string):
   return lists.flat();
 }
 
-/** "n1: 2, n3: 2" */
-export function perHost(containers: readonly Seen[]): string {
+/** Formats the number of containers per host, such as "n1: 2, n3: 2". */
+export function formatCountsPerHost(containers: readonly ShopContainer[]): string {
   const counts = new Map<string, number>();
   for (const { host } of containers) counts.set(host, (counts.get(host) ?? 0) + 1);
   const parts = [...counts].map(([host, count]) => `${host}: ${count}`);
@@ -44,8 +49,11 @@ export function perHost(containers: readonly Seen[]): string {
 
 export type Page = { readonly url: string; readonly text: string };
 
-/** Fetches the page of one task of web at its own address, from its host, with a nonce of its own, and checks that the answer is for it. */
-export async function fetchPage(lab: Lab, task: Seen): Promise<Page> {
+/**
+ * Fetches the page of one web task from its host, at the container's address. Uses a nonce to verify that this task
+ * answered this request.
+ */
+export async function fetchPage(lab: Lab, task: ShopContainer): Promise<Page> {
   const address = task.container.NetworkSettings.Networks["davit0"]?.IPAddress;
   if (address === undefined) throw new Error(`${task.id.slice(0, 12)} on ${task.host} has no address`);
   const nonce = crypto.randomUUID();
@@ -56,9 +64,12 @@ export async function fetchPage(lab: Lab, task: Seen): Promise<Page> {
   return { url, text };
 }
 
-/** The page as a visitor's browser has it who trusts the cluster's authority and was led to this node by the shop's name. */
-export async function visit(stage: Stage, host: string): Promise<Page> {
-  const { lab, coordinator } = stage;
+/**
+ * Fetches the page over HTTPS through this node, like a browser that trusts the cluster's CA and resolves the shop's
+ * name to the node.
+ */
+export async function fetchThroughIngress(demo: DemoEnvironment, host: string): Promise<Page> {
+  const { lab, coordinator } = demo;
   const authority = join(lab.directory, "authority.pem");
   await writeFile(authority, await coordinator.must(["certificate", "authority"]));
   const url = `https://${SHOP_HOST}/?${crypto.randomUUID()}`;
@@ -67,7 +78,7 @@ export async function visit(stage: Stage, host: string): Promise<Page> {
   return { url, text };
 }
 
-/** How often the store says it was visited. */
+/** Returns the store's visit count from the page. */
 export function visitsOf(page: Page): number {
   const visits = /^store: .* visits=(\d+)$/m.exec(page.text)?.[1];
   if (visits === undefined) throw new Error(`the store did not answer: ${page.text}`);

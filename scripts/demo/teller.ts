@@ -1,10 +1,11 @@
-// Says what the demo does: each step with its time, each claim with whether it was found true. Keeps the count.
+// Prints the demo's progress: each step with its duration, and each check with its result. Counts passed and failed
+// checks.
 
 import { styleText } from "node:util";
 
-export type Claim = { readonly holds: boolean; readonly detail?: string };
+export type CheckResult = { readonly holds: boolean; readonly detail?: string };
 
-export class Teller {
+export class Reporter {
   readonly #startedMs = performance.now();
   #passed = 0;
   #failed = 0;
@@ -17,39 +18,42 @@ export class Teller {
     return this.#failed;
   }
 
-  say(text: string): void {
+  print(text: string): void {
     console.log(text);
   }
 
-  act(title: string): void {
+  section(title: string): void {
     console.log(`\n${styleText("bold", title)}`);
   }
 
-  /** Does a step and says how long it took. */
+  /** Runs a step and prints how long it took. */
   async step<Value>(what: string, work: () => Promise<Value>): Promise<Value> {
     const started = performance.now();
-    console.log(`${this.#clock()} ${what} …`);
+    console.log(`${this.#timestamp()} ${what} …`);
     const value = await work();
-    console.log(`${this.#clock()} ${what}: ${seconds(performance.now() - started)}`);
+    console.log(`${this.#timestamp()} ${what}: ${seconds(performance.now() - started)}`);
     return value;
   }
 
-  /** Prints a claim with what was seen. One that is not true does not end the demo: the rest is worth seeing. */
-  async claim(sentence: string, look: () => Promise<Claim>): Promise<void> {
-    const { holds, detail } = await look().catch((error: unknown): Claim => ({ holds: false, detail: String(error) }));
+  /** Runs a check and prints its result. A failed check does not abort the demo. */
+  async check(sentence: string, evaluate: () => Promise<CheckResult>): Promise<void> {
+    const { holds, detail } = await evaluate().catch((error: unknown): CheckResult => ({
+      holds: false,
+      detail: String(error),
+    }));
     if (holds) this.#passed++;
     else this.#failed++;
     const mark = holds ? styleText("green", "✓") : styleText("red", "✗");
-    console.log(`${this.#clock()}   ${mark} ${sentence}${detail === undefined ? "" : ` (${detail})`}`);
+    console.log(`${this.#timestamp()}   ${mark} ${sentence}${detail === undefined ? "" : ` (${detail})`}`);
   }
 
-  /** Passes on what a program says, indented. */
-  passOn = (text: string): void => {
+  /** Prints the output of a child process, indented. */
+  printOutput = (text: string): void => {
     const lines = text.split("\n").filter((line) => line.trim() !== "");
     for (const line of lines) console.log(`           ${styleText("dim", line)}`);
   };
 
-  #clock(): string {
+  #timestamp(): string {
     return styleText("dim", `[${seconds(performance.now() - this.#startedMs).padStart(7)}]`);
   }
 }

@@ -1,5 +1,5 @@
-// Archives written by plain code, so that packages need no other tool and are the same bytes for the same contents: tar (POSIX ustar) and ar.
-// A gzip file may have several members: each large file is compressed once, however many packages it is in.
+// Writes tar (POSIX ustar) and ar archives reproducibly and without external tools. Each large file is compressed once
+// as a separate gzip member, which all packages that contain the file reuse.
 
 export type Entry =
   | { readonly kind: "file"; readonly path: string; readonly content: Uint8Array; readonly isExecutable?: boolean }
@@ -8,22 +8,22 @@ export type Entry =
 
 type Level = 1 | 6 | 9;
 
-/** The time that npm gives all files. */
-export const TIME_S = 499_162_500;
+/** The fixed modification time that npm sets on all files. */
+export const MTIME_S = 499_162_500;
 const BLOCK = 512;
-/** Smaller files are compressed together with what stands around them. */
+/** Smaller files are compressed together with the adjacent entries. */
 const LARGE_BYTES = 1_048_576;
 
 export class Packer {
   readonly #compressed = new Map<Uint8Array, Uint8Array>();
   readonly #level: Level;
 
-  /** Level 1 is for packages that only this machine sees. */
+  /** Level 1 is for packages that never leave this machine. */
   constructor(level: Level = 6) {
     this.#level = level;
   }
 
-  /** `.tar.gz`. Paths have at most 100 characters. */
+  /** Returns a `.tar.gz` archive. Paths are limited to 100 characters. */
   tarGz(entries: readonly Entry[]): Uint8Array {
     const parts: Uint8Array[] = [];
     let small: Uint8Array[] = [];
@@ -37,9 +37,9 @@ export class Packer {
       if (entry.content.length < LARGE_BYTES) small.push(entry.content);
       else {
         flush();
-        parts.push(this.#large(entry.content));
+        parts.push(this.#compressCached(entry.content));
       }
-      // files end at whole blocks
+      // Pad the file to a whole block.
       small.push(new Uint8Array((BLOCK - (entry.content.length % BLOCK)) % BLOCK));
     }
     small.push(new Uint8Array(2 * BLOCK));
@@ -47,7 +47,7 @@ export class Packer {
     return Buffer.concat(parts);
   }
 
-  #large(content: Uint8Array): Uint8Array {
+  #compressCached(content: Uint8Array): Uint8Array {
     const known = this.#compressed.get(content) ?? gzip(content, this.#level);
     this.#compressed.set(content, known);
     return known;
@@ -71,7 +71,7 @@ function header(entry: Entry): Uint8Array {
   number(0, 108, 8);
   number(0, 116, 8);
   number(entry.kind === "file" ? entry.content.length : 0, 124, 12);
-  number(TIME_S, 136, 12);
+  number(MTIME_S, 136, 12);
   // the checksum counts its own field as spaces
   put(" ".repeat(8), 148, 8);
   put({ file: "0", link: "2", directory: "5" }[entry.kind], 156, 1);
@@ -83,11 +83,11 @@ function header(entry: Entry): Uint8Array {
   return block;
 }
 
-/** The format around a Debian package's parts: deb(5). */
+/** Writes an ar archive, the outer format of a Debian package. See deb(5). */
 export function ar(members: readonly (readonly [name: string, content: Uint8Array])[]): Uint8Array {
   const parts: Uint8Array[] = [Buffer.from("!<arch>\n")];
   for (const [name, content] of members) {
-    const fields = [name.padEnd(16), String(TIME_S).padEnd(12), "0".padEnd(6), "0".padEnd(6), "100644".padEnd(8)];
+    const fields = [name.padEnd(16), String(MTIME_S).padEnd(12), "0".padEnd(6), "0".padEnd(6), "100644".padEnd(8)];
     parts.push(Buffer.from(`${fields.join("")}${String(content.length).padEnd(10)}\`\n`), content);
     if (content.length % 2 === 1) parts.push(Buffer.from("\n"));
   }

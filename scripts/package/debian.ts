@@ -1,19 +1,19 @@
-// A Debian package: the binaries in /usr/lib/davit, the command in /usr/bin, and the coordinator as a service. The scripts that dpkg runs are
-// in the folder debian/.
+// Builds a Debian package with the binaries in /usr/lib/davit, the command in /usr/bin, and a systemd unit for the
+// coordinator. The maintainer scripts are in the folder debian/.
 
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import packageJson from "../../package.json" with { type: "json" };
-import { COMPLETIONS } from "../../src/cli/system/completion.ts";
+import { COMPLETION_SCRIPTS } from "../../src/cli/system/completion.ts";
 import { PACKAGED_BINARY, renderUnit, UNIT_NAME } from "../../src/cli/system/unit.ts";
-import { ar, type Entry, gzip, type Packer, TIME_S } from "./archive.ts";
+import { ar, type Entry, gzip, type Packer, MTIME_S } from "./archive.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const SCRIPTS = ["preinst", "postinst", "prerm", "postrm"];
 const MAINTAINER = "davit maintainers <maintainers@davit.invalid>";
-/** Where each shell looks for what completes words. */
-const COMPLETION_FILES: readonly (readonly [keyof typeof COMPLETIONS, string])[] = [
+/** The path of the completion script for each shell. */
+const COMPLETION_FILES: readonly (readonly [keyof typeof COMPLETION_SCRIPTS, string])[] = [
   ["bash", "usr/share/bash-completion/completions/davit"],
   ["fish", "usr/share/fish/vendor_completions.d/davit.fish"],
   ["zsh", "usr/share/zsh/vendor-completions/_davit"],
@@ -24,12 +24,12 @@ const COMMON_LICENSES = `The texts of the Apache License 2.0 and of the LGPL are
 `;
 
 export type DebianInput = {
-  /** With the package's own revision: 1.2.3-1. */
+  /** Includes the Debian revision, such as 1.2.3-1. */
   readonly version: string;
   readonly architecture: "amd64" | "arm64";
-  /** `davit`, and the agents for other machines beside it. */
+  /** `davit` and the agents for other architectures. */
   readonly binaries: readonly Entry[];
-  /** Of what is in the binaries. */
+  /** The licenses of the bundled software. */
   readonly licenses: Uint8Array;
 };
 
@@ -41,7 +41,7 @@ export async function debianPackage(input: DebianInput, packer: Packer): Promise
   const scripts = SCRIPTS.map(async (name) => ({ ...file(name, await read(`debian/${name}`)), isExecutable: true }));
   const control = [
     file("control", renderControl(input, files)),
-    file("md5sums", files.flatMap(sumOf).join("")),
+    file("md5sums", files.flatMap(md5Line).join("")),
     ...(await Promise.all(scripts)),
   ];
   return ar([
@@ -61,7 +61,7 @@ async function otherFiles({ version, licenses }: DebianInput): Promise<readonly 
     file(`${docs}/copyright`, Buffer.concat([Buffer.from(COMMON_LICENSES), licenses])),
     file(`${docs}/changelog.gz`, gzip(await readFile(join(ROOT, "CHANGELOG.md")), 9)),
     file(`${docs}/changelog.Debian.gz`, gzip(Buffer.from(renderChangelog(version)), 9)),
-    ...COMPLETION_FILES.map(([shell, path]) => file(path, `${COMPLETIONS[shell]}\n`)),
+    ...COMPLETION_FILES.map(([shell, path]) => file(path, `${COMPLETION_SCRIPTS[shell]}\n`)),
   ];
 }
 
@@ -73,7 +73,7 @@ function file(path: string, content: Uint8Array | string) {
   return { kind: "file", path, content: typeof content === "string" ? Buffer.from(content) : content } as const;
 }
 
-/** dpkg knows only the folders that the archive names. */
+/** Adds entries for all parent folders, because dpkg only tracks folders that the archive lists. */
 function withFolders(entries: readonly Entry[]): readonly Entry[] {
   const folders = new Set<string>();
   for (const { path } of entries)
@@ -89,11 +89,11 @@ function byPath(a: Entry, b: Entry): number {
   return a.path < b.path ? -1 : 1;
 }
 
-function sumOf(entry: Entry): readonly string[] {
+function md5Line(entry: Entry): readonly string[] {
   return entry.kind === "file" ? [`${createHash("md5").update(entry.content).digest("hex")}  ${entry.path}\n`] : [];
 }
 
-/** deb-control(5). */
+/** Renders the control file. See deb-control(5). */
 function renderControl({ version, architecture }: DebianInput, files: readonly Entry[]): string {
   const bytes = files.reduce((sum, entry) => sum + (entry.kind === "file" ? entry.content.length : 0), 0);
   return `Package: davit
@@ -113,7 +113,7 @@ Description: ${packageJson.description.replace(/^R/, "r")}
 }
 
 function renderChangelog(version: string): string {
-  const date = new Date(TIME_S * 1000).toUTCString().replace("GMT", "+0000");
+  const date = new Date(MTIME_S * 1000).toUTCString().replace("GMT", "+0000");
   return `davit (${version}) stable; urgency=medium
 
   * changelog.gz beside this file says what changed.

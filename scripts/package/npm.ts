@@ -1,4 +1,5 @@
-// The npm package: the binaries and the small program that starts the right one. Nothing is to be built, and no script is to be run.
+// Builds the npm package from the binaries and a small launcher that starts the right one. Installing it needs no build
+// step and runs no scripts.
 
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,7 +8,7 @@ import type { Entry, Packer } from "./archive.ts";
 
 const BIN = packageJson.bin.davit;
 
-/** `binaries` are called as in dist/, and `texts` lie beside the manifest. */
+/** `binaries` have the same names as in dist/. `texts` are placed next to package.json. */
 export async function npmPackage(
   binaries: readonly Entry[],
   texts: readonly Entry[],

@@ -8,21 +8,21 @@ import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
 import type { LogQuery } from "./log-stream.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 
 /**
  * Buffer limit for slow clients, the same as for task logs: nodes read logs from disk faster than a client may receive
  * them.
  */
-const MAX_WAITING_BYTES = 16 * 1024 * 1024;
+const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
 
 /** Returns the access log of one service as a stream of server-sent events. */
-export function accessLogStream(parts: Parts, actor: Actor, service: Service, query: LogQuery): Response {
-  return eventStream(parts, actor, (sink) => read(parts, actor, sink, service, query), MAX_WAITING_BYTES);
+export function accessLogStream(deps: ApiDependencies, actor: Actor, service: Service, query: LogQuery): Response {
+  return eventStream(deps, actor, (sink) => sendAccessLog(deps, actor, sink, service, query), MAX_BUFFERED_BYTES);
 }
 
-async function read(
-  { backend, nodeStreams }: Parts,
+async function sendAccessLog(
+  { backend, nodeStreamLimits }: ApiDependencies,
   actor: Actor,
   sink: EventSink,
   service: Service,
@@ -42,16 +42,16 @@ async function read(
   const options = { follow, ...(tail === undefined ? {} : { tail }), ...(since === undefined ? {} : { since }) };
   const send = (node: Node, { at, text, stream }: TaskLogLine): void =>
     sink.send("log", { task: service.name, node: node.name, stream, at, text });
-  const found: { readonly node: Node; readonly line: TaskLogLine }[] = [];
+  const collected: { readonly node: Node; readonly line: TaskLogLine }[] = [];
   await Promise.all(
     [...state.node.values()].map(async (node) => {
       const onLine = (line: TaskLogLine): void => {
         if (follow) send(node, line);
-        else found.push({ node, line });
+        else collected.push({ node, line });
       };
       let release = (): void => undefined;
       try {
-        release = nodeStreams.take(actor, node);
+        release = nodeStreamLimits.acquire(actor, node);
         await backend.accessLog(node.id, service.name, options, onLine, sink.signal);
       } catch (error) {
         sink.send("note", { message: `${node.name}: no log: ${reasonOf(error)}` });
@@ -60,7 +60,7 @@ async function read(
       }
     }),
   );
-  const sorted = found.toSorted((a, b) => (a.line.at < b.line.at ? -1 : 1));
-  const last = tail === undefined ? sorted : sorted.slice(Math.max(0, sorted.length - tail));
-  for (const { node, line } of last) send(node, line);
+  const sorted = collected.toSorted((a, b) => (a.line.at < b.line.at ? -1 : 1));
+  const lastLines = tail === undefined ? sorted : sorted.slice(Math.max(0, sorted.length - tail));
+  for (const { node, line } of lastLines) send(node, line);
 }

@@ -3,7 +3,7 @@
 import { issueUserToken } from "../auth/user-tokens.ts";
 import type { CommandContext } from "../core/commands/command.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { putRegistryLogin, registryHost, removeRegistryLogin } from "../core/commands/registries.ts";
+import { putRegistryLogin, parseRegistryHost, removeRegistryLogin } from "../core/commands/registries.ts";
 import { createToken, resolveToken, revokeToken } from "../core/commands/tokens.ts";
 import type { UserToken } from "../core/model/records.ts";
 import type { RegistryView, TokenView } from "../contract/access.ts";
@@ -11,38 +11,38 @@ import type { RegistryLogin } from "../core/model/registry-login.ts";
 import type { State } from "../core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type * as contract from "../contract/access.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 
-export function accessHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend, options } = parts;
-  const view = (token: UserToken): TokenView => tokenView(token, backend.tokenLastUsedMs(token.id));
+export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend, options } = deps;
+  const toView = (token: UserToken): TokenView => tokenView(token, backend.tokenLastUsedMs(token.id));
 
-  const findLogin = (host: string) => (state: State) => state.registryLogin.get(registryHost(host));
+  const findLogin = (host: string) => (state: State) => state.registryLogin.get(parseRegistryHost(host));
 
   return {
     "GET /v1/tokens": () =>
-      [...backend.world().state.userToken.values()].map(view).sort((a, b) => (a.createdAt < b.createdAt ? -1 : 1)),
+      [...backend.world().state.userToken.values()].map(toView).sort((a, b) => (a.createdAt < b.createdAt ? -1 : 1)),
     "POST /v1/tokens": async ({ body, actor }) => {
-      const { result } = await mutate(parts, actor, "token.create", createToken(body));
+      const { result } = await mutate(deps, actor, "token.create", createToken(body));
       const [cluster] = backend.world().state.cluster.values();
-      return { ...view(result), token: await issueUserToken(options.signer, cluster?.id ?? "", result) };
+      return { ...toView(result), token: await issueUserToken(options.signer, cluster?.id ?? "", result) };
     },
     "DELETE /v1/tokens/{ref}": async ({ params: { ref }, actor, ifMatch }) => {
-      const find = (state: State, { nowMs }: CommandContext): UserToken => resolveToken(state, ref, nowMs);
-      const command = ifUnchanged(`token ${ref}`, ifMatch, find, revokeToken(ref));
-      return view((await mutate(parts, actor, "token.revoke", command)).result);
+      const findToken = (state: State, { nowMs }: CommandContext): UserToken => resolveToken(state, ref, nowMs);
+      const command = ifUnchanged(`token ${ref}`, ifMatch, findToken, revokeToken(ref));
+      return toView((await mutate(deps, actor, "token.revoke", command)).result);
     },
     "GET /v1/registries": () =>
       [...backend.world().state.registryLogin.values()].map(registryView).sort((a, b) => (a.host < b.host ? -1 : 1)),
     "PUT /v1/registries/{host}": async ({ params: { host }, body: { username, password }, actor, ifMatch }) => {
-      const put = putRegistryLogin({ host, username, sealedPassword: backend.seal(password) });
-      const command = ifUnchanged(`login to ${host}`, ifMatch, findLogin(host), put);
-      return registryView((await mutate(parts, actor, "registry.login", command)).result);
+      const putCommand = putRegistryLogin({ host, username, sealedPassword: backend.seal(password) });
+      const command = ifUnchanged(`login to ${host}`, ifMatch, findLogin(host), putCommand);
+      return registryView((await mutate(deps, actor, "registry.login", command)).result);
     },
     "DELETE /v1/registries/{host}": async ({ params: { host }, actor, ifMatch }) => {
       const command = ifUnchanged(`login to ${host}`, ifMatch, findLogin(host), removeRegistryLogin(host));
-      await mutate(parts, actor, "registry.logout", command);
+      await mutate(deps, actor, "registry.logout", command);
       return undefined;
     },
   };
@@ -53,11 +53,11 @@ function tokenView(token: UserToken, lastUsedMs: number | undefined): TokenView 
     id: token.id,
     name: token.name,
     role: token.role,
-    ...maybe("stack", token.stack),
+    ...optionalField("stack", token.stack),
     createdAt: iso(token.createdAtMs),
     expiresAt: iso(token.expiresAtMs),
-    ...maybe("revokedAt", token.revokedAtMs === undefined ? undefined : iso(token.revokedAtMs)),
-    ...maybe("lastUsedAt", lastUsedMs === undefined ? undefined : iso(lastUsedMs)),
+    ...optionalField("revokedAt", token.revokedAtMs === undefined ? undefined : iso(token.revokedAtMs)),
+    ...optionalField("lastUsedAt", lastUsedMs === undefined ? undefined : iso(lastUsedMs)),
     index: token.index,
   };
 }

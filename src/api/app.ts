@@ -4,25 +4,25 @@
 import { OpenAPIHono } from "@hono/zod-openapi";
 import packageJson from "../../package.json" with { type: "json" };
 import { scopesOfRole } from "../auth/roles.ts";
-import { KnownTokens, refusedToken } from "../auth/user-tokens.ts";
+import { UserTokenCache, invalidTokenError } from "../auth/user-tokens.ts";
 import { type Contract, ENDPOINTS } from "../contract/api.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { accessHandlers } from "./access.ts";
 import type { Backend } from "./backend.ts";
-import { bind, type Handlers } from "./bind.ts";
+import { bindEndpoint, type Handlers } from "./bind.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
-import { makeDocument } from "./document.ts";
+import { generateOpenApiDocument } from "./document.ts";
 import { asDavitError, problemResponse } from "./errors.ts";
 import { checkHost } from "./host-check.ts";
 import { imageHandlers } from "./images.ts";
 import { ingressHandlers } from "./ingress.ts";
 import { jobHandlers } from "./jobs.ts";
-import { KeptAnswers } from "./kept-answers.ts";
+import { IdempotencyCache } from "./kept-answers.ts";
 import { NodeStreamLimits, RequestLimits } from "./limits.ts";
 import { nodeHandlers } from "./nodes.ts";
 import { OpenStreams } from "./open-streams.ts";
-import type { ApiOptions, Parts } from "./parts.ts";
-import { RequestBodies } from "./request-body.ts";
+import type { ApiOptions, ApiDependencies } from "./parts.ts";
+import { RequestBodyReader } from "./request-body.ts";
 import { rolloutHandlers } from "./rollouts.ts";
 import { secretHandlers } from "./secrets.ts";
 import { serviceHandlers } from "./services.ts";
@@ -36,9 +36,9 @@ import { volumeBackupHandlers } from "./volume-backups.ts";
 import { volumeHandlers } from "./volumes.ts";
 import { watchHandlers } from "./watch.ts";
 
-const OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
+const SOCKET_OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
 /** Paths that need no token. They reveal no cluster data. */
-const OPEN_PATHS: readonly string[] = ["/v1/health", "/v1/openapi.json"];
+const PUBLIC_PATHS: readonly string[] = ["/v1/health", "/v1/openapi.json"];
 
 export type ApiApp = {
   readonly fetch: (request: Request, bindings: ApiEnv["Bindings"]) => Response | Promise<Response>;
@@ -48,16 +48,16 @@ export type ApiApp = {
 export function createApi(backend: Backend, options: ApiOptions): ApiApp {
   const app = new OpenAPIHono<ApiEnv>({
     defaultHook: (result) => {
-      if (!result.success) throw invalidInput(result.target, result.error.issues);
+      if (!result.success) throw invalidInputError(result.target, result.error.issues);
     },
   });
-  const parts: Parts = {
+  const deps: ApiDependencies = {
     backend,
     options,
     streams: new OpenStreams(backend, options.clock),
-    nodeStreams: new NodeStreamLimits(),
-    bodies: new RequestBodies(options.clock),
-    answers: new KeptAnswers(() => backend.nowMs()),
+    nodeStreamLimits: new NodeStreamLimits(),
+    bodyReader: new RequestBodyReader(options.clock),
+    idempotencyCache: new IdempotencyCache(() => backend.nowMs()),
   };
   const cache = new ViewCache(() => backend.nowMs());
   backend.onChange(() => cache.clear());
@@ -69,33 +69,33 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
       }),
     ),
   );
-  guard(app, parts);
-  const handlers = handlersOf(parts);
+  addAuthAndLimits(app, deps);
+  const handlers = createHandlers(deps);
   for (const [name, endpoint] of ENDPOINTS)
-    bind({ app, cache, parts }, name, endpoint, handlers[endpoint.route as keyof typeof handlers] as never);
-  serveDocument(app, options.version ?? packageJson.version);
+    bindEndpoint({ app, cache, deps }, name, endpoint, handlers[endpoint.route as keyof typeof handlers] as never);
+  serveOpenApiDocument(app, options.version ?? packageJson.version);
   return { fetch: (request, bindings) => app.fetch(request, bindings) };
 }
 
 /** Collects the handlers of all endpoints. The return type makes a missing handler a compile error. */
-function handlersOf(parts: Parts): Handlers<Contract> {
+function createHandlers(deps: ApiDependencies): Handlers<Contract> {
   return {
-    ...systemHandlers(parts),
-    ...statusHandlers(parts),
-    ...nodeHandlers(parts),
-    ...serviceHandlers(parts),
-    ...jobHandlers(parts),
-    ...rolloutHandlers(parts),
-    ...taskHandlers(parts),
-    ...stackHandlers(parts),
-    ...accessHandlers(parts),
-    ...ingressHandlers(parts),
-    ...volumeHandlers(parts),
-    ...volumeBackupHandlers(parts),
-    ...imageHandlers(parts),
-    ...secretHandlers(parts),
-    ...usageHandlers(parts),
-    ...watchHandlers(parts),
+    ...systemHandlers(deps),
+    ...statusHandlers(deps),
+    ...nodeHandlers(deps),
+    ...serviceHandlers(deps),
+    ...jobHandlers(deps),
+    ...rolloutHandlers(deps),
+    ...taskHandlers(deps),
+    ...stackHandlers(deps),
+    ...accessHandlers(deps),
+    ...ingressHandlers(deps),
+    ...volumeHandlers(deps),
+    ...volumeBackupHandlers(deps),
+    ...imageHandlers(deps),
+    ...secretHandlers(deps),
+    ...usageHandlers(deps),
+    ...watchHandlers(deps),
   };
 }
 
@@ -103,60 +103,64 @@ function handlersOf(parts: Parts): Handlers<Contract> {
  * Adds the middleware that runs before every endpoint: it authenticates the caller and limits concurrent requests.
  * Authorization and reading the body follow in bind.ts.
  */
-function guard(app: OpenAPIHono<ApiEnv>, parts: Parts): void {
-  const { backend, options } = parts;
-  const known = new KnownTokens();
+function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void {
+  const { backend, options } = deps;
+  const tokenCache = new UserTokenCache();
   const limits = new RequestLimits();
-  let keys = backend.world().state.issuerKey.size;
+  let issuerKeyCount = backend.world().state.issuerKey.size;
   app.use(async (c, next) => {
     const { transport } = c.env;
-    if (transport === "tcp" && options.anyHost !== true) checkHost(c.req.header("host"));
-    const places = [limits.enter(transport)];
+    if (transport === "tcp" && options.allowAnyHost !== true) checkHost(c.req.header("host"));
+    const releases = [limits.acquireForTransport(transport)];
     try {
       const { size } = backend.world().state.issuerKey;
-      if (size !== keys) known.forget();
-      keys = size;
-      const actor = await actorOf(c, parts, known);
-      if (transport === "tcp") places.push(limits.enterAs(actor));
+      if (size !== issuerKeyCount) tokenCache.clear();
+      issuerKeyCount = size;
+      const actor = await authenticate(c, deps, tokenCache);
+      if (transport === "tcp") releases.push(limits.acquireForToken(actor));
       c.set("actor", actor);
       await next();
     } finally {
-      for (const giveBack of places) giveBack();
+      for (const release of releases) release();
     }
   });
 }
 
-async function actorOf(c: ApiContext, { backend, options }: Parts, known: KnownTokens): Promise<Actor> {
-  if (c.env.transport === "socket") return OWNER;
-  if (OPEN_PATHS.includes(c.req.path)) return { id: "anybody", name: "anybody", scopes: [] };
+async function authenticate(
+  c: ApiContext,
+  { backend, options }: ApiDependencies,
+  tokenCache: UserTokenCache,
+): Promise<Actor> {
+  if (c.env.transport === "socket") return SOCKET_OWNER;
+  if (PUBLIC_PATHS.includes(c.req.path)) return { id: "anybody", name: "anybody", scopes: [] };
   const token = /^Bearer ([\w.-]+)$/i.exec(c.req.header("authorization") ?? "")?.[1];
-  if (token === undefined) throw refusedToken();
+  if (token === undefined) throw invalidTokenError();
   const { state } = backend.world();
   const [cluster] = state.cluster.values();
-  const record = await known.check(token, {
+  const record = await tokenCache.check(token, {
     verifier: options.verifier,
     issuer: cluster?.id ?? "",
     nowMs: backend.nowMs(),
     find: (id) => state.userToken.get(id),
   });
-  backend.tokenUsed(record.id);
+  backend.recordTokenUse(record.id);
   // The audit log must not confuse a token with the socket's owner. Token names cannot contain parentheses, so the
   // suffix is unambiguous.
-  const name = record.name === OWNER.name ? `${record.name} (token)` : record.name;
+  const name = record.name === SOCKET_OWNER.name ? `${record.name} (token)` : record.name;
   return { id: record.id, name, scopes: scopesOfRole(record.role, record.stack) };
 }
 
 type Issue = { readonly path: readonly PropertyKey[]; readonly message: string };
 
-function invalidInput(target: string, issues: readonly Issue[]): DavitError {
-  const place = { json: "body", param: "path", query: "query", header: "header" }[target] ?? target;
+function invalidInputError(target: string, issues: readonly Issue[]): DavitError {
+  const location = { json: "body", param: "path", query: "query", header: "header" }[target] ?? target;
   const details = issues
     .slice(0, 50)
-    .map((issue) => ({ where: [place, ...issue.path.map(String)].join("."), message: issue.message }));
+    .map((issue) => ({ where: [location, ...issue.path.map(String)].join("."), message: issue.message }));
   const [first] = details;
   return new DavitError(
     "invalid_input",
-    `invalid request: ${first?.where ?? place}: ${first?.message ?? "not valid"}${issues.length > 1 ? `, and ${issues.length - 1} more` : ""}`,
+    `invalid request: ${first?.where ?? location}: ${first?.message ?? "not valid"}${issues.length > 1 ? `, and ${issues.length - 1} more` : ""}`,
     { details },
   );
 }
@@ -164,7 +168,7 @@ function invalidInput(target: string, issues: readonly Issue[]): DavitError {
 /**
  * Serves the OpenAPI document. It is generated once, because the contract does not change while the coordinator runs.
  */
-function serveDocument(app: OpenAPIHono<ApiEnv>, version: string): void {
+function serveOpenApiDocument(app: OpenAPIHono<ApiEnv>, version: string): void {
   app.openAPIRegistry.registerComponent("securitySchemes", "bearer", {
     type: "http",
     scheme: "bearer",
@@ -173,7 +177,7 @@ function serveDocument(app: OpenAPIHono<ApiEnv>, version: string): void {
   let text: string | undefined;
   app.get("/v1/openapi.json", () => {
     text ??= JSON.stringify(
-      makeDocument(app, {
+      generateOpenApiDocument(app, {
         openapi: "3.1.0",
         info: {
           title: "davit",

@@ -10,15 +10,15 @@ import type { Command } from "../core/commands/command.ts";
 import type { PeerMeasurement } from "../core/mesh/judge-peer.ts";
 import type { PackedBackup } from "../core/model/backup.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
-import type { NodeIngressFigures } from "../core/model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../core/model/ingress-figures.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
-import type { Usage } from "./usage-backend.ts";
+import type { UsageBackend } from "./usage-backend.ts";
 import type { BlobStore } from "../images/blob-store.ts";
 
-export type Mutated<Result> = {
+export type MutationResult<Result> = {
   readonly result: Result;
   readonly revision: number;
   readonly events: readonly DavitEvent[];
@@ -50,7 +50,7 @@ export type TaskExecOptions = {
   readonly workingDir?: string;
 };
 
-export type NodeRemoval = { readonly force: boolean; readonly volumes: boolean };
+export type NodeRemovalOptions = { readonly force: boolean; readonly volumes: boolean };
 
 export interface Backend {
   /**
@@ -68,11 +68,11 @@ export interface Backend {
    * Runs a command and commits its changes. Rejects with the command's error, or with `out_of_sequence`, `unavailable`
    * or `storage_failed`.
    */
-  mutate<Result>(command: Command<Result>): Promise<Mutated<Result>>;
+  mutate<Result>(command: Command<Result>): Promise<MutationResult<Result>>;
   /** Runs a command on the current state without committing. Returns its result or throws its error. */
   dryRun<Result>(command: Command<Result>): Result;
   /** Writes an audit entry for a refused request. Never fails. */
-  refused(entry: AuditDraft): void;
+  auditRefusal(entry: AuditDraft): void;
   /**
    * Calls the listener after every commit and whenever a node's presence (ready, silent, lost) changes. Returns a
    * function that unsubscribes.
@@ -106,7 +106,7 @@ export interface Backend {
     actor: string,
   ): Promise<NodeId>;
   /** Returns the hosts whose join is in progress. */
-  joining(): readonly JoiningHost[];
+  joiningHosts(): readonly JoiningHost[];
   /**
    * Upgrades a node's agent to the coordinator's version and waits until the node is ready. Rejects with DavitError.
    */
@@ -122,7 +122,7 @@ export interface Backend {
    */
   removeNode(
     id: NodeId,
-    options: NodeRemoval,
+    options: NodeRemovalOptions,
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void>;
@@ -159,15 +159,15 @@ export interface Backend {
   /** Lists the backups of a volume, oldest first. The given node reads them from the backup repository. */
   volumeSnapshots(
     volume: Volume,
-    through: NodeId,
+    viaNode: NodeId,
   ): Promise<readonly { readonly id: string; readonly atMs: number; readonly isIncomplete?: true }[]>;
   /** Resource usage of nodes, services and tasks. */
-  readonly usage: Usage;
+  readonly usage: UsageBackend;
   /**
    * Returns the traffic statistics of a node's ingress for each service. Rejects if the node does not answer within a
    * few seconds.
    */
-  ingressFigures(id: NodeId): Promise<NodeIngressFigures>;
+  ingressStats(id: NodeId): Promise<NodeTrafficStats>;
   /**
    * Streams the access log of a service (full name) from a node's ingress. Resolves at the end of the log, or when
    * `signal` aborts.
@@ -180,7 +180,7 @@ export interface Backend {
     signal: AbortSignal,
   ): Promise<void>;
   /** Has a node's agent measure the connection to another node. Takes a few seconds. */
-  measurePeer(id: NodeId, peer: NodeId, withStream: boolean): Promise<PeerMeasurement>;
+  measurePeer(id: NodeId, peer: NodeId, measureThroughput: boolean): Promise<PeerMeasurement>;
   /** Returns the status of the coordinator's session with a node. */
   nodeContact(id: NodeId): NodeContact;
   /** Encrypts a confidential string for storage. */
@@ -190,9 +190,9 @@ export interface Backend {
   /** Validates a user-supplied certificate and encrypts it. Throws `invalid_input` with all validation errors. */
   sealCertificate(name: string, certificatePem: string, keyPem: string): SealedCertificate;
   /** Returns a number from 0 to 1 that is stable for a name. It spreads certificate renewals over time. */
-  unitOf(name: string): number;
+  jitterOf(name: string): number;
   /** Records that a user token was used. */
-  tokenUsed(id: TokenId): void;
+  recordTokenUse(id: TokenId): void;
   /** Returns when a token was last used (wall-clock milliseconds), if known. */
   tokenLastUsedMs(id: TokenId): number | undefined;
 }

@@ -4,21 +4,21 @@
 import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
 import type { Access, AnyEndpoint, ParamsOf } from "../contract/endpoint.ts";
-import type { Of } from "../contract/of.ts";
-import { isAllowed, mayDeploySomething } from "../auth/roles.ts";
+import type { Infer } from "../contract/of.ts";
+import { isAllowed, mayDeployAnyStack } from "../auth/roles.ts";
 import { auditEntry, type Command, withAudit } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/draft.ts";
 import { DavitError } from "../core/model/errors.ts";
-import type { Mutated } from "./backend.ts";
+import type { MutationResult } from "./backend.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
 import { openapiRoute } from "./document.ts";
 import { problemResponse } from "./errors.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import type { ReceivedBody } from "./request-body.ts";
 import type { ViewCache } from "./view-cache.ts";
 
 /** A validated request to one endpoint. */
-type Call<Params, Query, Body> = {
+type HandlerInput<Params, Query, Body> = {
   readonly params: Params;
   readonly query: Query;
   readonly body: Body;
@@ -27,7 +27,7 @@ type Call<Params, Query, Body> = {
   /** From the If-Match header: the index (ETag) of the record that the caller last saw. */
   readonly ifMatch: IfMatch | undefined;
 };
-type Handler<Params, Query, Body, Result> = (call: Call<Params, Query, Body>) => Result | Promise<Result>;
+type Handler<Params, Query, Body, Result> = (input: HandlerInput<Params, Query, Body>) => Result | Promise<Result>;
 /**
  * One handler for each endpoint of a contract module. Handlers of non-JSON endpoints, such as streams and WebSockets,
  * return a Response themselves.
@@ -38,18 +38,18 @@ export type Handlers<Noun> = {
   ]: Noun[Name] extends AnyEndpoint
     ? Handler<
         ParamsOf<Noun[Name]["route"]>,
-        Of<Noun[Name]["query"]>,
-        Noun[Name]["body"] extends z.ZodType ? Of<Noun[Name]["body"]> : undefined,
-        Noun[Name]["sends"] extends undefined ? Of<Noun[Name]["answer"]> : Response
+        Infer<Noun[Name]["query"]>,
+        Noun[Name]["body"] extends z.ZodType ? Infer<Noun[Name]["body"]> : undefined,
+        Noun[Name]["sends"] extends undefined ? Infer<Noun[Name]["answer"]> : Response
       >
     : never;
 };
 type AnyHandler = Handler<unknown, unknown, unknown, unknown>;
 
-type Api = { readonly app: OpenAPIHono<ApiEnv>; readonly cache: ViewCache; readonly parts: Parts };
+type BindContext = { readonly app: OpenAPIHono<ApiEnv>; readonly cache: ViewCache; readonly deps: ApiDependencies };
 
 /** Registers an endpoint and its handler with the application. */
-export function bind(api: Api, name: string, endpoint: AnyEndpoint, handle: AnyHandler): void {
+export function bindEndpoint(api: BindContext, name: string, endpoint: AnyEndpoint, handle: AnyHandler): void {
   const { access } = endpoint;
   const route = openapiRoute(name, endpoint);
   api.app.use(route.getRoutingPath(), async (c, next) => {
@@ -57,71 +57,75 @@ export function bind(api: Api, name: string, endpoint: AnyEndpoint, handle: AnyH
     const method = c.req.method === "HEAD" ? "GET" : c.req.method;
     if (method !== endpoint.method) return await next();
     checkAccess(api, c, access, name);
-    return method === "GET" || endpoint.takes !== undefined ? await next() : await withBody(api.parts, c, next);
+    return method === "GET" || endpoint.takes !== undefined ? await next() : await readBodyAndHandle(api.deps, c, next);
   });
   api.app.openapi(route, async (c) => {
-    const valid = (part: "param" | "query" | "json"): unknown => c.req.valid(part as never);
-    const call = {
-      params: valid("param"),
-      query: valid("query"),
-      body: endpoint.body === undefined ? undefined : valid("json"),
+    const validated = (part: "param" | "query" | "json"): unknown => c.req.valid(part as never);
+    const input = {
+      params: validated("param"),
+      query: validated("query"),
+      body: endpoint.body === undefined ? undefined : validated("json"),
       actor: c.get("actor"),
       c,
-      ifMatch: ifMatchOf(c, name, endpoint),
+      ifMatch: parseIfMatch(c, name, endpoint),
     };
     return endpoint.sends === undefined
-      ? await answerJson(api.cache, endpoint, call, handle)
-      : ((await handle(call)) as Response);
+      ? await respondWithJson(api.cache, endpoint, input, handle)
+      : ((await handle(input)) as Response);
   });
 }
 
-async function answerJson(
+async function respondWithJson(
   cache: ViewCache,
   endpoint: AnyEndpoint,
-  call: Call<unknown, unknown, unknown>,
+  input: HandlerInput<unknown, unknown, unknown>,
   handle: AnyHandler,
 ): Promise<Response> {
   // The cache key includes the scopes, because viewers see less than other roles.
-  const key = endpoint.isCached ? `${call.actor.scopes.join(" ")} ${pathOf(call.c.req.url)}` : undefined;
-  const hit = key === undefined ? undefined : cache.get(key);
-  if (hit !== undefined) return json(hit.text, hit.etag, endpoint.status);
-  const answer = await handle(call);
+  const key = endpoint.isCached ? `${input.actor.scopes.join(" ")} ${pathOf(input.c.req.url)}` : undefined;
+  const cached = key === undefined ? undefined : cache.get(key);
+  if (cached !== undefined) return jsonResponse(cached.text, cached.etag, endpoint.status);
+  const result = await handle(input);
   if (endpoint.status === 204) return new Response(null, { status: 204 });
-  const text = JSON.stringify(answer);
-  const index = endpoint.etag ? (answer as { readonly index?: number }).index : undefined;
+  const text = JSON.stringify(result);
+  const index = endpoint.etag ? (result as { readonly index?: number }).index : undefined;
   const etag = index === undefined ? undefined : `"${index}"`;
   if (key !== undefined) cache.put(key, text, etag);
-  return json(text, etag, endpoint.status);
+  return jsonResponse(text, etag, endpoint.status);
 }
 
 /**
  * Reads the body of an authorized request, then runs the handler. A request that is repeated with the same
  * Idempotency-Key runs only once.
  */
-async function withBody({ bodies, answers, streams }: Parts, c: ApiContext, next: Next): Promise<Response | void> {
+async function readBodyAndHandle(
+  { bodyReader, idempotencyCache, streams }: ApiDependencies,
+  c: ApiContext,
+  next: Next,
+): Promise<Response | void> {
   const actor = c.get("actor");
   let body: ReceivedBody;
   try {
-    body = await bodies.read(c.req.raw, actor);
+    body = await bodyReader.read(c.req.raw, actor);
   } catch (error) {
-    if (error instanceof DavitError && error.code === "timeout") return unreadBody(error, 408);
-    if (error instanceof DavitError && error.code === "too_large") return unreadBody(error, 413);
+    if (error instanceof DavitError && error.code === "timeout") return errorResponseAndClose(error, 408);
+    if (error instanceof DavitError && error.code === "too_large") return errorResponseAndClose(error, 413);
     throw error;
   }
   try {
     // Reading the body can take long, and the token may have expired or been revoked meanwhile.
-    const refusal = streams.refusalOf(actor);
-    if (refusal !== undefined) throw refusal;
+    const authError = streams.tokenErrorOf(actor);
+    if (authError !== undefined) throw authError;
     const { url, method, headers } = c.req.raw;
     if (body.bytes.length > 0) c.req.raw = new Request(url, { method, headers, body: body.bytes });
-    return await answers.answer(c, body.bytes, next);
+    return await idempotencyCache.handle(c, body.bytes, next);
   } finally {
     body.release();
   }
 }
 
 /** Returns an error response that closes the connection, because the rest of the body will not be read. */
-function unreadBody(error: DavitError, status: number): Response {
+function errorResponseAndClose(error: DavitError, status: number): Response {
   const response = problemResponse(error, status);
   response.headers.set("connection", "close");
   return response;
@@ -131,28 +135,33 @@ function unreadBody(error: DavitError, status: number): Response {
  * Throws `forbidden` if the caller lacks the required access. Runs before input validation, so that validation errors
  * reveal nothing to an unauthorized caller.
  */
-function checkAccess(api: Api, c: ApiContext, access: Access, id: string): void {
+function checkAccess(api: BindContext, c: ApiContext, access: Access, action: string): void {
   if (access === "none") return;
   const actor = c.get("actor");
   const allowed =
     access === "deploy"
-      ? mayDeploySomething(actor.scopes)
+      ? mayDeployAnyStack(actor.scopes)
       : isAllowed(actor.scopes, access === "read" ? "api:read" : "api:admin");
-  if (!allowed) throw forbidden(api.parts, actor, id, new URL(c.req.url).pathname);
+  if (!allowed) throw auditedForbiddenError(api.deps, actor, action, new URL(c.req.url).pathname);
 }
 
 /**
  * Throws `forbidden` unless the caller may change this stack. `stack` is undefined for an object that belongs to no
  * stack.
  */
-export function requireStack(parts: Parts, actor: Actor, action: string, stack: string | undefined): void {
+export function requireStackAccess(
+  deps: ApiDependencies,
+  actor: Actor,
+  action: string,
+  stack: string | undefined,
+): void {
   if (isAllowed(actor.scopes, "api:deploy", stack)) return;
-  throw forbidden(parts, actor, action, stack ?? "no stack");
+  throw auditedForbiddenError(deps, actor, action, stack ?? "no stack");
 }
 
-function forbidden(parts: Parts, actor: Actor, action: string, subject: string): DavitError {
+function auditedForbiddenError(deps: ApiDependencies, actor: Actor, action: string, subject: string): DavitError {
   const message = `the scopes of ${actor.name} are ${actor.scopes.join(" ")}`;
-  parts.backend.refused(auditEntry({ actor: actor.name, action, subject, outcome: "refused", message }));
+  deps.backend.auditRefusal(auditEntry({ actor: actor.name, action, subject, outcome: "refused", message }));
   return new DavitError(
     "forbidden",
     `permission denied: the token '${actor.name}' is not allowed to do this (${action})`,
@@ -164,28 +173,28 @@ function forbidden(parts: Parts, actor: Actor, action: string, subject: string):
 
 /** Runs a command through the coordinator's commit queue and adds an entry to the audit log. */
 export function mutate<Result>(
-  parts: Parts,
+  deps: ApiDependencies,
   actor: Actor,
   action: string,
   command: Command<Result>,
   subject?: string,
-): Promise<Mutated<Result>> {
-  return parts.backend.mutate(withAudit(actor.name, action, command, subject));
+): Promise<MutationResult<Result>> {
+  return deps.backend.mutate(withAudit(actor.name, action, command, subject));
 }
 
 /** Writes an audit entry for an action that does not run through `mutate`. */
-export async function note(
-  parts: Parts,
+export async function writeAuditEntry(
+  deps: ApiDependencies,
   actor: Actor,
   action: string,
   subject: string,
   message: string,
 ): Promise<void> {
   const audit = [auditEntry({ actor: actor.name, action, subject, outcome: "ok", message })];
-  await parts.backend.mutate(() => ({ changes: [], guards: [], events: [], audit, result: undefined }));
+  await deps.backend.mutate(() => ({ changes: [], guards: [], events: [], audit, result: undefined }));
 }
 
-function json(text: string, etag: string | undefined, status: number): Response {
+function jsonResponse(text: string, etag: string | undefined, status: number): Response {
   const headers: Record<string, string> = { "content-type": "application/json", "cache-control": "no-store" };
   if (etag !== undefined) headers["etag"] = etag;
   return new Response(text, { status, headers });
@@ -199,7 +208,7 @@ function pathOf(url: string): string {
  * Parses If-Match: `"5"`, `W/"5"`, `5`, or `*` for any existing record. Throws `invalid_input` for other values, and if
  * the endpoint does not support the header.
  */
-function ifMatchOf({ req }: ApiContext, name: string, { ifMatch, method }: AnyEndpoint): IfMatch | undefined {
+function parseIfMatch({ req }: ApiContext, name: string, { ifMatch, method }: AnyEndpoint): IfMatch | undefined {
   const header = req.header("if-match");
   if (header === undefined || method === "GET") return undefined;
   if (!ifMatch)

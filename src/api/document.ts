@@ -1,19 +1,22 @@
 // Generates the OpenAPI document from the same contract that validates requests.
 
 import { createRoute, type OpenAPIHono, z } from "@hono/zod-openapi";
-import type { Access, AnyEndpoint, Sending } from "../contract/endpoint.ts";
+import type { Access, AnyEndpoint, ResponseFormat } from "../contract/endpoint.ts";
 import { problemSchema } from "../contract/problem.ts";
 import type { ApiEnv } from "./context.ts";
 
-type Info = Parameters<OpenAPIHono<ApiEnv>["getOpenAPI31Document"]>[0];
+type DocumentInfo = Parameters<OpenAPIHono<ApiEnv>["getOpenAPI31Document"]>[0];
 
 /**
  * Generates the document. The generator marks a field as required if its schema rejects `undefined`, and
  * `exactOptional` schemas do reject it. So they are patched to accept `undefined` while the document is generated.
  */
-export function makeDocument(app: OpenAPIHono<ApiEnv>, info: Info): ReturnType<typeof app.getOpenAPI31Document> {
+export function generateOpenApiDocument(
+  app: OpenAPIHono<ApiEnv>,
+  info: DocumentInfo,
+): ReturnType<typeof app.getOpenAPI31Document> {
   const { prototype } = z.ZodExactOptional;
-  const before = Object.getOwnPropertyDescriptor(prototype, "safeParse");
+  const originalDescriptor = Object.getOwnPropertyDescriptor(prototype, "safeParse");
   Object.defineProperty(prototype, "safeParse", {
     configurable: true,
     value(this: z.ZodExactOptional, value: unknown) {
@@ -24,22 +27,22 @@ export function makeDocument(app: OpenAPIHono<ApiEnv>, info: Info): ReturnType<t
     return app.getOpenAPI31Document(info);
   } finally {
     Reflect.deleteProperty(prototype, "safeParse");
-    if (before !== undefined) Object.defineProperty(prototype, "safeParse", before);
+    if (originalDescriptor !== undefined) Object.defineProperty(prototype, "safeParse", originalDescriptor);
   }
 }
 
-const ACCESS: Readonly<Record<Access, string>> = {
+const ACCESS_DESCRIPTIONS: Readonly<Record<Access, string>> = {
   none: "Needs no token.",
   read: "Role viewer or more.",
   deploy: "Role deployer (for a bound one: of its stack), or admin.",
   admin: "Role admin.",
 };
-const TAR = "application/x-tar";
-const TYPES: Readonly<Record<Sending, string>> = {
+const TAR_CONTENT_TYPE = "application/x-tar";
+const CONTENT_TYPES: Readonly<Record<ResponseFormat, string>> = {
   events: "text/event-stream",
   text: "text/plain",
   archive: "application/gzip",
-  tar: TAR,
+  tar: TAR_CONTENT_TYPE,
   socket: "application/json",
 };
 
@@ -54,13 +57,13 @@ export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<ty
       : {}),
     ...(ifMatch ? { "if-match": z.string().optional() } : {}),
   };
-  const type = sends === undefined ? "application/json" : TYPES[sends];
+  const contentType = sends === undefined ? "application/json" : CONTENT_TYPES[sends];
   return createRoute({
     method: method.toLowerCase() as "get",
     path,
     operationId: name,
     summary,
-    description: ACCESS[access],
+    description: ACCESS_DESCRIPTIONS[access],
     security: access === "none" ? [] : [{ bearer: [] }],
     request: {
       params: params as never,
@@ -69,12 +72,17 @@ export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<ty
       ...(body === undefined ? {} : { body: { content: { "application/json": { schema: body } }, required: true } }),
       ...(takes === undefined
         ? {}
-        : { body: { content: { [TAR]: { schema: z.string().openapi({ format: "binary" }) } }, required: true } }),
+        : {
+            body: {
+              content: { [TAR_CONTENT_TYPE]: { schema: z.string().openapi({ format: "binary" }) } },
+              required: true,
+            },
+          }),
     },
     responses: {
       [status]: {
         description: sends === "events" ? "a stream of events" : "done",
-        ...(status === 204 ? {} : { content: { [type]: { schema: answer } } }),
+        ...(status === 204 ? {} : { content: { [contentType]: { schema: answer } } }),
       },
       default: {
         description: "the error, with a hint",

@@ -6,7 +6,7 @@ import type { Problem } from "../contract/problem.ts";
 import { DavitError, DiskFullError, type ErrorCode, withHint } from "../core/model/errors.ts";
 import type { Log } from "../ports/log.ts";
 
-const STATUS: Readonly<Record<ErrorCode, number>> = {
+const HTTP_STATUS_BY_CODE: Readonly<Record<ErrorCode, number>> = {
   invalid_input: 400,
   not_found: 404,
   ambiguous: 409,
@@ -34,7 +34,7 @@ const STATUS: Readonly<Record<ErrorCode, number>> = {
 };
 
 function statusOf(error: DavitError): number {
-  return error instanceof DiskFullError ? 507 : STATUS[error.code];
+  return error instanceof DiskFullError ? 507 : HTTP_STATUS_BY_CODE[error.code];
 }
 
 /** Converts an error to a problem object. `status` overrides the default status of the error's code. */

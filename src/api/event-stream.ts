@@ -4,13 +4,13 @@
 import type { DavitError } from "../core/model/errors.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 
 /** Buffer limit of one stream: a few thousand events. A client that falls further behind is disconnected. */
-const MAX_WAITING_BYTES = 1024 * 1024;
+const MAX_BUFFERED_BYTES = 1024 * 1024;
 /** A stream may always buffer this much, even if the caller's streams together exceed their limit. */
-const FREE_WAITING_BYTES = 64 * 1024;
-const KEEP_ALIVE_MS = 15_000;
+const GUARANTEED_BUFFER_BYTES = 64 * 1024;
+const KEEP_ALIVE_INTERVAL_MS = 15_000;
 
 export type EventSink = {
   /** Sends one event. With an `id`, a client can resume after this event. */
@@ -24,57 +24,60 @@ export type EventSink = {
  * invalid. An error from `run`, or the reason why the token is invalid, is sent as a `problem` event.
  */
 export function eventStream(
-  parts: Parts,
+  deps: ApiDependencies,
   actor: Actor,
   run: (sink: EventSink) => Promise<void>,
-  maxWaitingBytes: number = MAX_WAITING_BYTES,
+  maxBufferedBytes: number = MAX_BUFFERED_BYTES,
 ): Response {
-  let end = (_why: DavitError): void => undefined;
-  let waitingBytes = (): number => 0;
-  const release = parts.streams.open(actor, { end: (why) => end(why), waitingBytes: () => waitingBytes() });
-  const gone = new AbortController();
+  let endWithError = (_reason: DavitError): void => undefined;
+  let bufferedBytes = (): number => 0;
+  const release = deps.streams.open(actor, {
+    end: (reason) => endWithError(reason),
+    bufferedBytes: () => bufferedBytes(),
+  });
+  const abortController = new AbortController();
   const encoder = new TextEncoder();
-  let keepAlive: ReturnType<typeof setInterval> | undefined;
-  const finish = (): void => {
-    clearInterval(keepAlive);
+  let keepAliveTimer: ReturnType<typeof setInterval> | undefined;
+  const cleanUp = (): void => {
+    clearInterval(keepAliveTimer);
     release();
-    gone.abort();
+    abortController.abort();
   };
   const body = new ReadableStream<Uint8Array>(
     {
       start(controller) {
-        waitingBytes = () => maxWaitingBytes - (controller.desiredSize ?? 0);
+        bufferedBytes = () => maxBufferedBytes - (controller.desiredSize ?? 0);
         const write = (text: string): void => {
-          if (gone.signal.aborted) return;
+          if (abortController.signal.aborted) return;
           controller.enqueue(encoder.encode(text));
-          const isBehind = waitingBytes() > FREE_WAITING_BYTES && parts.streams.isTooMuchWaiting(actor);
-          if (waitingBytes() <= maxWaitingBytes && !isBehind) return;
-          finish();
+          const isOverCallerLimit = bufferedBytes() > GUARANTEED_BUFFER_BYTES && deps.streams.isOverBufferLimit(actor);
+          if (bufferedBytes() <= maxBufferedBytes && !isOverCallerLimit) return;
+          cleanUp();
           controller.error(new Error("the reader does not keep up"));
         };
-        keepAlive = setInterval(() => write(": alive\n\n"), parts.options.keepAliveMs ?? KEEP_ALIVE_MS);
+        keepAliveTimer = setInterval(() => write(": alive\n\n"), deps.options.keepAliveMs ?? KEEP_ALIVE_INTERVAL_MS);
         write(": open\n\n");
         const sink: EventSink = {
           send: (event, data, id) =>
             write(`${id === undefined ? "" : `id: ${id}\n`}event: ${event}\ndata: ${JSON.stringify(data)}\n\n`),
-          signal: gone.signal,
+          signal: abortController.signal,
         };
         const close = (): void => {
-          if (gone.signal.aborted) return;
-          finish();
+          if (abortController.signal.aborted) return;
+          cleanUp();
           controller.close();
         };
-        end = (why) => {
-          sink.send("problem", problemOf(why));
+        endWithError = (reason) => {
+          sink.send("problem", problemOf(reason));
           close();
         };
         void run(sink)
-          .catch((error: unknown) => sink.send("problem", problemOf(asDavitError(error, parts.options.log))))
+          .catch((error: unknown) => sink.send("problem", problemOf(asDavitError(error, deps.options.log))))
           .then(close);
       },
-      cancel: finish,
+      cancel: cleanUp,
     },
-    new ByteLengthQueuingStrategy({ highWaterMark: maxWaitingBytes }),
+    new ByteLengthQueuingStrategy({ highWaterMark: maxBufferedBytes }),
   );
   return new Response(body, {
     headers: { "content-type": "text/event-stream", "cache-control": "no-store", "x-accel-buffering": "no" },
@@ -82,7 +85,7 @@ export function eventStream(
 }
 
 /** Resolves when the signal aborts. */
-export function aborted(signal: AbortSignal): Promise<void> {
+export function waitForAbort(signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.resolve();
   return new Promise((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
 }

@@ -7,7 +7,7 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
 import type { Actor, ApiContext } from "./context.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import type { SocketHandlers } from "./websocket.ts";
 
 /**
@@ -16,15 +16,15 @@ import type { SocketHandlers } from "./websocket.ts";
  */
 const MAX_INPUT_BYTES = 16 * 1024 * 1024;
 /** A session may always buffer this much input, even if the caller's streams together exceed their limit. */
-const FREE_INPUT_BYTES = 64 * 1024;
+const GUARANTEED_INPUT_BYTES = 64 * 1024;
 /** If more output than this is buffered for the user, the agent's stream is paused until the buffer drains. */
 const MAX_OUTPUT_BYTES = 1024 * 1024;
 /** WebSocket close codes: normal closure and internal server error. */
 const CLOSE_NORMAL = 1000;
 const CLOSE_FAILED = 1011;
 
-export type ExecCall = {
-  readonly parts: Parts;
+export type ExecContext = {
+  readonly deps: ApiDependencies;
   readonly actor: Actor;
   readonly c: ApiContext;
   /** The node that runs the task. */
@@ -35,17 +35,27 @@ export type ExecCall = {
  * Opens the exec stream, then upgrades the request to a WebSocket. In this order, a failure to open the stream is a
  * plain HTTP error.
  */
-export async function bridgeExec({ parts, actor, c, node }: ExecCall, open: () => Promise<Duplex>): Promise<Response> {
+export async function bridgeExec(
+  { deps, actor, c, node }: ExecContext,
+  open: () => Promise<Duplex>,
+): Promise<Response> {
   let stream: Duplex | undefined;
-  const ended = Promise.withResolvers<DavitError>();
-  const places = [parts.streams.open(actor, { end: ended.resolve, waitingBytes: () => stream?.writableLength ?? 0 })];
-  const release = (): void => places.forEach((giveBack) => giveBack());
+  const tokenInvalidated = Promise.withResolvers<DavitError>();
+  const releases = [
+    deps.streams.open(actor, { end: tokenInvalidated.resolve, bufferedBytes: () => stream?.writableLength ?? 0 }),
+  ];
+  const release = (): void => releases.forEach((releaseOne) => releaseOne());
   try {
-    if (node !== undefined) places.push(parts.nodeStreams.take(actor, node));
+    if (node !== undefined) releases.push(deps.nodeStreamLimits.acquire(actor, node));
     stream = await open();
     stream.pause();
-    const isTooMuch = (): boolean => parts.streams.isTooMuchWaiting(actor);
-    if (!c.env.upgrade(c.req.raw, handlersOf({ stream, release, ended: ended.promise, isTooMuch })))
+    const isOverCallerLimit = (): boolean => deps.streams.isOverBufferLimit(actor);
+    if (
+      !c.env.upgrade(
+        c.req.raw,
+        createSocketHandlers({ stream, release, tokenInvalidated: tokenInvalidated.promise, isOverCallerLimit }),
+      )
+    )
       throw new DavitError("invalid_input", "exec: the connection could not become a websocket");
   } catch (error) {
     release();
@@ -60,17 +70,17 @@ type Bridge = {
   readonly stream: Duplex;
   readonly release: () => void;
   /** Resolves if the caller's token becomes invalid during the session. */
-  readonly ended: Promise<DavitError>;
+  readonly tokenInvalidated: Promise<DavitError>;
   /** Whether the caller's streams together exceed their buffer limit. */
-  readonly isTooMuch: () => boolean;
+  readonly isOverCallerLimit: () => boolean;
 };
 
-function handlersOf({ stream, release, ended, isTooMuch }: Bridge): SocketHandlers {
+function createSocketHandlers({ stream, release, tokenInvalidated, isOverCallerLimit }: Bridge): SocketHandlers {
   const decoder = new ExecFrameDecoder();
-  let isOver = false;
+  let isClosed = false;
   const end = (socket: ServerWebSocket<SocketHandlers>, failure?: string): void => {
-    if (isOver) return;
-    isOver = true;
+    if (isClosed) return;
+    isClosed = true;
     if (failure !== undefined)
       socket.send(encodeExecFrame(EXEC_FRAME.error, Buffer.from(JSON.stringify({ message: failure }))));
     socket.close(failure === undefined ? CLOSE_NORMAL : CLOSE_FAILED);
@@ -90,18 +100,18 @@ function handlersOf({ stream, release, ended, isTooMuch }: Bridge): SocketHandle
       stream.on("close", () => end(socket));
       stream.on("error", (error) => end(socket, `the connection to the node broke: ${error.message}`));
       stream.resume();
-      void ended.then((why) => end(socket, why.message));
+      void tokenInvalidated.then((reason) => end(socket, reason.message));
     },
     message: (socket, bytes) => {
-      if (isOver) return;
+      if (isClosed) return;
       stream.write(bytes);
-      const { writableLength: waiting } = stream;
-      if (waiting > MAX_INPUT_BYTES || (waiting > FREE_INPUT_BYTES && isTooMuch()))
+      const { writableLength: bufferedBytes } = stream;
+      if (bufferedBytes > MAX_INPUT_BYTES || (bufferedBytes > GUARANTEED_INPUT_BYTES && isOverCallerLimit()))
         end(socket, "the command does not read its input");
     },
     drain: () => void stream.resume(),
     close: () => {
-      isOver = true;
+      isClosed = true;
       release();
       stream.destroy();
     },

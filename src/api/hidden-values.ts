@@ -4,25 +4,25 @@
 import type { Hook, ServiceSpec } from "../core/model/service-spec.ts";
 
 /** The placeholder for a redacted value. */
-export const HIDDEN = "********";
+export const REDACTED = "********";
 
-export function withoutValues(spec: ServiceSpec): ServiceSpec {
+export function redactSpec(spec: ServiceSpec): ServiceSpec {
   const { template } = spec;
   const { container } = template;
   const { postStart, preStop } = container;
-  const hidden = {
+  const redacted = {
     ...container,
-    env: withoutTexts(container.env),
-    ...(postStart === undefined ? {} : { postStart: postStart.map(hiddenHook) }),
-    ...(preStop === undefined ? {} : { preStop: preStop.map(hiddenHook) }),
+    env: redactEnv(container.env),
+    ...(postStart === undefined ? {} : { postStart: postStart.map(redactHook) }),
+    ...(preStop === undefined ? {} : { preStop: preStop.map(redactHook) }),
   };
-  return { ...spec, template: { ...template, container: hidden } };
+  return { ...spec, template: { ...template, container: redacted } };
 }
 
-function hiddenHook(hook: Hook): Hook {
-  return { ...hook, env: withoutTexts(hook.env) };
+function redactHook(hook: Hook): Hook {
+  return { ...hook, env: redactEnv(hook.env) };
 }
 
-function withoutTexts(env: Hook["env"]): Hook["env"] {
-  return Object.fromEntries(Object.keys(env).map((name) => [name, HIDDEN]));
+function redactEnv(env: Hook["env"]): Hook["env"] {
+  return Object.fromEntries(Object.keys(env).map((name) => [name, REDACTED]));
 }

@@ -3,11 +3,11 @@
 
 import { DavitError } from "../core/model/errors.ts";
 
-const LOOPBACK: readonly string[] = ["localhost", "127.0.0.1", "[::1]"];
+const LOOPBACK_HOSTS: readonly string[] = ["localhost", "127.0.0.1", "[::1]"];
 
 /** Whether the host is a loopback name or address. */
 export function isLoopback(host: string): boolean {
-  return host === "::1" || LOOPBACK.includes(host) || /^127\.[\d.]+$/.test(host);
+  return host === "::1" || LOOPBACK_HOSTS.includes(host) || /^127\.[\d.]+$/.test(host);
 }
 
 /** Throws `forbidden` unless the Host header names a loopback address. The port is ignored. */

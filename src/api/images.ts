@@ -6,55 +6,57 @@ import type * as contract from "../contract/images.ts";
 import { addImage, imageUsers, removeImage } from "../core/commands/images.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
-import { hasAll, readContent } from "../images/config.ts";
-import { decompressed, unlessSilent } from "../images/streams.ts";
+import { hasAllBlobs, readImageContent } from "../images/config.ts";
+import { decompressed, withIdleTimeout } from "../images/streams.ts";
 import type { Backend } from "./backend.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 
 /** An upload that sends no data for this long is aborted, so that a retry can resume it. */
-const SILENCE_MS = 30_000;
+const UPLOAD_IDLE_TIMEOUT_MS = 30_000;
 
-export function imageHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
+export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
   const { blobs } = backend;
-  const views = (images: readonly StoredImage[]): Promise<readonly ImageView[]> => {
-    const users = imageUsers(backend.world().state);
+  const sortedViews = (images: readonly StoredImage[]): Promise<readonly ImageView[]> => {
+    const servicesByImage = imageUsers(backend.world().state);
     const sorted = images.toSorted((a, b) =>
       a.name === b.name ? b.pushedAtMs - a.pushedAtMs : a.name < b.name ? -1 : 1,
     );
-    return Promise.all(sorted.map((image) => imageView(backend, image, users)));
+    return Promise.all(sorted.map((image) => imageView(backend, image, servicesByImage)));
   };
   return {
-    "GET /v1/images": () => views([...backend.world().state.image.values()]),
+    "GET /v1/images": () => sortedViews([...backend.world().state.image.values()]),
     "POST /v1/image-uploads": ({ body, actor }) => {
-      requireStack(parts, actor, "image.push", body.stack);
-      return blobs.missing(body.digests, backend.nowMs());
+      requireStackAccess(deps, actor, "image.push", body.stack);
+      return blobs.findMissing(body.digests, backend.nowMs());
     },
     "PUT /v1/image-uploads/{digest}": async ({ params: { digest }, query: { size, offset = 0 }, c }) => {
       if (size > MAX_IMAGE_BYTES)
         throw new DavitError("too_large", `the layer is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
-      await blobs.receive({ digest, sizeBytes: size }, offset, bodyOf(parts, c.req.raw));
+      await blobs.receive({ digest, sizeBytes: size }, offset, readUploadBody(deps, c.req.raw));
       return undefined;
     },
     "POST /v1/images": async ({ body, actor }) => {
-      requireStack(parts, actor, "image.push", body.stack);
-      const content = await readContent(blobs, body.config);
-      const { result } = await mutate(parts, actor, "image.push", addImage(body, content));
+      requireStackAccess(deps, actor, "image.push", body.stack);
+      const content = await readImageContent(blobs, body.config);
+      const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
       await blobs.release(blobsOf(content));
       return await imageView(backend, result, imageUsers(backend.world().state));
     },
     "DELETE /v1/images/{name}": async ({ params, query, actor }) => {
-      requireStack(parts, actor, "image.remove", query.stack);
-      return await views((await mutate(parts, actor, "image.remove", removeImage({ ...params, ...query }))).result);
+      requireStackAccess(deps, actor, "image.remove", query.stack);
+      return await sortedViews(
+        (await mutate(deps, actor, "image.remove", removeImage({ ...params, ...query }))).result,
+      );
     },
   };
 }
 
-async function* bodyOf({ options }: Parts, { body, headers }: Request): AsyncGenerator<Uint8Array> {
+async function* readUploadBody({ options }: ApiDependencies, { body, headers }: Request): AsyncGenerator<Uint8Array> {
   if (body === null) return;
-  const bytes = unlessSilent(body, options.clock, SILENCE_MS);
+  const bytes = withIdleTimeout(body, options.clock, UPLOAD_IDLE_TIMEOUT_MS);
   try {
     yield* headers.has("content-encoding") ? decompressed(bytes) : bytes;
   } catch (cause) {
@@ -68,19 +70,19 @@ async function* bodyOf({ options }: Parts, { body, headers }: Request): AsyncGen
 async function imageView(
   { blobs }: Backend,
   image: StoredImage,
-  users: ReturnType<typeof imageUsers>,
+  servicesByImage: ReturnType<typeof imageUsers>,
 ): Promise<ImageView> {
   const { name, stack, reference, digest, platform, isCurrent, pushedAtMs } = image;
   return {
     name,
-    ...maybe("stack", stack),
+    ...optionalField("stack", stack),
     reference,
     digest,
     platform,
     sizeBytes: totalBytes(blobsOf(image)),
     isCurrent,
-    isComplete: await hasAll(blobs, image),
+    isComplete: await hasAllBlobs(blobs, image),
     pushedAt: iso(pushedAtMs),
-    services: [...(users.get(reference) ?? [])].sort(),
+    services: [...(servicesByImage.get(reference) ?? [])].sort(),
   };
 }

@@ -4,27 +4,27 @@
 import type { IngressStatsView } from "../contract/ingress.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import type { ServiceId } from "../core/model/ids.ts";
-import { type NodeIngressFigures, sumFigures } from "../core/model/ingress-figures.ts";
+import { type NodeTrafficStats, sumTrafficStats } from "../core/model/ingress-figures.ts";
 import type { Node } from "../core/model/records.ts";
 import type { State } from "../core/model/world.ts";
 import type { Backend } from "./backend.ts";
 
 /** The result for one node: its traffic statistics, or a string that explains why they are missing. */
-export type CollectedFigures = { readonly node: Node; readonly figures: NodeIngressFigures | string };
+export type NodeStatsResult = { readonly node: Node; readonly figures: NodeTrafficStats | string };
 
 /**
  * Queries all connected nodes and returns the results sorted by node name. Never rejects. Disconnected nodes get a
  * reason without being queried.
  */
-export async function collectFigures(backend: Backend): Promise<readonly CollectedFigures[]> {
+export async function collectTrafficStats(backend: Backend): Promise<readonly NodeStatsResult[]> {
   const { state, presence } = backend.world();
   const nodes = [...state.node.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
   return await Promise.all(
-    nodes.map(async (node): Promise<CollectedFigures> => {
-      const contact = presence.get(node.id);
-      if (contact !== "ready") return { node, figures: `it is ${contact ?? "unknown"}` };
+    nodes.map(async (node): Promise<NodeStatsResult> => {
+      const nodePresence = presence.get(node.id);
+      if (nodePresence !== "ready") return { node, figures: `it is ${nodePresence ?? "unknown"}` };
       try {
-        return { node, figures: await backend.ingressFigures(node.id) };
+        return { node, figures: await backend.ingressStats(node.id) };
       } catch (error) {
         return { node, figures: reasonOf(error) };
       }
@@ -35,23 +35,24 @@ export async function collectFigures(backend: Backend): Promise<readonly Collect
 /** Groups the statistics by service. With `onlyServiceId`, the view has only that service. */
 export function ingressStatsView(
   state: State,
-  collected: readonly CollectedFigures[],
-  only?: ServiceId,
+  nodeResults: readonly NodeStatsResult[],
+  onlyServiceId?: ServiceId,
 ): IngressStatsView {
   const services = [...state.service.values()]
-    .filter(({ id }) => only === undefined || id === only)
+    .filter(({ id }) => onlyServiceId === undefined || id === onlyServiceId)
     .flatMap(({ id, name }) => {
-      const nodes = collected.flatMap(({ node, figures }) => {
-        const own = typeof figures === "string" ? undefined : figures.find(({ serviceId }) => serviceId === id);
-        return own === undefined ? [] : [{ node: node.name, figures: own.figures }];
+      const nodes = nodeResults.flatMap(({ node, figures }) => {
+        const serviceStats =
+          typeof figures === "string" ? undefined : figures.find(({ serviceId }) => serviceId === id);
+        return serviceStats === undefined ? [] : [{ node: node.name, figures: serviceStats.figures }];
       });
       return nodes.length === 0
         ? []
-        : [{ service: name, total: sumFigures(nodes.map(({ figures }) => figures)), nodes }];
+        : [{ service: name, total: sumTrafficStats(nodes.map(({ figures }) => figures)), nodes }];
     });
   return {
     services: services.sort((a, b) => (a.service < b.service ? -1 : 1)),
-    missing: collected.flatMap(({ node, figures }) =>
+    missing: nodeResults.flatMap(({ node, figures }) =>
       typeof figures === "string" ? [{ node: node.name, reason: figures }] : [],
     ),
   };

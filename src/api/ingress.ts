@@ -12,31 +12,31 @@ import type { CertificateView, IngressRouteView } from "../contract/ingress.ts";
 import { certificateName, optionsOf } from "../core/model/ingress.ts";
 import { type State, versionKey } from "../core/model/world.ts";
 import { accessLogStream } from "./access-log-stream.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
-import { collectFigures, ingressStatsView } from "./ingress-stats.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
+import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
 import type * as contract from "../contract/ingress.ts";
-import { countService, serviceView } from "./services.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import { summarizeService, serviceView } from "./services.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 
-export function ingressHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
-  const view = (record: Certificate): CertificateView => certificateView(record, (name) => backend.unitOf(name));
+export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  const toView = (record: Certificate): CertificateView => certificateView(record, (name) => backend.jitterOf(name));
 
   return {
     "GET /v1/ingress": () => ingressRouteViews(backend.world().state),
-    ...figures(parts),
+    ...trafficHandlers(deps),
     "POST /v1/services/{ref}/maintenance": async ({ params, body, actor, ifMatch }) => {
       const service = resolveService(backend.world().state, params.ref);
-      requireStack(parts, actor, "service.maintenance", service.stack);
+      requireStackAccess(deps, actor, "service.maintenance", service.stack);
       const command = commands.setMaintenance({ ref: service.id, ifMatch, isOn: body.on });
-      const { result } = await mutate(parts, actor, "service.maintenance", command);
+      const { result } = await mutate(deps, actor, "service.maintenance", command);
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === result.id);
-      return serviceView(world, countService(world, result, tasks));
+      return serviceView(world, summarizeService(world, result, tasks));
     },
-    "GET /v1/certificates": () => certificateViews(parts),
+    "GET /v1/certificates": () => certificateViews(deps),
     "GET /v1/authority": () => {
       const record = backend.world().state.authority.get("internal");
       if (record === undefined)
@@ -45,42 +45,46 @@ export function ingressHandlers(parts: Parts): Handlers<typeof contract> {
         });
       return { certificatePem: record.certificatePem, notAfter: new Date(record.notAfterMs).toISOString() };
     },
-    ...certificateChanges(parts, view),
+    ...certificateWriteHandlers(deps, toView),
   };
 }
 
-function certificateChanges(parts: Parts, view: (record: Certificate) => CertificateView) {
-  const checked = <Result>(name: string, ifMatch: IfMatch | undefined, command: Command<Result>): Command<Result> =>
-    ifUnchanged(`certificate ${name}`, ifMatch, (state) => state.certificate.get(name), command);
+function certificateWriteHandlers(deps: ApiDependencies, toView: (record: Certificate) => CertificateView) {
+  const withPrecondition = <Result>(
+    name: string,
+    ifMatch: IfMatch | undefined,
+    command: Command<Result>,
+  ): Command<Result> => ifUnchanged(`certificate ${name}`, ifMatch, (state) => state.certificate.get(name), command);
   return {
     "PUT /v1/certificates/{name}": async ({ params: { name }, body, actor, ifMatch }) => {
-      const sealed = parts.backend.sealCertificate(name, body.certificatePem, body.keyPem);
-      const command = checked(name, ifMatch, commands.putCertificate(name, sealed));
-      return view((await mutate(parts, actor, "certificate.add", command)).result);
+      const sealed = deps.backend.sealCertificate(name, body.certificatePem, body.keyPem);
+      const command = withPrecondition(name, ifMatch, commands.putCertificate(name, sealed));
+      return toView((await mutate(deps, actor, "certificate.add", command)).result);
     },
     "DELETE /v1/certificates/{name}": async ({ params: { name }, actor, ifMatch }) => {
-      await mutate(parts, actor, "certificate.rm", checked(name, ifMatch, commands.removeCertificate(name)));
+      await mutate(deps, actor, "certificate.rm", withPrecondition(name, ifMatch, commands.removeCertificate(name)));
       return undefined;
     },
     "POST /v1/certificates/{name}/renew": async ({ params: { name }, actor, ifMatch }) => {
-      const command = checked(name, ifMatch, commands.renewCertificate(name));
-      return view((await mutate(parts, actor, "certificate.renew", command)).result);
+      const command = withPrecondition(name, ifMatch, commands.renewCertificate(name));
+      return toView((await mutate(deps, actor, "certificate.renew", command)).result);
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
 /** Returns the handlers for traffic statistics, metrics and access logs. */
-function figures(parts: Parts) {
-  const { backend } = parts;
-  let running: ReturnType<typeof collectFigures> | undefined;
+function trafficHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
+  let inFlight: ReturnType<typeof collectTrafficStats> | undefined;
   // Concurrent requests share one query of the nodes, so that callers cannot overload them.
-  const collect = (): ReturnType<typeof collectFigures> =>
-    (running ??= collectFigures(backend).finally(() => void (running = undefined)));
+  const collect = (): ReturnType<typeof collectTrafficStats> =>
+    (inFlight ??= collectTrafficStats(backend).finally(() => void (inFlight = undefined)));
 
   return {
     "GET /v1/ingress/stats": async ({ query }) => {
-      const only = query.service === undefined ? undefined : resolveService(backend.world().state, query.service).id;
-      return ingressStatsView(backend.world().state, await collect(), only);
+      const serviceId =
+        query.service === undefined ? undefined : resolveService(backend.world().state, query.service).id;
+      return ingressStatsView(backend.world().state, await collect(), serviceId);
     },
     "GET /v1/metrics": async () => {
       const [collected, readings] = await Promise.all([collect(), backend.usage.readings()]);
@@ -89,7 +93,7 @@ function figures(parts: Parts) {
       });
     },
     "GET /v1/services/{ref}/access-log": ({ params, query, actor }) =>
-      accessLogStream(parts, actor, resolveService(backend.world().state, params.ref), query),
+      accessLogStream(deps, actor, resolveService(backend.world().state, params.ref), query),
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
@@ -107,8 +111,8 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
         service: service.name,
         port,
         tls: typeof tls === "string" ? tls : `certificate ${tls.certificate}`,
-        ...maybe("certificate", name === undefined ? undefined : certificateState(certificate)),
-        ...maybe("trouble", certificate?.trouble),
+        ...optionalField("certificate", name === undefined ? undefined : certificateState(certificate)),
+        ...optionalField("trouble", certificate?.trouble),
         options: Object.keys(optionsOf(route)).sort(),
         maintenance: service.maintenance === true,
       };
@@ -118,30 +122,30 @@ function ingressRouteViews(state: State): readonly IngressRouteView[] {
 }
 
 /** Returns all certificates, sorted by name. */
-export function certificateViews({ backend }: Parts): readonly CertificateView[] {
+export function certificateViews({ backend }: ApiDependencies): readonly CertificateView[] {
   return [...backend.world().state.certificate.values()]
-    .map((record) => certificateView(record, (name) => backend.unitOf(name)))
+    .map((record) => certificateView(record, (name) => backend.jitterOf(name)))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time. */
-function certificateView(record: Certificate, unitOf: (name: string) => number): CertificateView {
+function certificateView(record: Certificate, jitterOf: (name: string) => number): CertificateView {
   const { id, source, hosts, issuer, notBeforeMs, notAfterMs, trouble, nextTryAtMs, index } = record;
   const renewsAtMs =
     source === "own" || notBeforeMs === undefined || notAfterMs === undefined
       ? undefined
-      : renewalAt(notBeforeMs, notAfterMs, unitOf(id));
+      : renewalAt(notBeforeMs, notAfterMs, jitterOf(id));
   return {
     name: id,
     source,
     hosts: [...hosts],
     state: certificateState(record),
-    ...maybe("issuer", issuer),
-    ...maybe("notBefore", notBeforeMs === undefined ? undefined : iso(notBeforeMs)),
-    ...maybe("notAfter", notAfterMs === undefined ? undefined : iso(notAfterMs)),
-    ...maybe("renewsAt", renewsAtMs === undefined ? undefined : iso(Math.round(renewsAtMs))),
-    ...maybe("trouble", trouble),
-    ...maybe("nextTryAt", nextTryAtMs === undefined ? undefined : iso(nextTryAtMs)),
+    ...optionalField("issuer", issuer),
+    ...optionalField("notBefore", notBeforeMs === undefined ? undefined : iso(notBeforeMs)),
+    ...optionalField("notAfter", notAfterMs === undefined ? undefined : iso(notAfterMs)),
+    ...optionalField("renewsAt", renewsAtMs === undefined ? undefined : iso(Math.round(renewsAtMs))),
+    ...optionalField("trouble", trouble),
+    ...optionalField("nextTryAt", nextTryAtMs === undefined ? undefined : iso(nextTryAtMs)),
     index,
   };
 }

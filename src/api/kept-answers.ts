@@ -8,38 +8,38 @@ import { DavitError } from "../core/model/errors.ts";
 import type { ApiContext } from "./context.ts";
 import { problemResponse } from "./errors.ts";
 
-const KEPT_MS = 600_000;
+const TTL_MS = 600_000;
 const MAX_KEY_LENGTH = 255;
 /**
  * Size limit of the whole cache, including a fixed overhead per entry. Most responses are under 1 KiB; that of a large
  * deploy has a few hundred KiB.
  */
-const MAX_KEPT_BYTES = 32 * 1_048_576;
-const ENTRY_BYTES = 1_024;
+const MAX_CACHE_BYTES = 32 * 1_048_576;
+const ENTRY_OVERHEAD_BYTES = 1_024;
 
-type Kept = { readonly status: number; readonly headers: [string, string][]; readonly body: string };
+type CachedResponse = { readonly status: number; readonly headers: [string, string][]; readonly body: string };
 type Entry = {
   readonly bodyHash: string;
   readonly atMs: number;
-  readonly answer: Promise<Kept | undefined>;
+  readonly response: Promise<CachedResponse | undefined>;
   /** 0 while the request is in progress. Such an entry is never evicted. */
   bytes: number;
 };
-type OfCaller = { readonly entries: Map<string, Entry>; bytes: number };
+type CallerCache = { readonly entries: Map<string, Entry>; bytes: number };
 
-export class KeptAnswers {
+export class IdempotencyCache {
   readonly #nowMs: () => number;
   readonly #maxBytes: number;
-  readonly #callers = new Map<string, OfCaller>();
+  readonly #callers = new Map<string, CallerCache>();
   #bytes = 0;
 
-  constructor(nowMs: () => number, maxBytes: number = MAX_KEPT_BYTES) {
+  constructor(nowMs: () => number, maxBytes: number = MAX_CACHE_BYTES) {
     this.#nowMs = nowMs;
     this.#maxBytes = maxBytes;
   }
 
   /** Returns the cached response, or runs `next` and caches its response. The request must already be authorized. */
-  async answer(c: ApiContext, body: Uint8Array, next: () => Promise<void>): Promise<Response | undefined> {
+  async handle(c: ApiContext, body: Uint8Array, next: () => Promise<void>): Promise<Response | undefined> {
     const key = c.req.header("idempotency-key");
     if (key === undefined || (c.req.method !== "POST" && c.req.method !== "PUT")) {
       await next();
@@ -50,38 +50,44 @@ export class KeptAnswers {
     const { pathname, search } = new URL(c.req.url);
     const id = JSON.stringify([c.req.method, pathname, search, key]);
     const bodyHash = createHash("sha256").update(body).digest("hex");
-    this.#forgetOld();
+    this.#evictExpired();
     const caller = c.get("actor").id;
     // If the first request fails with a transient error, one of the waiting requests runs instead, and the others wait
     // for that one.
-    for (let known = this.#find(caller, id); known !== undefined; known = this.#find(caller, id)) {
-      if (known.bodyHash !== bodyHash) return usedKey();
-      const kept = await known.answer;
-      if (kept !== undefined) return new Response(kept.body, { status: kept.status, headers: kept.headers });
+    for (let existing = this.#find(caller, id); existing !== undefined; existing = this.#find(caller, id)) {
+      if (existing.bodyHash !== bodyHash) return keyConflictResponse();
+      const cached = await existing.response;
+      if (cached !== undefined) return new Response(cached.body, { status: cached.status, headers: cached.headers });
     }
-    await this.#run(c, caller, id, bodyHash, next);
+    await this.#runAndCache(c, caller, id, bodyHash, next);
     return undefined;
   }
 
-  async #run(c: ApiContext, caller: string, id: string, bodyHash: string, next: () => Promise<void>): Promise<void> {
-    const { promise: answer, resolve } = Promise.withResolvers<Kept | undefined>();
-    const entry: Entry = { bodyHash, atMs: this.#nowMs(), answer, bytes: 0 };
-    const own = this.#callers.get(caller) ?? { entries: new Map<string, Entry>(), bytes: 0 };
-    this.#callers.set(caller, own);
-    own.entries.set(id, entry);
-    let kept: Kept | undefined;
+  async #runAndCache(
+    c: ApiContext,
+    caller: string,
+    id: string,
+    bodyHash: string,
+    next: () => Promise<void>,
+  ): Promise<void> {
+    const { promise: response, resolve } = Promise.withResolvers<CachedResponse | undefined>();
+    const entry: Entry = { bodyHash, atMs: this.#nowMs(), response, bytes: 0 };
+    const callerCache = this.#callers.get(caller) ?? { entries: new Map<string, Entry>(), bytes: 0 };
+    this.#callers.set(caller, callerCache);
+    callerCache.entries.set(id, entry);
+    let cached: CachedResponse | undefined;
     try {
       await next();
-      kept = await keepable(c.res);
+      cached = await toCachedResponse(c.res);
     } finally {
-      if (kept === undefined) this.#drop(caller, id);
+      if (cached === undefined) this.#delete(caller, id);
       else {
-        entry.bytes = ENTRY_BYTES + id.length + kept.body.length;
-        own.bytes += entry.bytes;
+        entry.bytes = ENTRY_OVERHEAD_BYTES + id.length + cached.body.length;
+        callerCache.bytes += entry.bytes;
         this.#bytes += entry.bytes;
-        this.#makeRoom();
+        this.#evictOverLimit();
       }
-      resolve(kept);
+      resolve(cached);
     }
   }
 
@@ -89,22 +95,22 @@ export class KeptAnswers {
     return this.#callers.get(caller)?.entries.get(id);
   }
 
-  #drop(caller: string, id: string): void {
-    const own = this.#callers.get(caller);
-    const entry = own?.entries.get(id);
-    if (own === undefined || entry === undefined) return;
-    own.entries.delete(id);
-    own.bytes -= entry.bytes;
+  #delete(caller: string, id: string): void {
+    const callerCache = this.#callers.get(caller);
+    const entry = callerCache?.entries.get(id);
+    if (callerCache === undefined || entry === undefined) return;
+    callerCache.entries.delete(id);
+    callerCache.bytes -= entry.bytes;
     this.#bytes -= entry.bytes;
-    if (own.entries.size === 0) this.#callers.delete(caller);
+    if (callerCache.entries.size === 0) this.#callers.delete(caller);
   }
 
-  #forgetOld(): void {
+  #evictExpired(): void {
     const nowMs = this.#nowMs();
     for (const [caller, { entries }] of this.#callers)
       for (const [id, { atMs, bytes }] of entries) {
-        if (nowMs - atMs < KEPT_MS) break;
-        if (bytes > 0) this.#drop(caller, id);
+        if (nowMs - atMs < TTL_MS) break;
+        if (bytes > 0) this.#delete(caller, id);
       }
   }
 
@@ -112,17 +118,17 @@ export class KeptAnswers {
    * Evicts the oldest responses of the caller who uses the most bytes, so that one caller cannot push out the entries
    * of others.
    */
-  #makeRoom(): void {
+  #evictOverLimit(): void {
     while (this.#bytes > this.#maxBytes) {
-      const [most] = [...this.#callers].sort(([, a], [, b]) => b.bytes - a.bytes);
-      const oldest = most?.[1].entries.entries().find(([, { bytes }]) => bytes > 0);
-      if (most === undefined || oldest === undefined) return;
-      this.#drop(most[0], oldest[0]);
+      const [largestCaller] = [...this.#callers].sort(([, a], [, b]) => b.bytes - a.bytes);
+      const oldest = largestCaller?.[1].entries.entries().find(([, { bytes }]) => bytes > 0);
+      if (largestCaller === undefined || oldest === undefined) return;
+      this.#delete(largestCaller[0], oldest[0]);
     }
   }
 }
 
-function usedKey(): Response {
+function keyConflictResponse(): Response {
   return problemResponse(
     new DavitError("conflict", "the Idempotency-Key was already used with another body", {
       wayOut: "use a new key for a new request",
@@ -131,7 +137,7 @@ function usedKey(): Response {
 }
 
 /** Returns the response in its cached form, or undefined for streams and transient failures, which are not cached. */
-async function keepable(response: Response): Promise<Kept | undefined> {
+async function toCachedResponse(response: Response): Promise<CachedResponse | undefined> {
   const isStream = response.headers.get("content-type")?.startsWith("text/event-stream") === true;
   if (isStream || response.status >= 500 || response.status === 429) return undefined;
   return { status: response.status, headers: [...response.headers], body: await response.clone().text() };

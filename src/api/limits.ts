@@ -8,9 +8,9 @@ import type { Actor } from "./context.ts";
  * Maximum concurrent requests, counted separately for TCP and the Unix socket. More requests would only wait for each
  * other. Event streams have their own limit.
  */
-export const MAX_CONCURRENT = 256;
+export const MAX_CONCURRENT_REQUESTS = 256;
 /** Maximum concurrent requests of one token. Half of the total stays available for other tokens. */
-export const MAX_OF_TOKEN = 128;
+export const MAX_REQUESTS_PER_TOKEN = 128;
 /**
  * Maximum open event streams and exec sessions of one caller, so that a script that never closes them cannot exhaust
  * the coordinator's memory.
@@ -20,88 +20,92 @@ export const MAX_STREAMS = 64;
  * An agent allows 64 concurrent log and exec streams. On each node, one token may use 40 of them and all tokens
  * together 56. So forgotten `logs --follow` commands cannot lock out other tokens or the socket's owner.
  */
-const MAX_NODE_STREAMS_OF_TOKEN = 40;
-const MAX_NODE_STREAMS_OF_TOKENS = 56;
+const MAX_NODE_STREAMS_PER_TOKEN = 40;
+const MAX_NODE_STREAMS_ALL_TOKENS = 56;
 /** Maximum bytes of one caller's request bodies in memory at once: four bodies of the maximum size. */
-export const MAX_BODIES_BYTES = 64 * 1_048_576;
+export const MAX_BUFFERED_BODY_BYTES = 64 * 1_048_576;
 
 /** Counts each caller's usage of a resource and enforces a maximum. */
-export class Limit {
-  readonly #held = new Map<string, number>();
+export class PerCallerLimit {
+  readonly #usage = new Map<string, number>();
   readonly #max: number;
-  readonly #refuse: (name: string, max: number) => DavitError;
+  readonly #createError: (name: string, max: number) => DavitError;
 
   /** `createError` builds the error for a caller who would exceed `max`. */
-  constructor(max: number, refuse: (name: string, max: number) => DavitError) {
+  constructor(max: number, createError: (name: string, max: number) => DavitError) {
     this.#max = max;
-    this.#refuse = refuse;
+    this.#createError = createError;
   }
 
   /**
    * Acquires `amount` units for a caller and returns an idempotent release function. Throws `too_many` if this would
    * exceed the limit.
    */
-  take({ id, name }: { readonly id: string; readonly name: string }, amount = 1): () => void {
-    const held = (this.#held.get(id) ?? 0) + amount;
-    if (held > this.#max) throw this.#refuse(name, this.#max);
-    this.#held.set(id, held);
-    let isTaken = true;
+  acquire({ id, name }: { readonly id: string; readonly name: string }, amount = 1): () => void {
+    const newUsage = (this.#usage.get(id) ?? 0) + amount;
+    if (newUsage > this.#max) throw this.#createError(name, this.#max);
+    this.#usage.set(id, newUsage);
+    let isAcquired = true;
     return () => {
-      if (!isTaken) return;
-      isTaken = false;
-      const left = (this.#held.get(id) ?? amount) - amount;
-      if (left === 0) this.#held.delete(id);
-      else this.#held.set(id, left);
+      if (!isAcquired) return;
+      isAcquired = false;
+      const remaining = (this.#usage.get(id) ?? amount) - amount;
+      if (remaining === 0) this.#usage.delete(id);
+      else this.#usage.set(id, remaining);
     };
   }
 }
 
 /** Limits concurrent requests per token and per transport. */
 export class RequestLimits {
-  readonly #ofAll = new Limit(MAX_CONCURRENT, (way, max) => tooMany(`${max} requests over ${way} are`));
-  readonly #ofToken = new Limit(MAX_OF_TOKEN, (name, max) => tooMany(`${max} requests of '${name}' are`));
+  readonly #perTransport = new PerCallerLimit(MAX_CONCURRENT_REQUESTS, (transportName, max) =>
+    tooManyRequestsError(`${max} requests over ${transportName} are`),
+  );
+  readonly #perToken = new PerCallerLimit(MAX_REQUESTS_PER_TOKEN, (name, max) =>
+    tooManyRequestsError(`${max} requests of '${name}' are`),
+  );
 
   /** Counts a request against the limit of its transport. Returns the release function. */
-  enter(transport: "tcp" | "socket"): () => void {
-    return this.#ofAll.take({ id: transport, name: transport === "tcp" ? "TCP" : "the socket" });
+  acquireForTransport(transport: "tcp" | "socket"): () => void {
+    return this.#perTransport.acquire({ id: transport, name: transport === "tcp" ? "TCP" : "the socket" });
   }
 
   /** Counts a request against the limit of its token. Returns the release function. */
-  enterAs(actor: Actor): () => void {
-    return this.#ofToken.take(actor);
+  acquireForToken(actor: Actor): () => void {
+    return this.#perToken.acquire(actor);
   }
 }
 
-function tooMany(what: string): DavitError {
-  return new DavitError("too_many", `too many requests: ${what} already in progress`, {
+function tooManyRequestsError(subject: string): DavitError {
+  return new DavitError("too_many", `too many requests: ${subject} already in progress`, {
     wayOut: "try again later",
   });
 }
 
 /** Limits the log and exec streams that tokens have open on each node. */
 export class NodeStreamLimits {
-  readonly #ofToken = new Limit(MAX_NODE_STREAMS_OF_TOKEN, inUse);
-  readonly #ofTokens = new Limit(MAX_NODE_STREAMS_OF_TOKENS, inUse);
+  readonly #perToken = new PerCallerLimit(MAX_NODE_STREAMS_PER_TOKEN, tooManyStreamsError);
+  readonly #allTokens = new PerCallerLimit(MAX_NODE_STREAMS_ALL_TOKENS, tooManyStreamsError);
 
   /**
    * Counts a stream against the limits of a node and returns the release function. The socket's owner is not limited.
    * Throws `too_many`.
    */
-  take({ id, name }: Actor, node: { readonly id: string; readonly name: string }): () => void {
+  acquire({ id, name }: Actor, node: { readonly id: string; readonly name: string }): () => void {
     if (id === "socket") return () => undefined;
-    const places = [this.#ofToken.take({ id: `${node.id} ${id}`, name: `'${name}' on ${node.name}` })];
+    const releases = [this.#perToken.acquire({ id: `${node.id} ${id}`, name: `'${name}' on ${node.name}` })];
     try {
-      places.push(this.#ofTokens.take({ id: node.id, name: `tokens on ${node.name}` }));
+      releases.push(this.#allTokens.acquire({ id: node.id, name: `tokens on ${node.name}` }));
     } catch (error) {
-      places[0]?.();
+      releases[0]?.();
       throw error;
     }
-    return () => places.forEach((giveBack) => giveBack());
+    return () => releases.forEach((release) => release());
   }
 }
 
-function inUse(whose: string, max: number): DavitError {
-  return new DavitError("too_many", `too many logs and commands: ${whose} already has ${max} open`, {
+function tooManyStreamsError(callerName: string, max: number): DavitError {
+  return new DavitError("too_many", `too many logs and commands: ${callerName} already has ${max} open`, {
     wayOut: "close some `logs --follow` or `exec`",
   });
 }

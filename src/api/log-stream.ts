@@ -7,13 +7,13 @@ import type { Task } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
-import { aborted, type EventSink, eventStream } from "./event-stream.ts";
-import type { Parts } from "./parts.ts";
+import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
+import type { ApiDependencies } from "./parts.ts";
 
 /** Buffer limit for slow clients. Nodes read megabytes of logs from disk faster than a client may receive them. */
-const MAX_WAITING_BYTES = 16 * 1024 * 1024;
+const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
 /** Maximum number of logs that are read at once. Each uses one channel of an SSH connection. */
-const MAX_PARALLEL = 200;
+const MAX_PARALLEL_LOGS = 200;
 
 export type LogQuery = { readonly follow?: boolean; readonly tail?: number; readonly since?: string };
 
@@ -21,56 +21,68 @@ export type LogQuery = { readonly follow?: boolean; readonly tail?: number; read
  * Streams the logs of the selected tasks: the current tasks of each slot, or its newest ended task if it has no current
  * one.
  */
-export function logStream(parts: Parts, actor: Actor, query: LogQuery, isMeant: (task: Task) => boolean): Response {
+export function logStream(
+  deps: ApiDependencies,
+  actor: Actor,
+  query: LogQuery,
+  isSelected: (task: Task) => boolean,
+): Response {
   return eventStream(
-    parts,
+    deps,
     actor,
-    (sink) => new LogReader(parts, actor, sink, query, isMeant).run(),
-    MAX_WAITING_BYTES,
+    (sink) => new LogReader(deps, actor, sink, query, isSelected).run(),
+    MAX_BUFFERED_BYTES,
   );
 }
 
 class LogReader {
-  readonly #parts: Parts;
+  readonly #deps: ApiDependencies;
   readonly #actor: Actor;
   readonly #sink: EventSink;
   readonly #query: LogQuery;
-  readonly #isMeant: (task: Task) => boolean;
+  readonly #isSelected: (task: Task) => boolean;
   /** For each task, the newest attempt whose log was read or is being read. */
   readonly #attempts = new Map<string, number>();
   /** The timestamp of each task's last line. After a new attempt, reading resumes from there. */
-  readonly #lastAt = new Map<string, string>();
-  readonly #reading = new Set<string>();
+  readonly #lastLineAt = new Map<string, string>();
+  readonly #activeTaskIds = new Set<string>();
 
-  constructor(parts: Parts, actor: Actor, sink: EventSink, query: LogQuery, isMeant: (task: Task) => boolean) {
-    this.#parts = parts;
+  constructor(
+    deps: ApiDependencies,
+    actor: Actor,
+    sink: EventSink,
+    query: LogQuery,
+    isSelected: (task: Task) => boolean,
+  ) {
+    this.#deps = deps;
     this.#actor = actor;
     this.#sink = sink;
     this.#query = query;
-    this.#isMeant = isMeant;
+    this.#isSelected = isSelected;
   }
 
   async run(): Promise<void> {
-    const first = chosen(this.#parts.backend.world(), this.#isMeant);
-    if (first.length === 0) this.#sink.send("note", { message: "no task has run yet" });
-    const tooMany = first.length - MAX_PARALLEL;
-    if (tooMany > 0)
-      this.#sink.send("note", { message: `${tooMany} more tasks are not shown: name one to see its logs` });
-    const readings = first.slice(0, MAX_PARALLEL).map((task) => this.#read(task));
+    const initialTasks = selectTasks(this.#deps.backend.world(), this.#isSelected);
+    if (initialTasks.length === 0) this.#sink.send("note", { message: "no task has run yet" });
+    const omittedCount = initialTasks.length - MAX_PARALLEL_LOGS;
+    if (omittedCount > 0)
+      this.#sink.send("note", { message: `${omittedCount} more tasks are not shown: name one to see its logs` });
+    const reads = initialTasks.slice(0, MAX_PARALLEL_LOGS).map((task) => this.#read(task));
     if (this.#query.follow !== true) {
-      await Promise.all(readings);
+      await Promise.all(reads);
       return;
     }
-    const stop = this.#parts.backend.onChange(() => this.#readNew());
-    await aborted(this.#sink.signal);
-    stop();
+    const unsubscribe = this.#deps.backend.onChange(() => this.#readNewAttempts());
+    await waitForAbort(this.#sink.signal);
+    unsubscribe();
   }
 
   /** Starts reading the logs of tasks and attempts that have started since the last call. */
-  #readNew(): void {
-    const { state } = this.#parts.backend.world();
+  #readNewAttempts(): void {
+    const { state } = this.#deps.backend.world();
     for (const task of state.task.values()) {
-      if (!this.#isMeant(task) || this.#reading.has(task.id) || this.#reading.size >= MAX_PARALLEL) continue;
+      if (!this.#isSelected(task) || this.#activeTaskIds.has(task.id) || this.#activeTaskIds.size >= MAX_PARALLEL_LOGS)
+        continue;
       const status = state.taskStatus.get(task.id);
       if (status?.state !== "running" || status.attempt <= (this.#attempts.get(task.id) ?? 0)) continue;
       void this.#read(task);
@@ -78,25 +90,25 @@ class LogReader {
   }
 
   async #read(task: Task): Promise<void> {
-    const { backend } = this.#parts;
+    const { backend } = this.#deps;
     const world = backend.world();
     const name = taskName(task, world.state);
     const node = task.nodeId === undefined ? undefined : world.state.node.get(task.nodeId);
     this.#attempts.set(task.id, world.state.taskStatus.get(task.id)?.attempt ?? 1);
-    this.#reading.add(task.id);
+    this.#activeTaskIds.add(task.id);
     const onLine = (line: TaskLogLine): void => {
-      this.#lastAt.set(task.id, line.at);
+      this.#lastLineAt.set(task.id, line.at);
       this.#sink.send("log", { task: name, node: node?.name ?? "", stream: line.stream, at: line.at, text: line.text });
     };
     const { follow = false, tail, since } = this.#query;
-    const from = this.#lastAt.get(task.id);
+    const resumeAt = this.#lastLineAt.get(task.id);
     const options =
-      from === undefined
+      resumeAt === undefined
         ? { follow, ...(tail === undefined ? {} : { tail }), ...(since === undefined ? {} : { since }) }
-        : { follow, since: from };
+        : { follow, since: resumeAt };
     let release = (): void => undefined;
     try {
-      if (node !== undefined) release = this.#parts.nodeStreams.take(this.#actor, node);
+      if (node !== undefined) release = this.#deps.nodeStreamLimits.acquire(this.#actor, node);
       await backend.taskLogs(task.id, options, onLine, this.#sink.signal);
     } catch (error) {
       this.#sink.send("note", {
@@ -104,15 +116,15 @@ class LogReader {
       });
     } finally {
       release();
-      this.#reading.delete(task.id);
+      this.#activeTaskIds.delete(task.id);
     }
   }
 }
 
 /** Present tasks that have a node; where there is none, the last one of each slot. */
-function chosen(world: World, isMeant: (task: Task) => boolean): readonly Task[] {
+function selectTasks(world: World, isSelected: (task: Task) => boolean): readonly Task[] {
   const placed = [...world.state.task.values()].filter(
-    (task) => isMeant(task) && task.nodeId !== undefined && world.state.taskStatus.has(task.id),
+    (task) => isSelected(task) && task.nodeId !== undefined && world.state.taskStatus.has(task.id),
   );
   const bySlot = Map.groupBy(placed, (task) => (task.slot === 0 ? `node ${task.nodeId}` : `slot ${task.slot}`));
   return [...bySlot.values()].flatMap((tasks) => {

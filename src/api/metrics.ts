@@ -4,22 +4,22 @@
 import { engineCondition } from "../core/facts/nodes.ts";
 import { CONDITION_NAMES } from "../core/model/node-conditions.ts";
 import { serviceNameOf, taskName } from "../core/facts/tasks.ts";
-import type { IngressFigures } from "../core/model/ingress-figures.ts";
+import type { TrafficStats } from "../core/model/ingress-figures.ts";
 import type { World } from "../core/model/world.ts";
 import { tasksIn } from "../core/usage/reading.ts";
-import { type CollectedFigures, ingressStatsView } from "./ingress-stats.ts";
+import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
 import { iso } from "./time.ts";
 import type { NodeReading } from "./usage-backend.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
-type Family = {
+type MetricFamily = {
   readonly name: string;
   readonly type: "counter" | "gauge";
   readonly help: string;
-  readonly of: (figures: IngressFigures) => number;
+  readonly getValue: (figures: TrafficStats) => number;
 };
 
-const FAMILIES: readonly Family[] = [
+const INGRESS_FAMILIES: readonly MetricFamily[] = [
   counter("requests", "Requests that were routed to the service; connections, for routes by SNI", (f) => f.requests),
   counter("received_bytes", "Bytes from clients", (f) => f.bytesIn),
   counter("sent_bytes", "Bytes to clients", (f) => f.bytesOut),
@@ -51,30 +51,30 @@ const USAGE_FAMILIES = [
 /** Renders all metrics. */
 export function renderMetrics(
   world: World,
-  collected: readonly CollectedFigures[],
+  nodeResults: readonly NodeStatsResult[],
   readings: readonly NodeReading[],
 ): string {
-  const { services } = ingressStatsView(world.state, collected);
+  const { services } = ingressStatsView(world.state, nodeResults);
   const rows = services.flatMap(({ service, nodes }) =>
     nodes.map(({ node, figures }) => ({ figures, labels: { service, node } })),
   );
   const lines = [
-    ...head(
+    ...headerLines(
       "davit_node_ready",
       "gauge",
       "1 if the node is connected to the coordinator and its container engine answers",
     ),
-    ...collected.map(({ node }) =>
-      line(
+    ...nodeResults.map(({ node }) =>
+      sampleLine(
         "davit_node_ready",
         { node: node.name },
         world.presence.get(node.id) === "ready" && engineCondition(world.state, node.id) === undefined ? 1 : 0,
       ),
     ),
-    ...head("davit_node_condition", "gauge", "1 if the node reported this problem last"),
-    ...collected.flatMap(({ node }) =>
+    ...headerLines("davit_node_condition", "gauge", "1 if the node reported this problem last"),
+    ...nodeResults.flatMap(({ node }) =>
       CONDITION_NAMES.map((condition) =>
-        line(
+        sampleLine(
           "davit_node_condition",
           { node: node.name, condition },
           world.state.nodeStatus.get(node.id)?.conditions?.[condition] === undefined ? 0 : 1,
@@ -83,19 +83,19 @@ export function renderMetrics(
     ),
     ...backupLines(world),
     ...usageLines(world, readings),
-    ...head("davit_ingress_scraped", "gauge", "1 if these metrics include the ingress proxy of the node"),
-    ...collected.map(({ node, figures }) =>
-      line("davit_ingress_scraped", { node: node.name }, typeof figures === "string" ? 0 : 1),
+    ...headerLines("davit_ingress_scraped", "gauge", "1 if these metrics include the ingress proxy of the node"),
+    ...nodeResults.map(({ node, figures }) =>
+      sampleLine("davit_ingress_scraped", { node: node.name }, typeof figures === "string" ? 0 : 1),
     ),
-    ...head("davit_ingress_responses_total", "counter", "Responses by status class"),
+    ...headerLines("davit_ingress_responses_total", "counter", "Responses by status class"),
     ...rows.flatMap(({ figures, labels }) =>
       Object.entries(figures.answers).map(([digit, value]) =>
-        line("davit_ingress_responses_total", { ...labels, code: `${digit}xx` }, value),
+        sampleLine("davit_ingress_responses_total", { ...labels, code: `${digit}xx` }, value),
       ),
     ),
-    ...FAMILIES.flatMap(({ name, type, help, of }) => [
-      ...head(name, type, help),
-      ...rows.map(({ figures, labels }) => line(name, labels, of(figures))),
+    ...INGRESS_FAMILIES.flatMap(({ name, type, help, getValue }) => [
+      ...headerLines(name, type, help),
+      ...rows.map(({ figures, labels }) => sampleLine(name, labels, getValue(figures))),
     ]),
   ];
   return `${lines.join("\n")}\n`;
@@ -103,34 +103,36 @@ export function renderMetrics(
 
 /** Tasks have their ID as a label, because two of them have the same name during an update. */
 function usageLines({ state }: World, readings: readonly NodeReading[]): readonly string[] {
-  const read = readings.flatMap(({ node, reading }) => (typeof reading === "string" ? [] : [{ node, reading }]));
+  const successfulReadings = readings.flatMap(({ node, reading }) =>
+    typeof reading === "string" ? [] : [{ node, reading }],
+  );
   const rows = {
-    node: read.map(({ node, reading }) => ({ counters: reading.node, labels: { node: node.name } })),
-    task: read.flatMap(({ node, reading }) =>
+    node: successfulReadings.map(({ node, reading }) => ({ counters: reading.node, labels: { node: node.name } })),
+    task: successfulReadings.flatMap(({ node, reading }) =>
       tasksIn(state, node.id, reading).map(({ task, counters }) => ({
         counters,
         labels: { service: serviceNameOf(task, state), node: node.name, task: taskName(task, state), id: task.id },
       })),
     ),
   };
-  const sizes = readings.flatMap(({ node }) => {
+  const capacities = readings.flatMap(({ node }) => {
     const resources = state.nodeStatus.get(node.id)?.resources;
     return resources === undefined ? [] : [{ ...resources, node: node.name }];
   });
   return [
-    ...head("davit_usage_scraped", "gauge", "1 if these metrics include the usage of the node and its tasks"),
+    ...headerLines("davit_usage_scraped", "gauge", "1 if these metrics include the usage of the node and its tasks"),
     ...readings.map(({ node, reading }) =>
-      line("davit_usage_scraped", { node: node.name }, typeof reading === "string" ? 0 : 1),
+      sampleLine("davit_usage_scraped", { node: node.name }, typeof reading === "string" ? 0 : 1),
     ),
-    ...head("davit_node_cpus", "gauge", "Cores of the node"),
-    ...sizes.map(({ node, cpus }) => line("davit_node_cpus", { node }, cpus)),
-    ...head("davit_node_memory_capacity_bytes", "gauge", "Memory of the node"),
-    ...sizes.map(({ node, memoryBytes }) => line("davit_node_memory_capacity_bytes", { node }, memoryBytes)),
-    ...Object.entries(rows).flatMap(([kind, ofKind]) =>
+    ...headerLines("davit_node_cpus", "gauge", "Cores of the node"),
+    ...capacities.map(({ node, cpus }) => sampleLine("davit_node_cpus", { node }, cpus)),
+    ...headerLines("davit_node_memory_capacity_bytes", "gauge", "Memory of the node"),
+    ...capacities.map(({ node, memoryBytes }) => sampleLine("davit_node_memory_capacity_bytes", { node }, memoryBytes)),
+    ...Object.entries(rows).flatMap(([kind, kindRows]) =>
       USAGE_FAMILIES.flatMap(([field, name, type, help]) => [
-        ...head(`davit_${kind}_${name}`, type, help),
-        ...ofKind.flatMap(({ counters: { [field]: value }, labels }) =>
-          value === undefined ? [] : [line(`davit_${kind}_${name}`, labels, value)],
+        ...headerLines(`davit_${kind}_${name}`, type, help),
+        ...kindRows.flatMap(({ counters: { [field]: value }, labels }) =>
+          value === undefined ? [] : [sampleLine(`davit_${kind}_${name}`, labels, value)],
         ),
       ]),
     ),
@@ -144,30 +146,38 @@ function backupLines({ state }: World): readonly string[] {
     return view === undefined ? [] : [{ volume: volume.name, ...view }];
   });
   return [
-    ...head("davit_volume_backup_timestamp_seconds", "gauge", "Time of the volume's last backup; 0: there is none"),
-    ...backups.map(({ volume, lastAt }) =>
-      line("davit_volume_backup_timestamp_seconds", { volume }, Date.parse(lastAt ?? iso(0)) / 1_000),
+    ...headerLines(
+      "davit_volume_backup_timestamp_seconds",
+      "gauge",
+      "Time of the volume's last backup; 0: there is none",
     ),
-    ...head("davit_volume_backup_failed", "gauge", "1 if the last backup or trial restore failed, or is overdue"),
+    ...backups.map(({ volume, lastAt }) =>
+      sampleLine("davit_volume_backup_timestamp_seconds", { volume }, Date.parse(lastAt ?? iso(0)) / 1_000),
+    ),
+    ...headerLines(
+      "davit_volume_backup_failed",
+      "gauge",
+      "1 if the last backup or trial restore failed, or is overdue",
+    ),
     ...backups.map(({ volume, failures, run }) =>
-      line("davit_volume_backup_failed", { volume }, failures !== undefined || run?.isOverdue === true ? 1 : 0),
+      sampleLine("davit_volume_backup_failed", { volume }, failures !== undefined || run?.isOverdue === true ? 1 : 0),
     ),
   ];
 }
 
-function counter(name: string, help: string, of: Family["of"]): Family {
-  return { name: `davit_ingress_${name}_total`, type: "counter", help, of };
+function counter(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
+  return { name: `davit_ingress_${name}_total`, type: "counter", help, getValue };
 }
 
-function gauge(name: string, help: string, of: Family["of"]): Family {
-  return { name: `davit_ingress_${name}`, type: "gauge", help, of };
+function gauge(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
+  return { name: `davit_ingress_${name}`, type: "gauge", help, getValue };
 }
 
-function head(name: string, type: Family["type"], help: string): readonly string[] {
+function headerLines(name: string, type: MetricFamily["type"], help: string): readonly string[] {
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`];
 }
 
-function line(name: string, labels: Readonly<Record<string, string>>, value: number): string {
+function sampleLine(name: string, labels: Readonly<Record<string, string>>, value: number): string {
   const pairs = Object.entries(labels).map(([key, text]) => `${key}="${text.replace(/[\\"]/g, "\\$&")}"`);
   return `${name}{${pairs.join(",")}} ${value}`;
 }

@@ -5,9 +5,9 @@ import { createHash } from "node:crypto";
 import { checkIndex } from "../core/commands/draft.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { abandonRemovedNode, confirmDead, updateNode } from "../core/commands/nodes.ts";
-import { resolveRef } from "../core/commands/resolve.ts";
-import { isEnded, isPresent } from "../core/facts/tasks.ts";
-import { judgePeer, type PeerMeasurement } from "../core/mesh/judge-peer.ts";
+import { findByNameOrId } from "../core/commands/resolve.ts";
+import { hasTerminated, isPresent } from "../core/facts/tasks.ts";
+import { evaluatePeer, type PeerMeasurement } from "../core/mesh/judge-peer.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { RemovedNode } from "../core/model/left-on-hosts.ts";
@@ -17,86 +17,86 @@ import type { Node, SshAddress, Task } from "../core/model/records.ts";
 import type { ResourceAmounts } from "../core/model/service-spec.ts";
 import { type State, versionKey, type World } from "../core/model/world.ts";
 import { countOf } from "../core/place/node-usage.ts";
-import { WITHDRAWAL_DEADLINE_MS } from "../core/plan/plan-builder.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 import { meshRoutesOf } from "../core/routes/cluster-routes.ts";
 import type { JoiningHost, NodeContact } from "./backend.ts";
-import { type Handlers, mutate, note } from "./bind.ts";
+import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { iso, maybe } from "./time.ts";
+import { iso, optionalField } from "./time.ts";
 
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
-export function nodeHandlers(parts: Parts): Handlers<typeof contract> {
-  return { ...records(parts), ...removedNodes(parts), ...hosts(parts) };
+export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  return { ...nodeRecordHandlers(deps), ...removedNodeHandlers(deps), ...hostOperationHandlers(deps) };
 }
 
-function find({ backend }: Parts, ref: string): Node {
-  return resolveRef("node", backend.world().state.node.values(), ref);
+function findNode({ backend }: ApiDependencies, ref: string): Node {
+  return findByNameOrId("node", backend.world().state.node.values(), ref);
 }
 
-function view(parts: Parts, node: Node): NodeView {
-  const [one] = views(parts, [node]);
-  invariant(one !== undefined, `no view of ${node.name}`);
-  return one;
+function toView(deps: ApiDependencies, node: Node): NodeView {
+  const [firstView] = toViews(deps, [node]);
+  invariant(firstView !== undefined, `no view of ${node.name}`);
+  return firstView;
 }
 
-function views({ backend }: Parts, nodes: readonly Node[]): NodeView[] {
+function toViews({ backend }: ApiDependencies, nodes: readonly Node[]): NodeView[] {
   const world = backend.world();
   const tasks = tasksByNode(world, nodes);
   return nodes.map((node) => nodeView(world, node, backend.nodeContact(node.id), tasks.get(node.id) ?? []));
 }
 
 /** Returns all nodes, sorted by name. */
-export function nodeViews(parts: Parts): readonly NodeView[] {
-  return views(parts, [...parts.backend.world().state.node.values()]).sort(byName);
+export function nodeViews(deps: ApiDependencies): readonly NodeView[] {
+  return toViews(deps, [...deps.backend.world().state.node.values()]).sort(byName);
 }
 
 /** Returns the handlers that read, check or update existing nodes and answer with JSON. */
-function records(parts: Parts) {
-  const { backend } = parts;
+function nodeRecordHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
 
   return {
-    "GET /v1/nodes": () => nodeViews(parts),
-    "GET /v1/nodes/{ref}": ({ params }) => view(parts, find(parts, params.ref)),
+    "GET /v1/nodes": () => nodeViews(deps),
+    "GET /v1/nodes/{ref}": ({ params }) => toView(deps, findNode(deps, params.ref)),
     "GET /v1/nodes/{ref}/tasks": ({ params }) => {
       const world = backend.world();
-      const { id } = find(parts, params.ref);
+      const { id } = findNode(deps, params.ref);
       const tasks = [...world.state.task.values()].filter((task) => task.nodeId === id && isPresent(world.state, task));
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
-    "GET /v1/nodes/{ref}/state": ({ params }) => backend.nodeState(find(parts, params.ref).id),
+    "GET /v1/nodes/{ref}/state": ({ params }) => backend.nodeState(findNode(deps, params.ref).id),
     "POST /v1/nodes/{ref}/check": async ({ params, query }) => {
-      const [from, to] = [find(parts, params.ref), find(parts, query.peer)];
+      const [from, to] = [findNode(deps, params.ref), findNode(deps, query.peer)];
       if (from.id === to.id)
         throw new DavitError("invalid_input", `cannot check ${from.name}: it is the same node at both ends`, {
           wayOut: "name two nodes",
         });
-      const measured = await backend.measurePeer(from.id, to.id, query.throughput ?? false);
-      return peerCheckView(from, to, measured);
+      const measurement = await backend.measurePeer(from.id, to.id, query.throughput ?? false);
+      return peerCheckView(from, to, measurement);
     },
     "PATCH /v1/nodes/{ref}": async ({ params, body, actor, ifMatch }) =>
-      view(
-        parts,
-        (await mutate(parts, actor, "node.update", updateNode({ ref: params.ref, patch: body, ifMatch }))).result,
+      toView(
+        deps,
+        (await mutate(deps, actor, "node.update", updateNode({ ref: params.ref, patch: body, ifMatch }))).result,
       ),
     "POST /v1/nodes/{ref}/confirm-dead": async ({ params, actor, ifMatch }) => {
-      const { id, name } = find(parts, params.ref);
-      const isInContact = backend.world().presence.get(id) === "ready";
-      const confirm = confirmDead({ ref: id, isInContact });
+      const { id, name } = findNode(deps, params.ref);
+      const isConnected = backend.world().presence.get(id) === "ready";
+      const confirm = confirmDead({ ref: id, isConnected });
       const command = ifUnchanged(name, ifMatch, (state) => state.node.get(id), confirm);
-      return view(parts, (await mutate(parts, actor, "node.confirm_dead", command)).result);
+      return toView(deps, (await mutate(deps, actor, "node.confirm_dead", command)).result);
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
 /** Returns the handlers for nodes that were removed from the cluster. */
-function removedNodes(parts: Parts) {
-  const { backend } = parts;
+function removedNodeHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
 
   return {
     "GET /v1/removed-nodes": () => {
@@ -105,78 +105,87 @@ function removedNodes(parts: Parts) {
       return [...state.removedNode.values()].map(viewOf).sort((a, b) => (a.removedAt < b.removedAt ? 1 : -1));
     },
     "DELETE /v1/removed-nodes/{ref}": async ({ params, actor }) => {
-      await mutate(parts, actor, "node.abandon", abandonRemovedNode(params.ref));
+      await mutate(deps, actor, "node.abandon", abandonRemovedNode(params.ref));
       return undefined;
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
 /** Returns the handlers for long operations on hosts (join, upgrade, removal), which stream their progress. */
-function hosts(parts: Parts) {
-  const { backend } = parts;
+function hostOperationHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
 
   return {
-    "GET /v1/joins": () => backend.joining().map(joiningHostView),
+    "GET /v1/joins": () => backend.joiningHosts().map(joiningHostView),
     "POST /v1/nodes": ({ body, actor }) =>
-      stepsOf(parts, actor, async (onProgress, signal) => {
+      progressStream(deps, actor, async (onProgress, signal) => {
         const id = await backend.join(body, onProgress, signal, actor.name);
         const node = backend.world().state.node.get(id);
         invariant(node !== undefined, "a joined node has no record");
-        return { node: view(parts, node) };
+        return { node: toView(deps, node) };
       }),
     "POST /v1/nodes/{ref}/upgrade": ({ params, body, actor, ifMatch }) => {
-      const node = find(parts, params.ref);
+      const node = findNode(deps, params.ref);
       const { id, name } = node;
       checkIndex(name, node, ifMatch);
-      return stepsOf(parts, actor, async (onProgress, signal) => {
+      return progressStream(deps, actor, async (onProgress, signal) => {
         await backend.upgradeNode(id, body, onProgress, signal);
-        await note(parts, actor, "node.upgrade", name, body.previous === true ? "went back" : "upgraded");
-        return { node: view(parts, find(parts, id)) };
+        await writeAuditEntry(deps, actor, "node.upgrade", name, body.previous === true ? "went back" : "upgraded");
+        return { node: toView(deps, findNode(deps, id)) };
       });
     },
     "DELETE /v1/nodes/{ref}": ({ params, query, actor, ifMatch }) => {
-      const node = find(parts, params.ref);
+      const node = findNode(deps, params.ref);
       checkIndex(node.name, node, ifMatch);
-      return stepsOf(parts, actor, async (onProgress, signal) => {
-        const last = view(parts, node);
+      return progressStream(deps, actor, async (onProgress, signal) => {
+        const viewBeforeRemoval = toView(deps, node);
         await backend.removeNode(
           node.id,
           { force: query.force ?? false, volumes: query.volumes ?? false },
           onProgress,
           signal,
         );
-        await note(parts, actor, "node.remove", node.name, query.force === true ? "removed by force" : "removed");
-        return { node: last };
+        await writeAuditEntry(
+          deps,
+          actor,
+          "node.remove",
+          node.name,
+          query.force === true ? "removed by force" : "removed",
+        );
+        return { node: viewBeforeRemoval };
       });
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
 /** Runs a long operation on a host. Streams its steps as `progress` events and its outcome as a `result` event. */
-function stepsOf(
-  parts: Parts,
+function progressStream(
+  deps: ApiDependencies,
   actor: Actor,
-  act: (onProgress: (progress: JoinProgress) => void, signal: AbortSignal) => Promise<{ readonly node: NodeView }>,
+  operation: (
+    onProgress: (progress: JoinProgress) => void,
+    signal: AbortSignal,
+  ) => Promise<{ readonly node: NodeView }>,
 ): Response {
-  return eventStream(parts, actor, async (sink: EventSink) => {
+  return eventStream(deps, actor, async (sink: EventSink) => {
     try {
-      sink.send("result", await act((progress) => sink.send("progress", progress), sink.signal));
+      sink.send("result", await operation((progress) => sink.send("progress", progress), sink.signal));
     } catch (error) {
-      sink.send("result", { problem: problemOf(asDavitError(error, parts.options.log)) });
+      sink.send("result", { problem: problemOf(asDavitError(error, deps.options.log)) });
     }
   });
 }
 
-const NOTHING: ResourceAmounts = { cpus: 0, memoryBytes: 0, generic: {} };
+const NO_RESOURCES: ResourceAmounts = { cpus: 0, memoryBytes: 0, generic: {} };
 
 /** Builds the view of a connection check between two nodes: the measurements and their evaluation. */
-function peerCheckView(from: Node, to: Node, measured: PeerMeasurement): PeerCheckView {
-  const { small, full, bitsPerSecond } = measured;
+function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): PeerCheckView {
+  const { small, full, bitsPerSecond } = measurement;
   return {
     from: from.name,
     to: to.name,
-    endpoint: measured.endpoint,
-    ...judgePeer(from.name, measured),
+    endpoint: measurement.endpoint,
+    ...evaluatePeer(from.name, measurement),
     loss: 1 - small.back / small.sent,
     mtu: full.bytes,
     carriesFullPackets: full.back > 0,
@@ -197,74 +206,78 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
   const status = world.state.nodeStatus.get(node.id);
   const mesh = meshRoutesOf(world.state, node);
   const engine = world.presence.get(node.id) === "ready" ? status?.conditions?.engine : undefined;
-  const engineTrouble = engine === undefined ? undefined : describeCondition("engine", engine);
-  const routesStale = contact.routesBehindMs > WITHDRAWAL_DEADLINE_MS;
+  const engineError = engine === undefined ? undefined : describeCondition("engine", engine);
+  const routesStale = contact.routesBehindMs > DEREGISTRATION_TIMEOUT_MS;
   const reservations = tasks
-    .filter((task) => !isEnded(world.state.taskStatus.get(task.id)))
+    .filter((task) => !hasTerminated(world.state.taskStatus.get(task.id)))
     .map(
       (task) =>
         world.state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template.resources
-          .reservations ?? NOTHING,
+          .reservations ?? NO_RESOURCES,
     );
   return {
     id: node.id,
     index: node.index,
     name: node.name,
-    address: showAddress(node.address),
+    address: formatAddress(node.address),
     availability: node.availability,
-    ...maybe("drainUntil", node.drainUntilMs === undefined ? undefined : iso(node.drainUntilMs)),
+    ...optionalField("drainUntil", node.drainUntilMs === undefined ? undefined : iso(node.drainUntilMs)),
     presence: presenceOf(world, node),
-    message: [engineTrouble ?? "", messageOf(contact, status?.networkTrouble, world.leaving?.has(node.id) === true)]
+    message: [engineError ?? "", statusMessage(contact, status?.networkTrouble, world.leaving?.has(node.id) === true)]
       .filter((text) => text !== "")
       .join("; "),
-    ...maybe("engineTrouble", engineTrouble),
+    ...optionalField("engineTrouble", engineError),
     ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
-    ...maybe("refusal", contact.refusal),
+    ...optionalField("refusal", contact.refusal),
     routesStale,
-    ...maybe("unseenSince", status?.unseenSinceMs === undefined ? undefined : iso(status.unseenSinceMs)),
+    ...optionalField("unseenSince", status?.unseenSinceMs === undefined ? undefined : iso(status.unseenSinceMs)),
     labels: node.labels,
     engineLabels: status?.engineLabels ?? {},
     platform: status?.platform ?? { os: "", arch: "" },
     kernel: status?.kernel ?? "",
     engineVersion: status?.engineVersion ?? "",
     agentVersion: status?.agentVersion ?? "",
-    ...maybe("protocol", status?.protocol),
+    ...optionalField("protocol", status?.protocol),
     bootId: status?.bootId ?? "",
     subnet: node.subnet,
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
     hostKeyFingerprint: fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
-    resources: withGeneric(status?.resources ?? NOTHING, node.generic),
-    ...maybe("genericIds", idsOf(node.generic)),
-    reservedByTasks: reservations.reduce(add, NOTHING),
-    ...maybe("measured", world.measured.get(node.id)),
+    resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),
+    ...optionalField("genericIds", genericResourceIds(node.generic)),
+    reservedByTasks: reservations.reduce(addResources, NO_RESOURCES),
+    ...optionalField("measured", world.measured.get(node.id)),
     tasks: tasks.length,
     joinedAt: iso(node.joinedAtMs),
   };
 }
 
 /** Adds the generic resources that a user configured. They take precedence over those that the agent detected. */
-function withGeneric(found: ResourceAmounts, said: Node["generic"]): ResourceAmounts {
-  if (said === undefined) return found;
-  const counts = Object.entries(said).map(([kind, what]): [string, number] => [kind, countOf(what)]);
-  return { ...found, generic: { ...found.generic, ...Object.fromEntries(counts) } };
+function withGenericResources(detected: ResourceAmounts, configured: Node["generic"]): ResourceAmounts {
+  if (configured === undefined) return detected;
+  const counts = Object.entries(configured).map(([kind, countOrIds]): [string, number] => [kind, countOf(countOrIds)]);
+  return { ...detected, generic: { ...detected.generic, ...Object.fromEntries(counts) } };
 }
 
 /** Returns the generic resources that are configured as lists of IDs, or undefined if there are none. */
-function idsOf(said: Node["generic"] = {}): NodeView["genericIds"] {
-  const named = Object.entries(said).filter(([, what]) => typeof what !== "number");
-  return named.length === 0 ? undefined : (Object.fromEntries(named) as NonNullable<NodeView["genericIds"]>);
+function genericResourceIds(configured: Node["generic"] = {}): NodeView["genericIds"] {
+  const withIds = Object.entries(configured).filter(([, countOrIds]) => typeof countOrIds !== "number");
+  return withIds.length === 0 ? undefined : (Object.fromEntries(withIds) as NonNullable<NodeView["genericIds"]>);
 }
 
-function messageOf({ message, routesBehindMs }: NodeContact, trouble: string | undefined, isLeaving: boolean): string {
+function statusMessage(
+  { message, routesBehindMs }: NodeContact,
+  networkError: string | undefined,
+  isLeaving: boolean,
+): string {
   if (isLeaving) return message === "" ? "its host shuts down" : `its host was shut down: ${message}`;
   if (message !== "") return message;
   const stale =
-    routesBehindMs > WITHDRAWAL_DEADLINE_MS
+    routesBehindMs > DEREGISTRATION_TIMEOUT_MS
       ? `routes stale: it has not applied those of ${Math.round(routesBehindMs / 1_000)} s ago`
       : undefined;
-  const network = trouble === undefined ? undefined : `network: ${trouble}`;
+  const network = networkError === undefined ? undefined : `network: ${networkError}`;
   return [stale, network].filter((text) => text !== undefined).join("; ");
 }
 
@@ -274,7 +287,7 @@ function presenceOf(world: World, node: Node): NodeView["presence"] {
   return world.presence.get(node.id) ?? "silent";
 }
 
-function add(a: ResourceAmounts, b: ResourceAmounts): ResourceAmounts {
+function addResources(a: ResourceAmounts, b: ResourceAmounts): ResourceAmounts {
   const generic: Record<string, number> = { ...a.generic };
   for (const [kind, amount] of Object.entries(b.generic)) generic[kind] = (generic[kind] ?? 0) + amount;
   return { cpus: a.cpus + b.cpus, memoryBytes: a.memoryBytes + b.memoryBytes, generic };
@@ -287,14 +300,14 @@ function fingerprintOf(hostKey: string): string {
 }
 
 /** Formats an SSH address, omitting the default port. */
-function showAddress({ host, port }: SshAddress): string {
+function formatAddress({ host, port }: SshAddress): string {
   return port === 22 ? host : `${host}:${port}`;
 }
 
 function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): JoiningHostView {
   return {
-    address: showAddress(address),
-    ...maybe("name", name),
+    address: formatAddress(address),
+    ...optionalField("name", name),
     startedAt: iso(startedAtMs),
     steps: [...steps].map(([step, message]) => ({ step, message })),
   };
@@ -309,7 +322,7 @@ function removedNodeView(state: State, removed: RemovedNode, message: string): R
   return {
     id,
     name,
-    address: showAddress(address),
+    address: formatAddress(address),
     removedAt: iso(removedAtMs),
     state: cleanup === undefined ? "clean" : cleanup.givenUp === undefined ? "cleaning" : "given_up",
     message: cleanup === undefined ? "" : (cleanup.givenUp ?? message),

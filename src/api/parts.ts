@@ -5,10 +5,10 @@ import type { Clock } from "../ports/clock.ts";
 import type { Log } from "../ports/log.ts";
 import type { Signer, Verifier } from "../ports/signer.ts";
 import type { Backend } from "./backend.ts";
-import type { KeptAnswers } from "./kept-answers.ts";
+import type { IdempotencyCache } from "./kept-answers.ts";
 import type { NodeStreamLimits } from "./limits.ts";
 import type { OpenStreams } from "./open-streams.ts";
-import type { RequestBodies } from "./request-body.ts";
+import type { RequestBodyReader } from "./request-body.ts";
 
 export type ApiOptions = {
   /** The version that the API reports. Default: the version in package.json. */
@@ -20,17 +20,17 @@ export type ApiOptions = {
   /**
    * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any name for it.
    */
-  readonly anyHost?: boolean;
+  readonly allowAnyHost?: boolean;
   /** Interval between keep-alive comments on event streams. Default: 15 s. */
   readonly keepAliveMs?: number;
 };
 
 /** The dependencies that every handler receives. */
-export type Parts = {
+export type ApiDependencies = {
   readonly backend: Backend;
   readonly options: ApiOptions;
   readonly streams: OpenStreams;
-  readonly nodeStreams: NodeStreamLimits;
-  readonly bodies: RequestBodies;
-  readonly answers: KeptAnswers;
+  readonly nodeStreamLimits: NodeStreamLimits;
+  readonly bodyReader: RequestBodyReader;
+  readonly idempotencyCache: IdempotencyCache;
 };

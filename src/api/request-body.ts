@@ -5,26 +5,26 @@ import { DavitError } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Actor } from "./context.ts";
-import { Limit, MAX_BODIES_BYTES } from "./limits.ts";
+import { PerCallerLimit, MAX_BUFFERED_BODY_BYTES } from "./limits.ts";
 
 /**
  * In each period of this length, a body must deliver at least MIN_PROGRESS_BYTES or end. It is long enough to tolerate
  * a connection that stalls for a few seconds.
  */
-export const PROGRESS_MS = 30_000;
+export const PROGRESS_INTERVAL_MS = 30_000;
 /** Equals 137 bytes per second, which is slower than any real connection. */
 export const MIN_PROGRESS_BYTES = 4_096;
 
 /** The initial size of a body's buffer. It doubles when it is full. */
-const FIRST_ROOM_BYTES = 65_536;
+const INITIAL_BUFFER_BYTES = 65_536;
 
 /** A body that was read. Call `release` when it is no longer needed. */
 export type ReceivedBody = { readonly bytes: Uint8Array<ArrayBuffer>; readonly release: () => void };
 
-export class RequestBodies {
+export class RequestBodyReader {
   readonly #clock: Pick<Clock, "after">;
-  readonly #held = new Limit(
-    MAX_BODIES_BYTES,
+  readonly #memoryLimit = new PerCallerLimit(
+    MAX_BUFFERED_BODY_BYTES,
     (name, max) =>
       new DavitError("too_many", `too many large requests: '${name}' is already sending ${max / 1_048_576} MiB`, {
         wayOut: "send fewer large requests at once",
@@ -41,30 +41,30 @@ export class RequestBodies {
    */
   async read(request: Request, actor: Actor): Promise<ReceivedBody> {
     const { body, headers } = request;
-    if (Number(headers.get("content-length") ?? 0) > MAX_BODY_BYTES) throw tooLarge();
+    if (Number(headers.get("content-length") ?? 0) > MAX_BODY_BYTES) throw tooLargeError();
     if (body === null) return { bytes: new Uint8Array(), release: () => undefined };
-    let room = new Uint8Array();
-    const places: (() => void)[] = [];
-    const release = (): void => places.forEach((giveBack) => giveBack());
+    let buffer = new Uint8Array();
+    const releases: (() => void)[] = [];
+    const release = (): void => releases.forEach((releaseOne) => releaseOne());
     const reader = body.getReader();
-    const progress = this.#watch(() => void reader.cancel().catch(() => undefined));
+    const progress = this.#watchProgress(() => void reader.cancel().catch(() => undefined));
     try {
       for (;;) {
-        const { done, value } = await reader.read().catch(brokenOff);
+        const { done, value } = await reader.read().catch(throwConnectionEnded);
         if (done) break;
-        const from = progress.size;
+        const offset = progress.size;
         progress.size += value.length;
-        if (progress.size > MAX_BODY_BYTES) throw tooLarge();
-        if (progress.size > room.length) {
-          const larger = new Uint8Array(Math.max(FIRST_ROOM_BYTES, 2 * room.length, progress.size));
-          places.push(this.#held.take(actor, larger.length - room.length));
-          larger.set(room);
-          room = larger;
+        if (progress.size > MAX_BODY_BYTES) throw tooLargeError();
+        if (progress.size > buffer.length) {
+          const largerBuffer = new Uint8Array(Math.max(INITIAL_BUFFER_BYTES, 2 * buffer.length, progress.size));
+          releases.push(this.#memoryLimit.acquire(actor, largerBuffer.length - buffer.length));
+          largerBuffer.set(buffer);
+          buffer = largerBuffer;
         }
-        room.set(value, from);
+        buffer.set(value, offset);
       }
-      if (progress.isLate) throw tooSlow(progress.size);
-      return { bytes: room.subarray(0, progress.size), release };
+      if (progress.isLate) throw timeoutError(progress.size);
+      return { bytes: buffer.subarray(0, progress.size), release };
     } catch (error) {
       release();
       await reader.cancel().catch(() => undefined);
@@ -75,35 +75,35 @@ export class RequestBodies {
   }
 
   /** Calls `onStall` once, after the first period in which too few bytes arrived. */
-  #watch(giveUp: () => void): { size: number; isLate: boolean; stop: () => void } {
-    let before = 0;
-    const look = (): void => {
-      if (progress.size - before < MIN_PROGRESS_BYTES) {
+  #watchProgress(onStall: () => void): { size: number; isLate: boolean; stop: () => void } {
+    let previousSize = 0;
+    const checkProgress = (): void => {
+      if (progress.size - previousSize < MIN_PROGRESS_BYTES) {
         progress.isLate = true;
-        giveUp();
+        onStall();
         return;
       }
-      before = progress.size;
-      timer = this.#clock.after(PROGRESS_MS, look);
+      previousSize = progress.size;
+      timer = this.#clock.after(PROGRESS_INTERVAL_MS, checkProgress);
     };
-    let timer = this.#clock.after(PROGRESS_MS, look);
+    let timer = this.#clock.after(PROGRESS_INTERVAL_MS, checkProgress);
     const progress = { size: 0, isLate: false, stop: () => timer.cancel() };
     return progress;
   }
 }
 
-function tooLarge(): DavitError {
+function tooLargeError(): DavitError {
   return new DavitError("too_large", `invalid request: its body is larger than ${MAX_BODY_BYTES / 1_048_576} MiB`);
 }
 
-function tooSlow(size: number): DavitError {
+function timeoutError(size: number): DavitError {
   return new DavitError(
     "timeout",
-    `the request's body did not arrive in time: less than ${MIN_PROGRESS_BYTES / 1_024} KiB came in ${PROGRESS_MS / 1_000} s, ${size} bytes in all`,
+    `the request's body did not arrive in time: less than ${MIN_PROGRESS_BYTES / 1_024} KiB came in ${PROGRESS_INTERVAL_MS / 1_000} s, ${size} bytes in all`,
     { wayOut: "send the request again" },
   );
 }
 
-function brokenOff(): never {
+function throwConnectionEnded(): never {
   throw new DavitError("invalid_input", "the connection ended before the whole request arrived");
 }

@@ -4,38 +4,38 @@ import { describeSpecChange } from "../core/commands/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
 import { specOf, versionsOf } from "../core/commands/versions.ts";
-import { isUnderWay, phaseOf } from "../core/facts/rollouts.ts";
+import { isInProgress, phaseOf } from "../core/facts/rollouts.ts";
 import type { Service, ServiceVersion } from "../core/model/records.ts";
 import type { RolloutDetailView, RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import type { Rollout } from "../core/model/rollout.ts";
 import type { State, World } from "../core/model/world.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/rollouts.ts";
-import { countService, serviceView } from "./services.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import { summarizeService, serviceView } from "./services.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 
-export function rolloutHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
+export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
 
-  const change =
+  const commandHandler =
     (action: string, command: typeof pauseRollout): Handlers<typeof contract>["POST /v1/rollouts/{ref}/pause"] =>
     async ({ params, actor, ifMatch }) => {
       const { id, stack } = resolveService(backend.world().state, params.ref);
-      requireStack(parts, actor, action, stack);
-      const service = (await mutate(parts, actor, action, command({ ref: id, ifMatch }))).result;
+      requireStackAccess(deps, actor, action, stack);
+      const service = (await mutate(deps, actor, action, command({ ref: id, ifMatch }))).result;
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === id);
-      return serviceView(world, countService(world, service, tasks));
+      return serviceView(world, summarizeService(world, service, tasks));
     };
   return {
     "GET /v1/rollouts": ({ query }) => rolloutViews(backend.world(), query.stack),
     "GET /v1/rollouts/{ref}": ({ params }) =>
       rolloutDetailView(backend.world(), resolveService(backend.world().state, params.ref)),
-    "POST /v1/rollouts/{ref}/pause": change("rollout.pause", pauseRollout),
-    "POST /v1/rollouts/{ref}/resume": change("rollout.resume", resumeRollout),
-    "POST /v1/rollouts/{ref}/abort": change("rollout.abort", abortRollout),
-    "POST /v1/rollouts/{ref}/promote": change("rollout.promote", promoteRollout),
+    "POST /v1/rollouts/{ref}/pause": commandHandler("rollout.pause", pauseRollout),
+    "POST /v1/rollouts/{ref}/resume": commandHandler("rollout.resume", resumeRollout),
+    "POST /v1/rollouts/{ref}/abort": commandHandler("rollout.abort", abortRollout),
+    "POST /v1/rollouts/{ref}/promote": commandHandler("rollout.promote", promoteRollout),
   };
 }
 
@@ -57,8 +57,8 @@ function rolloutDetailView({ state }: World, service: Service): RolloutDetailVie
   return {
     serviceId: service.id,
     service: service.name,
-    ...maybe("rollout", rolloutViewOf(state, service)),
-    versions: versions.map((version, at) => versionView(service, version, versions[at - 1])).toReversed(),
+    ...optionalField("rollout", rolloutViewOf(state, service)),
+    versions: versions.map((version, index) => versionView(service, version, versions[index - 1])).toReversed(),
   };
 }
 
@@ -68,26 +68,26 @@ function rolloutViewOf(state: State, service: Service): RolloutView | undefined 
     return undefined;
   const { strategy } = specOf(state, service).update;
   const phase = phaseOf(rollout);
-  const isTrial = rollout.state === "trial" && rollout.healthySinceMs !== undefined;
-  const holdMs = isTrial ? strategy?.holdMs : undefined;
+  const isTrialHealthy = rollout.state === "trial" && rollout.healthySinceMs !== undefined;
+  const holdMs = isTrialHealthy ? strategy?.holdMs : undefined;
   const keepMs = rollout.state === "switched" && strategy?.kind === "blue-green" ? strategy.keepMs : undefined;
   return {
     service: service.name,
     serviceId: service.id,
-    ...maybe("stack", service.stack),
+    ...optionalField("stack", service.stack),
     fromVersion: rollout.fromVersion,
     toVersion: rollout.toVersion,
     strategy: service.isRollback ? "rollback" : (strategy?.kind ?? "rolling"),
     state: rollout.state,
     phase,
-    isUnderWay: isUnderWay(rollout),
-    waitsForPromotion: isTrial && strategy?.holdMs === undefined,
+    isUnderWay: isInProgress(rollout),
+    waitsForPromotion: isTrialHealthy && strategy?.holdMs === undefined,
     message: rollout.message,
-    ...maybe("progress", progressOf(rollout)),
+    ...optionalField("progress", progressOf(rollout)),
     startedAt: iso(rollout.startedAtMs),
-    ...maybe("completedAt", rollout.completedAtMs === undefined ? undefined : iso(rollout.completedAtMs)),
-    ...maybe("promotesAt", holdMs === undefined ? undefined : iso((rollout.healthySinceMs ?? 0) + holdMs)),
-    ...maybe("keptUntil", keepMs === undefined ? undefined : iso((rollout.promotedAtMs ?? 0) + keepMs)),
+    ...optionalField("completedAt", rollout.completedAtMs === undefined ? undefined : iso(rollout.completedAtMs)),
+    ...optionalField("promotesAt", holdMs === undefined ? undefined : iso((rollout.healthySinceMs ?? 0) + holdMs)),
+    ...optionalField("keptUntil", keepMs === undefined ? undefined : iso((rollout.promotedAtMs ?? 0) + keepMs)),
   };
 }
 
@@ -99,7 +99,7 @@ function progressOf({ progress, state }: Rollout): RolloutView["progress"] {
 function versionView(
   service: Service,
   version: ServiceVersion,
-  before: ServiceVersion | undefined,
+  previous: ServiceVersion | undefined,
 ): VersionHistoryView {
   const { outcome } = version;
   return {
@@ -107,14 +107,14 @@ function versionView(
     isCurrent: version.version === service.version,
     stable: version.stable,
     image: version.spec.template.container.image,
-    ...maybe("by", version.by),
-    ...maybe("reason", version.reason),
+    ...optionalField("by", version.by),
+    ...optionalField("reason", version.reason),
     createdAt: iso(version.createdAtMs),
-    ...maybe(
+    ...optionalField(
       "outcome",
       outcome === undefined ? undefined : { state: outcome.state, message: outcome.message, at: iso(outcome.atMs) },
     ),
-    ...maybe("comparedTo", before?.version),
-    changes: before === undefined ? [] : describeSpecChange(before.spec, version.spec),
+    ...optionalField("comparedTo", previous?.version),
+    changes: previous === undefined ? [] : describeSpecChange(previous.spec, version.spec),
   };
 }

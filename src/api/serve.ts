@@ -14,7 +14,7 @@ import { type SocketHandlers, webSocketHandler } from "./websocket.ts";
 /** Idle event streams send a comment every 15 s, so a connection that is silent for this long is dead. */
 const IDLE_TIMEOUT_S = 120;
 
-export type Listening = {
+export type ApiServer = {
   /** The bound TCP port, or undefined if TCP is disabled. */
   readonly port: number | undefined;
   /** Stops listening and closes all connections, including streams. */
@@ -33,15 +33,15 @@ export type ServeOptions = ApiOptions & {
  * Starts listening. Throws `unavailable` if the socket or port cannot be bound. The caller must hold the lock of the
  * data directory, so an existing socket file is stale and can be replaced.
  */
-export function serveApi(options: ServeOptions): Listening {
+export function serveApi(options: ServeOptions): ApiServer {
   const { backend, socketPath, listen: tcp } = options;
-  const app = createApi(backend, { ...options, anyHost: tcp !== undefined && !isLoopback(tcp.host) });
+  const app = createApi(backend, { ...options, allowAnyHost: tcp !== undefined && !isLoopback(tcp.host) });
   const servers: { stop(force?: boolean): Promise<void> }[] = [];
   if (socketPath !== undefined) servers.push(serveSocket(app, socketPath));
   let port: number | undefined;
   if (tcp !== undefined) {
     const server = listen(`${tcp.host}:${tcp.port}`, () =>
-      Bun.serve({ ...handlers(app, "tcp"), hostname: tcp.host, port: tcp.port }),
+      Bun.serve({ ...bunServeOptions(app, "tcp"), hostname: tcp.host, port: tcp.port }),
     );
     servers.push(server);
     port = server.port;
@@ -62,30 +62,30 @@ export function serveApi(options: ServeOptions): Listening {
 function serveSocket(app: ApiApp, path: string): { stop(force?: boolean): Promise<void> } {
   const folder = mkdtempSync(`${path}.`);
   try {
-    const made = join(folder, "s");
+    const tempSocketPath = join(folder, "s");
     const server = listen(path, () =>
-      Bun.serve({ ...handlers(app, "socket"), unix: made } as Bun.Serve.Options<SocketHandlers>),
+      Bun.serve({ ...bunServeOptions(app, "socket"), unix: tempSocketPath } as Bun.Serve.Options<SocketHandlers>),
     );
-    chmodSync(made, 0o600);
-    renameSync(made, path);
+    chmodSync(tempSocketPath, 0o600);
+    renameSync(tempSocketPath, path);
     return server;
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
 }
 
-function listen<Server>(where: string, start: () => Server): Server {
+function listen<Server>(address: string, start: () => Server): Server {
   try {
     return start();
   } catch (cause) {
-    throw new DavitError("unavailable", `cannot listen on ${where}: ${reasonOf(cause)}`, {
+    throw new DavitError("unavailable", `cannot listen on ${address}: ${reasonOf(cause)}`, {
       wayOut: "see which program uses it (ss -lp), or choose another address with --listen",
       cause,
     });
   }
 }
 
-function handlers(app: ApiApp, transport: Transport) {
+function bunServeOptions(app: ApiApp, transport: Transport) {
   return {
     fetch: (request: Request, server: Bun.Server<SocketHandlers>) =>
       app.fetch(request, { transport, upgrade: (raw, data) => server.upgrade(raw, { data }) }),

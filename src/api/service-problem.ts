@@ -4,12 +4,12 @@
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
-import { heldBack } from "../core/facts/dependencies.ts";
+import { unmetDependency } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
-import { isHalted } from "../core/facts/rollouts.ts";
+import { isPausedByFailure } from "../core/facts/rollouts.ts";
 import {
   hasFailed,
-  isFinished,
+  isCompleted,
   isHealthy,
   isImageFailure,
   isOnLostNode,
@@ -19,9 +19,9 @@ import {
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
-import { meets, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
+import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { taskView } from "./tasks.ts";
-import { maybe } from "./time.ts";
+import { optionalField } from "./time.ts";
 
 type Rule = {
   readonly applies: (task: Task, status: TaskStatus | undefined, world: World) => boolean;
@@ -85,10 +85,10 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
   if (isJobMode(service.mode)) return undefined;
   const { state } = world;
   const rollout = state.rollout.get(service.id);
-  const hasHalted = rollout?.fromVersion !== undefined && isHalted(rollout);
-  const unwell = live.filter((task) => isUnwell(world, task, live));
+  const isUpdateHalted = rollout?.fromVersion !== undefined && isPausedByFailure(rollout);
+  const problemTasks = live.filter((task) => hasProblem(world, task, live));
   for (const { applies, cause, hint } of RULES) {
-    const task = unwell.find((one) => applies(one, state.taskStatus.get(one.id), world));
+    const task = problemTasks.find((candidate) => applies(candidate, state.taskStatus.get(candidate.id), world));
     if (task === undefined) continue;
     const view = taskView(world, task);
     // A restarted container no longer has the failure reason of the previous attempt.
@@ -98,15 +98,15 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
     return {
       cause,
       reason,
-      hint: hasHalted ? `${hint}. Or roll back to the previous version` : hint,
+      hint: isUpdateHalted ? `${hint}. Or roll back to the previous version` : hint,
       taskId: task.id,
-      ...maybe("missingLabel", cause === "placement" ? missingLabel(world, task) : undefined),
+      ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, task) : undefined),
     };
   }
-  const held = unwell.find(({ waitsFor }) => waitsFor === "service");
-  if (held?.waiting !== undefined && waitsInVain(world, service))
-    return { cause: "dependency", reason: held.waiting, hint: "repair the service or job that it depends on" };
-  return hasHalted
+  const blockedTask = problemTasks.find(({ waitsFor }) => waitsFor === "service");
+  if (blockedTask?.waiting !== undefined && hasFailedDependency(world, service))
+    return { cause: "dependency", reason: blockedTask.waiting, hint: "repair the service or job that it depends on" };
+  return isUpdateHalted
     ? { cause: "update_paused", reason: rollout.message, hint: "resume the update, or roll back" }
     : undefined;
 }
@@ -116,7 +116,7 @@ function missingLabel({ state }: World, task: Task): NodeLabel | undefined {
   const nodes = [...state.node.values()];
   return templateOf(state, task)
     ?.placement.constraints.filter(
-      (constraint) => !nodes.some((node) => meets(constraint, node, state.nodeStatus.get(node.id))),
+      (constraint) => !nodes.some((node) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))),
     )
     .map(requiredLabel)
     .find((label) => label !== undefined);
@@ -126,12 +126,12 @@ function missingLabel({ state }: World, task: Task): NodeLabel | undefined {
  * Whether a task may indicate a problem. A task on a lost node counts only until its slot has a replacement; after
  * that, the replacement counts.
  */
-function isUnwell(world: World, task: Task, live: readonly Task[]): boolean {
+function hasProblem(world: World, task: Task, live: readonly Task[]): boolean {
   if (isOnLostNode(world, task))
     return !live.some(
       (other) => other.slot === task.slot && other.waitsFor === undefined && !isOnLostNode(world, other),
     );
-  return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isFinished(world.state, task);
+  return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isCompleted(world.state, task);
 }
 
 /** Whether the task counts as healthy although its agent reports that it is not listening. */
@@ -143,22 +143,22 @@ function hasWarning(status: TaskStatus | undefined): boolean {
  * Follows depends_on to the first service that is not waiting for another one, and returns whether that service has
  * failed.
  */
-function waitsInVain(world: World, waiting: Service): boolean {
+function hasFailedDependency(world: World, dependent: Service): boolean {
   const { state } = world;
   const seen = new Set<Service>();
-  let service = waiting;
+  let service = dependent;
   while (!seen.has(service)) {
     seen.add(service);
     const { id } = service;
     const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === id);
-    const held = heldBack(world, service, currentVersion(state, service), tasks);
-    if (held === undefined) return seen.size > 1 && isBroken(world, service, tasks);
-    service = held.by;
+    const blocked = unmetDependency(world, service, currentVersion(state, service), tasks);
+    if (blocked === undefined) return seen.size > 1 && isServiceFailing(world, service, tasks);
+    service = blocked.blocker;
   }
   return false;
 }
 
-function isBroken(world: World, service: Service, tasks: readonly Task[]): boolean {
+function isServiceFailing(world: World, service: Service, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return runsOf(world, service).at(-1)?.state === "failed";
   const live = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
   return serviceProblem(world, service, live) !== undefined;

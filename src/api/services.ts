@@ -10,7 +10,7 @@ import {
   updateService,
 } from "../core/commands/services.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
-import { isBeside, phaseOf } from "../core/facts/rollouts.ts";
+import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
 import { isCurrent, isHealthy, isPresent, taskName } from "../core/facts/tasks.ts";
 import type {
   EndpointsView,
@@ -20,107 +20,109 @@ import type {
   UpdateStatusView,
 } from "../contract/services.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
-import { wantedReplicas } from "../core/model/scale.ts";
+import { desiredReplicas } from "../core/model/scale.ts";
 import { isJobMode, type ServiceSpec } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
-import { meets, runsPlatform } from "../core/place/constraint.ts";
+import { meetsConstraint, runsPlatform } from "../core/place/constraint.ts";
 import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
 import { serviceRoutes } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { withoutValues } from "./hidden-values.ts";
+import { redactSpec } from "./hidden-values.ts";
 import { explainView } from "./explain.ts";
 import { logStream } from "./log-stream.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import type * as contract from "../contract/services.ts";
 import { serviceProblem } from "./service-problem.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { iso, maybe } from "./time.ts";
+import { iso, optionalField } from "./time.ts";
 
-export function serviceHandlers(parts: Parts): Handlers<typeof contract> {
-  return { ...reads(parts), ...changes(parts) };
+export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  return { ...readHandlers(deps), ...writeHandlers(deps) };
 }
 
-function find({ backend }: Parts, ref: string): Service {
+function findService({ backend }: ApiDependencies, ref: string): Service {
   return resolveService(backend.world().state, ref);
 }
 
-function view({ backend }: Parts, service: Service): ServiceView {
+function toView({ backend }: ApiDependencies, service: Service): ServiceView {
   const world = backend.world();
-  return serviceView(world, countService(world, service, tasksOf(world, service.id)));
+  return serviceView(world, summarizeService(world, service, tasksOf(world, service.id)));
 }
 
 /** Checks that the caller may change the service, and returns its id. */
-function allowed(parts: Parts, actor: Actor, action: string, ref: string): string {
-  const service = find(parts, ref);
-  requireStack(parts, actor, action, service.stack);
+function authorizeService(deps: ApiDependencies, actor: Actor, action: string, ref: string): string {
+  const service = findService(deps, ref);
+  requireStackAccess(deps, actor, action, service.stack);
   return service.id;
 }
 
-function reads(parts: Parts) {
-  const { backend } = parts;
+function readHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
 
   return {
     "GET /v1/services": ({ query }) => serviceViews(backend.world(), query.stack),
     "GET /v1/services/{ref}": ({ params, actor }) => {
-      const service = find(parts, params.ref);
-      const shown = isAllowed(actor.scopes, "api:deploy", service.stack) ? (spec: ServiceSpec) => spec : withoutValues;
-      return serviceDetailView(backend.world(), service, tasksOf(backend.world(), service.id), shown);
+      const service = findService(deps, params.ref);
+      const filterSpec = isAllowed(actor.scopes, "api:deploy", service.stack)
+        ? (spec: ServiceSpec) => spec
+        : redactSpec;
+      return serviceDetailView(backend.world(), service, tasksOf(backend.world(), service.id), filterSpec);
     },
     "GET /v1/services/{ref}/tasks": ({ params, query }) => {
       const world = backend.world();
-      const tasks = tasksOf(world, find(parts, params.ref).id).filter(
+      const tasks = tasksOf(world, findService(deps, params.ref).id).filter(
         (task) => query.all === true || isPresent(world.state, task),
       );
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
     "GET /v1/services/{ref}/endpoints": ({ params }) => {
-      const service = find(parts, params.ref);
+      const service = findService(deps, params.ref);
       const { state } = backend.world();
       return endpointsView(state, service, tasksOf(backend.world(), service.id));
     },
     "GET /v1/services/{ref}/explain": ({ params }) =>
-      explainView(backend.world(), backend.nowMs(), find(parts, params.ref)),
+      explainView(backend.world(), backend.nowMs(), findService(deps, params.ref)),
     "GET /v1/services/{ref}/logs": ({ params, query, actor }) => {
-      const { id } = find(parts, params.ref);
-      return logStream(parts, actor, query, (task) => task.serviceId === id);
+      const { id } = findService(deps, params.ref);
+      return logStream(deps, actor, query, (task) => task.serviceId === id);
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-function changes(parts: Parts) {
+function writeHandlers(deps: ApiDependencies) {
   return {
     "POST /v1/services/{ref}/scale": async ({ params, body, actor, ifMatch }) => {
-      const ref = allowed(parts, actor, "service.scale", params.ref);
-      return view(
-        parts,
-        (await mutate(parts, actor, "service.scale", scaleService({ ref, ifMatch, replicas: body.replicas }))).result,
+      const ref = authorizeService(deps, actor, "service.scale", params.ref);
+      return toView(
+        deps,
+        (await mutate(deps, actor, "service.scale", scaleService({ ref, ifMatch, replicas: body.replicas }))).result,
       );
     },
     "POST /v1/services/{ref}/update": async ({ params, body, actor, ifMatch }) => {
-      const ref = allowed(parts, actor, "service.update", params.ref);
-      return view(
-        parts,
-        (await mutate(parts, actor, "service.update", updateService({ ref, ifMatch, patch: body }))).result,
+      const ref = authorizeService(deps, actor, "service.update", params.ref);
+      return toView(
+        deps,
+        (await mutate(deps, actor, "service.update", updateService({ ref, ifMatch, patch: body }))).result,
       );
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
-      const ref = allowed(parts, actor, "service.rollback", params.ref);
-      return view(
-        parts,
-        (await mutate(parts, actor, "service.rollback", rollbackService({ ref, ifMatch, to: body.to }))).result,
+      const ref = authorizeService(deps, actor, "service.rollback", params.ref);
+      return toView(
+        deps,
+        (await mutate(deps, actor, "service.rollback", rollbackService({ ref, ifMatch, to: body.to }))).result,
       );
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {
-      const ref = allowed(parts, actor, "service.restart", params.ref);
-      return view(parts, (await mutate(parts, actor, "service.restart", restartService({ ref, ifMatch }))).result);
+      const ref = authorizeService(deps, actor, "service.restart", params.ref);
+      return toView(deps, (await mutate(deps, actor, "service.restart", restartService({ ref, ifMatch }))).result);
     },
     "DELETE /v1/services/{ref}": async ({ params, actor, ifMatch }) => {
-      const ref = allowed(parts, actor, "service.remove", params.ref);
-      const last = view(parts, find(parts, ref));
-      await mutate(parts, actor, "service.remove", removeService({ ref, ifMatch }));
-      return last;
+      const ref = authorizeService(deps, actor, "service.remove", params.ref);
+      const viewBeforeRemoval = toView(deps, findService(deps, ref));
+      await mutate(deps, actor, "service.remove", removeService({ ref, ifMatch }));
+      return viewBeforeRemoval;
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
@@ -130,7 +132,7 @@ function tasksOf(world: World, serviceId: string): readonly Task[] {
 }
 
 /** A service with its current tasks, computed once for the service view and the progress view. */
-export type Counted = {
+export type ServiceSummary = {
   readonly service: Service;
   readonly version: ServiceVersion;
   /** The tasks that should run and are not being deregistered. */
@@ -150,7 +152,7 @@ export function tasksByService(world: World): ReadonlyMap<string, readonly Task[
 }
 
 /** Classifies a service's tasks as live, serving and healthy, and computes the desired count. */
-export function countService(world: World, service: Service, tasks: readonly Task[]): Counted {
+export function summarizeService(world: World, service: Service, tasks: readonly Task[]): ServiceSummary {
   const version = currentVersion(world.state, service);
   const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
   const serving = live.filter((task) => isServing(world.state, service, version, task));
@@ -164,27 +166,28 @@ export function countService(world: World, service: Service, tasks: readonly Tas
  */
 function isServing(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   const rollout = state.rollout.get(service.id);
-  if (!isBeside(rollout) || rollout.toVersion !== service.version || rollout.force !== service.force) return true;
+  if (!runsBothVersions(rollout) || rollout.toVersion !== service.version || rollout.force !== service.force)
+    return true;
   return isCurrent(state, service, version, task) === (phaseOf(rollout) === "switched");
 }
 
 function desiredCount(world: World, service: Service, version: ServiceVersion, live: readonly Task[]): number {
   switch (service.mode.kind) {
     case "replicated":
-      return wantedReplicas(service) ?? 0;
+      return desiredReplicas(service) ?? 0;
     // A job has no fixed number of running tasks; its runs report its progress.
     case "replicated-job":
     case "global-job":
       return live.length;
     case "global":
-      return globalNodes(world, version, live);
+      return countGlobalNodes(world, version, live);
   }
 }
 
 /** Counts the nodes that should run a task of a global service: those that match its placement and are available. */
-function globalNodes(world: World, version: ServiceVersion, live: readonly Task[]): number {
+function countGlobalNodes(world: World, version: ServiceVersion, live: readonly Task[]): number {
   const { placement } = version.spec.template;
-  const has = new Set(live.map((task) => task.onlyNode ?? task.nodeId));
+  const nodesWithTask = new Set(live.map((task) => task.onlyNode ?? task.nodeId));
   let count = 0;
   for (const node of world.state.node.values()) {
     const status = world.state.nodeStatus.get(node.id);
@@ -197,19 +200,22 @@ function globalNodes(world: World, version: ServiceVersion, live: readonly Task[
     )
       continue;
     if (
-      !placement.constraints.every((constraint) => meets(constraint, node, status)) ||
+      !placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)) ||
       !runsPlatform(placement.platforms, status)
     )
       continue;
-    const takesTasks =
+    const acceptsTasks =
       node.availability === "active" && presence === "ready" && status.conditions?.engine === undefined;
-    if (has.has(node.id) || takesTasks) count += 1;
+    if (nodesWithTask.has(node.id) || acceptsTasks) count += 1;
   }
   return count;
 }
 
 /** Builds the view of a service as it appears in lists. */
-export function serviceView(world: World, { service, version, live, serving, healthy, desired }: Counted): ServiceView {
+export function serviceView(
+  world: World,
+  { service, version, live, serving, healthy, desired }: ServiceSummary,
+): ServiceView {
   const { state } = world;
   const rollout = state.rollout.get(service.id);
   const status = updateStatusOf(rollout);
@@ -219,35 +225,35 @@ export function serviceView(world: World, { service, version, live, serving, hea
       : {
           state: status.state,
           startedAt: iso(status.startedAtMs),
-          ...maybe("completedAt", status.completedAtMs === undefined ? undefined : iso(status.completedAtMs)),
+          ...optionalField("completedAt", status.completedAtMs === undefined ? undefined : iso(status.completedAtMs)),
           message: status.message,
         };
   return {
     id: service.id,
     index: service.index,
     name: service.name,
-    ...maybe("stack", service.stack),
+    ...optionalField("stack", service.stack),
     image: version.spec.template.container.image,
     mode: service.mode,
     version: service.version,
-    ...maybe("previousVersion", service.previousVersion),
+    ...optionalField("previousVersion", service.previousVersion),
     desired,
     running: serving.filter((task) => state.taskStatus.get(task.id)?.state === "running").length,
     healthy: healthy.length,
-    ...maybe("address", service.address),
+    ...optionalField("address", service.address),
     ports: version.spec.template.ports,
-    ...maybe("updateStatus", updateStatus),
-    ...maybe("rolloutState", rollout?.state),
+    ...optionalField("updateStatus", updateStatus),
+    ...optionalField("rolloutState", rollout?.state),
     ...(service.asleep === undefined ? {} : { asleep: true as const }),
-    waiting: byFrequency(live.flatMap((task) => (task.waiting === undefined ? [] : [task.waiting]))),
-    ...maybe("problem", serviceProblem(world, service, live)),
+    waiting: uniqueByFrequency(live.flatMap((task) => (task.waiting === undefined ? [] : [task.waiting]))),
+    ...optionalField("problem", serviceProblem(world, service, live)),
     ...(service.maintenance === true ? { maintenance: true as const } : {}),
     createdAt: iso(service.createdAtMs),
     updatedAt: iso(service.updatedAtMs),
   };
 }
 
-function byFrequency(reasons: readonly string[]): readonly string[] {
+function uniqueByFrequency(reasons: readonly string[]): readonly string[] {
   const counts = new Map<string, number>();
   for (const reason of reasons) counts.set(reason, (counts.get(reason) ?? 0) + 1);
   return [...counts].sort(([a, countA], [b, countB]) => countB - countA || (a < b ? -1 : 1)).map(([reason]) => reason);
@@ -258,15 +264,15 @@ function serviceDetailView(
   world: World,
   service: Service,
   tasks: readonly Task[],
-  shown: (spec: ServiceSpec) => ServiceSpec,
+  filterSpec: (spec: ServiceSpec) => ServiceSpec,
 ): ServiceDetailView {
-  const counted = countService(world, service, tasks);
+  const summary = summarizeService(world, service, tasks);
   return {
-    ...serviceView(world, counted),
-    spec: shown(specOf(world.state, service)),
+    ...serviceView(world, summary),
+    spec: filterSpec(specOf(world.state, service)),
     versions: versionsOf(world.state, service.id).map((version) => ({
       ...versionView(version),
-      spec: shown(version.spec),
+      spec: filterSpec(version.spec),
     })),
     tasks: tasks
       .filter((task) => isPresent(world.state, task))
@@ -286,18 +292,18 @@ export function serviceViews(world: World, stack?: string): readonly ServiceView
   return [...world.state.service.values()]
     .filter((service) => stack === undefined || service.stack === stack)
     .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .map((service) => serviceView(world, countService(world, service, tasks.get(service.id) ?? [])));
+    .map((service) => serviceView(world, summarizeService(world, service, tasks.get(service.id) ?? [])));
 }
 
 function endpointsView(state: State, service: Service, tasks: readonly Task[]): EndpointsView {
-  const served = serviceRoutes(state, service.id, tasks);
-  const names = new Map(tasks.map((task) => [task.id, taskName(task, state)]));
+  const routes = serviceRoutes(state, service.id, tasks);
+  const taskNames = new Map(tasks.map((task) => [task.id, taskName(task, state)]));
   return {
     service: service.name,
-    ...maybe("address", served?.address),
-    ports: served?.ports ?? [],
-    endpoints: (served?.endpoints ?? []).map(({ taskId, nodeId, address, weight, standing }) => ({
-      task: names.get(taskId) ?? taskId,
+    ...optionalField("address", routes?.address),
+    ports: routes?.ports ?? [],
+    endpoints: (routes?.endpoints ?? []).map(({ taskId, nodeId, address, weight, standing }) => ({
+      task: taskNames.get(taskId) ?? taskId,
       taskId,
       node: state.node.get(nodeId)?.name ?? nodeId,
       address,

@@ -3,23 +3,23 @@
 
 import { unchanged } from "../core/commands/command.ts";
 import { deployStack, removeStack } from "../core/commands/deploy-stack.ts";
-import { onStack, stackIndex } from "../core/commands/if-match.ts";
+import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
 import { isPresent } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { RolloutState } from "../core/model/rollout.ts";
 import type { ServiceView } from "../contract/services.ts";
 import type { StackView } from "../contract/stacks.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/stacks.ts";
 import { sealSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import type { Parts } from "./parts.ts";
-import { maybe } from "./time.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { optionalField } from "./time.ts";
 
-export function stackHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
-  const indexOf = (name: string): number | undefined =>
+export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  const currentIndexOf = (name: string): number | undefined =>
     backend.dryRun((state, { hash }) => unchanged(stackIndex(state, name, hash)))?.index;
 
   return {
@@ -39,27 +39,36 @@ export function stackHandlers(parts: Parts): Handlers<typeof contract> {
         stack: stackView(name, services),
         services,
         tasks: tasks.map((task) => taskView(world, task)).sort(compareTasks),
-        index: indexOf(name) ?? 0,
+        index: currentIndexOf(name) ?? 0,
       };
     },
     "PUT /v1/stacks/{name}": async ({ params, query, body, actor, ifMatch }) => {
       const { name } = params;
       if (body.name !== name)
         throw new DavitError("invalid_input", `cannot deploy ${name}: the specification names stack '${body.name}'`);
-      requireStack(parts, actor, "stack.deploy", name);
+      requireStackAccess(deps, actor, "stack.deploy", name);
       const { secrets = [], ...spec } = body;
-      const command = onStack(name, ifMatch, deployStack(spec, sealSecrets(backend, `deploy ${name}`, secrets)));
+      const command = ifStackUnchanged(
+        name,
+        ifMatch,
+        deployStack(spec, sealSecrets(backend, `deploy ${name}`, secrets)),
+      );
       if (query.dryRun === true) {
-        const { index: _after, ...planned } = backend.dryRun(command);
-        return { ...planned, ...maybe("index", indexOf(name)), revision: backend.revision(), dryRun: true };
+        const { index: _indexAfterDeploy, ...planned } = backend.dryRun(command);
+        return {
+          ...planned,
+          ...optionalField("index", currentIndexOf(name)),
+          revision: backend.revision(),
+          dryRun: true,
+        };
       }
-      const { result, revision } = await mutate(parts, actor, "stack.deploy", command, name);
+      const { result, revision } = await mutate(deps, actor, "stack.deploy", command, name);
       return { ...result, revision, dryRun: false };
     },
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
-      requireStack(parts, actor, "stack.remove", name);
-      const command = onStack(name, ifMatch, removeStack({ name, volumes: query.volumes ?? false }));
-      const { result, revision } = await mutate(parts, actor, "stack.remove", command, name);
+      requireStackAccess(deps, actor, "stack.remove", name);
+      const command = ifStackUnchanged(name, ifMatch, removeStack({ name, volumes: query.volumes ?? false }));
+      const { result, revision } = await mutate(deps, actor, "stack.remove", command, name);
       return { ...result, revision, dryRun: false };
     },
   };
@@ -74,18 +83,22 @@ function stackViews(services: readonly ServiceView[]): readonly StackView[] {
   return [...stacks].sort(([a], [b]) => (a < b ? -1 : 1)).map(([name, members]) => stackView(name, members));
 }
 
-const ON_THE_MOVE: ReadonlySet<RolloutState | undefined> = new Set(["trial", "updating", "rolling_back"] as const);
+const ROLLOUT_IN_PROGRESS_STATES: ReadonlySet<RolloutState | undefined> = new Set([
+  "trial",
+  "updating",
+  "rolling_back",
+] as const);
 
 /** Aggregates the views of a stack's services. */
 function stackView(name: string, services: readonly ServiceView[]): StackView {
-  const isSettled = (service: ServiceView): boolean =>
-    service.healthy === service.desired && !ON_THE_MOVE.has(service.rolloutState);
+  const isConverged = (service: ServiceView): boolean =>
+    service.healthy === service.desired && !ROLLOUT_IN_PROGRESS_STATES.has(service.rolloutState);
   /** A paused update counts as waiting, because it needs a user's action. */
   const isWaiting = ({ waiting, rolloutState }: ServiceView): boolean =>
     waiting.length > 0 || rolloutState === "paused";
-  const sum = (of: (service: ServiceView) => number): number =>
-    services.reduce((total, service) => total + of(service), 0);
-  const state = services.some(isWaiting) ? "waiting" : services.every(isSettled) ? "healthy" : "converging";
+  const sum = (getCount: (service: ServiceView) => number): number =>
+    services.reduce((total, service) => total + getCount(service), 0);
+  const state = services.some(isWaiting) ? "waiting" : services.every(isConverged) ? "healthy" : "converging";
   return {
     name,
     services: services.length,

@@ -9,42 +9,42 @@ import type { Actor } from "./context.ts";
 import { certificateViews } from "./ingress.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import { serviceViews } from "./services.ts";
 import { taskView } from "./tasks.ts";
 import { volumeViews } from "./volumes.ts";
 
-export function statusHandlers(parts: Parts): Handlers<typeof contract> {
+export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {
     "GET /v1/status": ({ actor }) => {
-      const views = clusterViews(parts);
-      const stack = stackLimitOf(parts, actor);
-      const problems = findProblems(views, parts.backend.nowMs()).filter((problem) => isVisible(problem, stack));
+      const views = clusterViews(deps);
+      const stack = stackLimitOf(deps, actor);
+      const problems = findProblems(views, deps.backend.nowMs()).filter((problem) => isVisible(problem, stack));
       return stack === undefined ? { problems, controllers: views.controllers } : { stack, problems, controllers: [] };
     },
   };
 }
 
-export function clusterViews(parts: Parts): ClusterViews {
-  const world = parts.backend.world();
+export function clusterViews(deps: ApiDependencies): ClusterViews {
+  const world = deps.backend.world();
   return {
-    nodes: nodeViews(parts),
+    nodes: nodeViews(deps),
     services: serviceViews(world),
     tasks: [...world.state.task.values()]
       .filter((task) => isPresent(world.state, task))
       .map((task) => taskView(world, task)),
     jobs: jobViews(world),
     volumes: volumeViews(world.state),
-    certificates: certificateViews(parts).map((view) => ({
+    certificates: certificateViews(deps).map((view) => ({
       ...view,
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
     })),
-    controllers: parts.backend.controllers(),
+    controllers: deps.backend.controllers(),
   };
 }
 
 /** The stack that the caller's token is limited to, if any. */
-export function stackLimitOf({ backend }: Parts, actor: Actor): string | undefined {
+export function stackLimitOf({ backend }: ApiDependencies, actor: Actor): string | undefined {
   return backend.world().state.userToken.get(actor.id)?.stack;
 }
 

@@ -2,33 +2,33 @@
 // that its agent reported.
 
 import { rebalance } from "../core/commands/rebalance.ts";
-import { resolveRef, resolveService, resolveTask } from "../core/commands/resolve.ts";
-import { engineCondition, isLost, lagging } from "../core/facts/nodes.ts";
-import { isEnded, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
+import { findByNameOrId, resolveService, resolveTask } from "../core/commands/resolve.ts";
+import { engineCondition, isLost, nodesBehind } from "../core/facts/nodes.ts";
+import { hasTerminated, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
 import type { TaskView } from "../contract/tasks.ts";
 import { versionKey, type World } from "../core/model/world.ts";
 import type { TaskExecOptions } from "./backend.ts";
-import { type Handlers, mutate, note, requireStack } from "./bind.ts";
+import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bind.ts";
 import { bridgeExec } from "./exec-bridge.ts";
 import { logStream } from "./log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 
 /** Maximum number of arguments of an exec command. */
 const MAX_ARGUMENTS = 1_000;
 
-export function taskHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
-  const find = (ref: string): Task => resolveTask(backend.world().state, ref);
+export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
+  const findTask = (ref: string): Task => resolveTask(backend.world().state, ref);
 
   return {
     "GET /v1/tasks": ({ query }) => {
       const world = backend.world();
       const { state } = world;
-      const nodeId = query.node === undefined ? undefined : resolveRef("node", state.node.values(), query.node).id;
+      const nodeId = query.node === undefined ? undefined : findByNameOrId("node", state.node.values(), query.node).id;
       const serviceId = query.service === undefined ? undefined : resolveService(state, query.service).id;
       return [...state.task.values()]
         .filter(
@@ -41,40 +41,40 @@ export function taskHandlers(parts: Parts): Handlers<typeof contract> {
         .filter((view) => query.stack === undefined || view.stack === query.stack)
         .sort(compareTasks);
     },
-    "GET /v1/tasks/{ref}": ({ params }) => taskView(backend.world(), find(params.ref)),
+    "GET /v1/tasks/{ref}": ({ params }) => taskView(backend.world(), findTask(params.ref)),
     "GET /v1/tasks/{ref}/logs": ({ params, query, actor }) => {
-      const { id } = find(params.ref);
-      return logStream(parts, actor, query, (task) => task.id === id);
+      const { id } = findTask(params.ref);
+      return logStream(deps, actor, query, (task) => task.id === id);
     },
     "GET /v1/tasks/{ref}/exec": async ({ params, query, actor, c }) => {
-      const task = find(params.ref);
+      const task = findTask(params.ref);
       const view = taskView(backend.world(), task);
-      requireStack(parts, actor, "task.exec", view.stack);
+      requireStackAccess(deps, actor, "task.exec", view.stack);
       if (c.req.header("upgrade")?.toLowerCase() !== "websocket")
         throw new DavitError("invalid_input", "exec: this needs a websocket");
       const { argv: _argv, workdir, ...rest } = query;
-      const argv = argumentsOf(query.argv);
+      const argv = parseArgv(query.argv);
       const options: TaskExecOptions = {
         ...rest,
         argv,
         tty: query.tty ?? false,
         ...(workdir === undefined ? {} : { workingDir: workdir }),
       };
-      await note(parts, actor, "task.exec", view.name, `runs ${argv[0] ?? ""} on ${view.node ?? "no node"}`);
+      await writeAuditEntry(deps, actor, "task.exec", view.name, `runs ${argv[0] ?? ""} on ${view.node ?? "no node"}`);
       const node = task.nodeId === undefined ? undefined : backend.world().state.node.get(task.nodeId);
-      return await bridgeExec({ parts, actor, c, node }, () => backend.openExec(task.id, options));
+      return await bridgeExec({ deps, actor, c, node }, () => backend.openExec(task.id, options));
     },
     "POST /v1/rebalance": async ({ query, body, actor }) => {
       // Use the current presence and measurements, but the records that the command sees when it is committed.
-      const command = rebalance({ worldOf: (state) => ({ ...backend.world(), state }), seen: body.moves });
+      const command = rebalance({ worldOf: (state) => ({ ...backend.world(), state }), confirmedMoves: body.moves });
       if (query.dryRun === true) return { dryRun: true, revision: backend.revision(), ...backend.dryRun(command) };
-      const { result, revision } = await mutate(parts, actor, "rebalance", command);
+      const { result, revision } = await mutate(deps, actor, "rebalance", command);
       return { dryRun: false, revision, ...result };
     },
   };
 }
 
-function argumentsOf(text: string): readonly string[] {
+function parseArgv(text: string): readonly string[] {
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -104,7 +104,7 @@ export function taskView(world: World, task: Task): TaskView {
     name: taskName(task, state),
     serviceId: task.serviceId,
     service: service?.name ?? spec?.name ?? task.serviceId,
-    ...maybe("stack", service?.stack ?? spec?.stack),
+    ...optionalField("stack", service?.stack ?? spec?.stack),
     slot: task.slot,
     specVersion: task.specVersion,
     image: spec?.template.container.image ?? "",
@@ -114,19 +114,19 @@ export function taskView(world: World, task: Task): TaskView {
     stateAt: iso(status?.stateAtMs ?? task.assignedAtMs ?? task.createdAtMs),
     attempt: status?.attempt ?? 0,
     reason: reasonFor(world, task, status),
-    ...maybe("healthy", status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy),
-    ...maybe("exitCode", status?.exitCode),
-    ...maybe("nodeId", nodeId),
-    ...maybe("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),
-    ...maybe("unseenSince", unseenSinceMs === undefined ? undefined : iso(unseenSinceMs)),
-    ...maybe("address", task.address),
+    ...optionalField("healthy", status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy),
+    ...optionalField("exitCode", status?.exitCode),
+    ...optionalField("nodeId", nodeId),
+    ...optionalField("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),
+    ...optionalField("unseenSince", unseenSinceMs === undefined ? undefined : iso(unseenSinceMs)),
+    ...optionalField("address", task.address),
     hostPorts: task.hostPorts,
-    ...maybe("generic", task.generic),
+    ...optionalField("generic", task.generic),
     volumes: task.volumes,
     weight: task.weight,
-    ...maybe("containerId", status?.containerId),
-    ...maybe("lastOutput", status?.lastOutput),
-    ...maybe("probeAnswer", status?.probeAnswer),
+    ...optionalField("containerId", status?.containerId),
+    ...optionalField("lastOutput", status?.lastOutput),
+    ...optionalField("probeAnswer", status?.probeAnswer),
     createdAt: iso(task.createdAtMs),
   };
 }
@@ -145,21 +145,21 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
     return node.confirmedDeadAtMs === undefined ? `${node.name} is lost` : `${node.name} is confirmed dead`;
   }
   if (task.desired === "running" && task.withdrawal !== undefined) {
-    const late = lagging(world, task.withdrawal.routesGeneration);
-    if (late.length > 0)
-      return `stops once it is out of the routes of ${late.map((node) => lateNode(world, node)).join(", ")}`;
+    const laggingNodes = nodesBehind(world, task.withdrawal.routesGeneration);
+    if (laggingNodes.length > 0)
+      return `stops once it is out of the routes of ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
   }
   const reason = status?.reason ?? "";
-  const engine = isEnded(status) ? undefined : engineCondition(world.state, task.nodeId);
+  const engine = hasTerminated(status) ? undefined : engineCondition(world.state, task.nodeId);
   if (engine === undefined) return reason;
-  const where = `${engine.reason} on ${world.state.node.get(task.nodeId ?? "")?.name}`;
-  return reason === "" ? where : `${where}; ${reason}`;
+  const engineReason = `${engine.reason} on ${world.state.node.get(task.nodeId ?? "")?.name}`;
+  return reason === "" ? engineReason : `${engineReason}; ${reason}`;
 }
 
 /** Formats a node's name with its network error, if any: "n2 (firewall: nft is not installed)". */
-function lateNode({ state }: World, { id, name }: Node): string {
-  const trouble = state.nodeStatus.get(id)?.networkTrouble;
-  return trouble === undefined ? name : `${name} (${trouble})`;
+function describeLaggingNode({ state }: World, { id, name }: Node): string {
+  const networkError = state.nodeStatus.get(id)?.networkTrouble;
+  return networkError === undefined ? name : `${name} (${networkError})`;
 }
 
 /** Orders tasks by service, then slot or node, with the newest first within a slot. */

@@ -6,7 +6,7 @@ export function iso(atMs: number): string {
 }
 
 /** Returns `{ [name]: value }`, or `{}` if the value is undefined. Spread it into a view to omit an absent field. */
-export function maybe<Name extends string, Value>(
+export function optionalField<Name extends string, Value>(
   name: Name,
   value: Value | undefined,
 ): { readonly [Key in Name]?: Value } {

@@ -8,7 +8,7 @@ import type { UsageReading } from "../core/model/usage-counters.ts";
 /** The usage counters of a node, or a string that explains why they are missing. */
 export type NodeReading = { readonly node: Node; readonly reading: UsageReading | string };
 
-export interface Usage {
+export interface UsageBackend {
   /** Returns the average usage of the last few seconds. Takes a second if there was no recent call. */
   readonly present: () => Promise<UsageView>;
   /** Returns the raw counters, for clients that calculate rates themselves. */

@@ -1,26 +1,26 @@
 // Handles the API endpoints for current and past resource usage.
 
 import type * as contract from "../contract/usage.ts";
-import { resolveRef, resolveService } from "../core/commands/resolve.ts";
+import { findByNameOrId, resolveService } from "../core/commands/resolve.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { State } from "../core/model/world.ts";
 import { WHOLE_CLUSTER } from "../core/usage/history.ts";
 import type { Handlers } from "./bind.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 
-const DEFAULT_SECONDS = 3_600;
+const DEFAULT_HISTORY_SECONDS = 3_600;
 
-export function usageHandlers({ backend }: Parts): Handlers<typeof contract> {
+export function usageHandlers({ backend }: ApiDependencies): Handlers<typeof contract> {
   return {
     "GET /v1/usage": () => backend.usage.present(),
-    "GET /v1/usage/history": ({ query: { service, node, seconds = DEFAULT_SECONDS } }) =>
-      backend.usage.history(keyOf(backend.world().state, service, node), seconds),
+    "GET /v1/usage/history": ({ query: { service, node, seconds = DEFAULT_HISTORY_SECONDS } }) =>
+      backend.usage.history(historyKeyOf(backend.world().state, service, node), seconds),
   };
 }
 
-function keyOf(state: State, service: string | undefined, node: string | undefined): string {
+function historyKeyOf(state: State, service: string | undefined, node: string | undefined): string {
   if (node === undefined) return service === undefined ? WHOLE_CLUSTER : resolveService(state, service).id;
-  if (service === undefined) return resolveRef("node", state.node.values(), node).id;
+  if (service === undefined) return findByNameOrId("node", state.node.values(), node).id;
   throw new DavitError("invalid_input", "invalid request: davit keeps no history of a service on one node", {
     wayOut: "ask for the service or for the node",
   });

@@ -4,13 +4,13 @@ import type * as contract from "../contract/backups.ts";
 import type { VolumeBackupView } from "../contract/backups.ts";
 import type { Command } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/draft.ts";
-import { readerOf } from "../core/commands/due-backups.ts";
+import { chooseReaderNode } from "../core/commands/due-backups.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { resolveRef } from "../core/commands/resolve.ts";
+import { findByNameOrId } from "../core/commands/resolve.ts";
 import {
   backupOf,
   backUpVolume,
-  forReading,
+  withReadSettings,
   repositoryOf,
   restoreVolume,
   verifyBackup,
@@ -19,48 +19,50 @@ import { DavitError } from "../core/model/errors.ts";
 import type { Volume } from "../core/model/records.ts";
 import type { BackupRun } from "../core/model/volume-backup.ts";
 import type { State, World } from "../core/model/world.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 
-export function volumeBackupHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
+export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
   const worldOf = (state: State): World => ({ ...backend.world(), state });
-  const change = async (
+  const runCommand = async (
     { actor, ifMatch }: { readonly actor: Actor; readonly ifMatch: IfMatch | undefined },
     action: string,
     ref: string,
-    commandOf: (id: string) => Command<Volume>,
+    createCommand: (id: string) => Command<Volume>,
   ): Promise<VolumeBackupView> => {
-    const { id, name, stack } = resolveRef("volume", backend.world().state.volume.values(), ref);
-    requireStack(parts, actor, action, stack);
-    const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), commandOf(id));
-    const { result } = await mutate(parts, actor, action, command);
+    const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), ref);
+    requireStackAccess(deps, actor, action, stack);
+    const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), createCommand(id));
+    const { result } = await mutate(deps, actor, action, command);
     return volumeBackupView(backend.world().state, result) ?? {};
   };
   return {
-    "POST /v1/volumes/{ref}/backup": ({ params, body, ...call }) =>
-      change(call, "volume.backup", params.ref, (ref) => backUpVolume({ ref, worldOf, ...body })),
-    "POST /v1/volumes/{ref}/backup/verify": ({ params, ...call }) =>
-      change(call, "volume.verify_backup", params.ref, (ref) => verifyBackup({ ref, worldOf })),
-    "POST /v1/volumes/{ref}/restore": ({ params, body, ...call }) => {
+    "POST /v1/volumes/{ref}/backup": ({ params, body, ...request }) =>
+      runCommand(request, "volume.backup", params.ref, (ref) => backUpVolume({ ref, worldOf, ...body })),
+    "POST /v1/volumes/{ref}/backup/verify": ({ params, ...request }) =>
+      runCommand(request, "volume.verify_backup", params.ref, (ref) => verifyBackup({ ref, worldOf })),
+    "POST /v1/volumes/{ref}/restore": ({ params, body, ...request }) => {
       const { snapshot = "latest", node } = body;
       const { presence } = backend.world();
-      const isInContact = (id: string): boolean =>
-        [...presence].some(([one, state]) => one === id && state === "ready");
-      return change(call, "volume.restore", params.ref, (ref) =>
-        restoreVolume({ ref, snapshot, node, worldOf, isInContact }),
+      const isConnected = (id: string): boolean =>
+        [...presence].some(([nodeId, state]) => nodeId === id && state === "ready");
+      return runCommand(request, "volume.restore", params.ref, (ref) =>
+        restoreVolume({ ref, snapshot, node, worldOf, isConnected }),
       );
     },
     "GET /v1/volumes/{ref}/snapshots": async ({ params, query }) => {
       const world = backend.world();
       const { state } = world;
-      const volume = resolveRef("volume", state.volume.values(), params.ref);
+      const volume = findByNameOrId("volume", state.volume.values(), params.ref);
       const record = backupOf(state, volume.id);
-      if (repositoryOf(forReading(volume, record), record) === undefined) return [];
+      if (repositoryOf(withReadSettings(volume, record), record) === undefined) return [];
       const node =
-        query.node === undefined ? readerOf(world, volume.id) : resolveRef("node", state.node.values(), query.node);
+        query.node === undefined
+          ? chooseReaderNode(world, volume.id)
+          : findByNameOrId("node", state.node.values(), query.node);
       if (node === undefined)
         throw new DavitError("unavailable", `list the backups of ${volume.name}: no node answers`, {
           wayOut: "see davit node ls",
@@ -79,7 +81,7 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     return { kind: kind as BackupRun["kind"], at: iso(atMs), message };
   });
   return {
-    ...maybe("repository", repositoryOf(volume, record)),
+    ...optionalField("repository", repositoryOf(volume, record)),
     ...(last === undefined ? {} : { lastAt: iso(last.atMs), snapshot: last.snapshot, bytes: last.bytes }),
     ...(due?.backup?.atMs === undefined ? {} : { nextAt: iso(due.backup.atMs) }),
     ...(verified === undefined ? {} : { verifiedAt: iso(verified.atMs) }),
@@ -89,5 +91,11 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
 }
 
 function runView({ id, kind, sinceMs, isOverdue, message }: BackupRun): NonNullable<VolumeBackupView["run"]> {
-  return { id, kind, since: iso(sinceMs), ...maybe("isOverdue", isOverdue), ...maybe("message", message) };
+  return {
+    id,
+    kind,
+    since: iso(sinceMs),
+    ...optionalField("isOverdue", isOverdue),
+    ...optionalField("message", message),
+  };
 }

@@ -3,12 +3,12 @@
 
 import type { Command } from "../core/commands/command.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { checkIndex, Draft, type IfMatch } from "../core/commands/draft.ts";
-import { resolveRef } from "../core/commands/resolve.ts";
+import { checkIndex, ChangeSet, type IfMatch } from "../core/commands/draft.ts";
+import { findByNameOrId } from "../core/commands/resolve.ts";
 import {
-  dataPlace,
+  resolveDataSource,
   type ImportInput,
-  importPlace,
+  resolveImportTarget,
   importVolume,
   moveVolume,
 } from "../core/commands/volume-transfers.ts";
@@ -17,49 +17,49 @@ import type { NodeId } from "../core/model/ids.ts";
 import type { Volume } from "../core/model/records.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { State, World } from "../core/model/world.ts";
-import { type ArchiveContents, wholeArchive } from "../core/protocol/whole-archive.ts";
+import { type ArchiveContents, validateTarStream } from "../core/protocol/whole-archive.ts";
 import type * as contract from "../contract/volumes.ts";
 import type { Backend } from "./backend.ts";
-import { type Handlers, mutate, note, requireStack } from "./bind.ts";
+import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import { volumeView } from "./volume-views.ts";
 
-type Place = Pick<ImportInput, "ref" | "node">;
+type VolumeLocation = Pick<ImportInput, "ref" | "node">;
 
 type DataHandlers = Pick<
   Handlers<typeof contract>,
   "GET /v1/volumes/{ref}/data" | "PUT /v1/volumes/{ref}/data" | "POST /v1/volumes/{ref}/move"
 >;
 
-export function volumeDataHandlers(parts: Parts): DataHandlers {
-  const { backend } = parts;
+export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
+  const { backend } = deps;
   return {
     "GET /v1/volumes/{ref}/data": ({ params, query, actor, c }) =>
-      exportVolume(parts, actor, { ref: params.ref, ...query }, c.req.method === "HEAD"),
+      exportVolume(deps, actor, { ref: params.ref, ...query }, c.req.method === "HEAD"),
     "PUT /v1/volumes/{ref}/data": async ({ params, query, actor, ifMatch, c }) => {
-      const { allowEmpty = false, ...place } = query;
+      const { allowEmpty = false, ...location } = query;
       const { volume, imported } = await receiveVolume(
-        parts,
+        deps,
         { actor, ifMatch, allowEmpty, archive: c.req.raw.body },
-        { ref: params.ref, ...place },
+        { ref: params.ref, ...location },
       );
       return { ...volumeView(backend.world().state, volume), imported };
     },
     "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
-      const { id, name, stack } = resolveRef("volume", backend.world().state.volume.values(), params.ref);
-      requireStack(parts, actor, "volume.move", stack);
+      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.move", stack);
       const move = moveVolume({ ref: id, node: body.node, worldOf: worldOf(backend) });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
-      for (const transfer of backend.dryRun(newTransfers(command))) await backend.checkMove(transfer);
-      const { result } = await mutate(parts, actor, "volume.move", command);
+      for (const transfer of backend.dryRun(withTransfersAsResult(command))) await backend.checkMove(transfer);
+      const { result } = await mutate(deps, actor, "volume.move", command);
       return volumeView(backend.world().state, result);
     },
   };
 }
 
 /** Wraps a command so that its result is the list of volume transfers that it starts. */
-function newTransfers(command: Command<unknown>): Command<readonly VolumeTransfer[]> {
+function withTransfersAsResult(command: Command<unknown>): Command<readonly VolumeTransfer[]> {
   return (state, context) => {
     const outcome = command(state, context);
     const result = outcome.changes.flatMap((change) =>
@@ -75,20 +75,25 @@ function worldOf(backend: Backend): (state: State) => World {
 }
 
 /** Responds only after the first bytes have arrived, so that an early failure becomes a normal error response. */
-async function exportVolume(parts: Parts, actor: Actor, place: Place, isHead: boolean): Promise<Response> {
-  const { backend, nodeStreams } = parts;
-  const { volume, node } = dataPlace(backend.world().state, { ...place, worldOf: worldOf(backend) });
-  requireStack(parts, actor, "volume.export", volume.stack);
+async function exportVolume(
+  deps: ApiDependencies,
+  actor: Actor,
+  location: VolumeLocation,
+  isHead: boolean,
+): Promise<Response> {
+  const { backend, nodeStreamLimits } = deps;
+  const { volume, node } = resolveDataSource(backend.world().state, { ...location, worldOf: worldOf(backend) });
+  requireStackAccess(deps, actor, "volume.export", volume.stack);
   const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
   if (isHead) return new Response(null, { headers });
-  await note(parts, actor, "volume.export", volume.name, `from ${node.name}`);
-  const giveBack = nodeStreams.take(actor, node);
-  const data = readVolume(backend, node.id, volume);
+  await writeAuditEntry(deps, actor, "volume.export", volume.name, `from ${node.name}`);
+  const release = nodeStreamLimits.acquire(actor, node);
+  const chunks = readVolume(backend, node.id, volume);
   try {
-    const first = await data.next();
-    return new Response(streamOf(first, data, giveBack), { headers });
+    const first = await chunks.next();
+    return new Response(toReadableStream(first, chunks, release), { headers });
   } catch (error) {
-    giveBack();
+    release();
     throw error;
   }
 }
@@ -103,35 +108,35 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   } catch (error) {
     const { id, name } = volume;
     const message = `cannot export ${name}: ${reasonOf(error)}`;
-    const draft = new Draft();
+    const draft = new ChangeSet();
     draft.event({ type: "volume.export_failed", subject: { kind: "volume", id, name }, message });
     await backend.mutate(() => draft.finish(undefined)).catch(() => undefined);
     throw error;
   }
 }
 
-function streamOf(
+function toReadableStream(
   first: IteratorResult<Uint8Array, void>,
-  data: AsyncGenerator<Uint8Array, void>,
-  end: () => void,
+  chunks: AsyncGenerator<Uint8Array, void>,
+  onEnd: () => void,
 ): ReadableStream<Uint8Array> {
-  let next: Promise<IteratorResult<Uint8Array, void>> | undefined = Promise.resolve(first);
+  let firstChunk: Promise<IteratorResult<Uint8Array, void>> | undefined = Promise.resolve(first);
   return new ReadableStream<Uint8Array>({
     async pull(controller) {
       try {
-        const { done, value } = await (next ?? data.next());
-        next = undefined;
+        const { done, value } = await (firstChunk ?? chunks.next());
+        firstChunk = undefined;
         if (done !== true) return controller.enqueue(value);
-        end();
+        onEnd();
         controller.close();
       } catch (error) {
-        end();
+        onEnd();
         controller.error(error);
       }
     },
     async cancel() {
-      end();
-      await data.return();
+      onEnd();
+      await chunks.return();
     },
   });
 }
@@ -143,34 +148,34 @@ type Upload = {
   readonly archive: ReadableStream<Uint8Array> | null;
 };
 
-type Imported = ArchiveContents & { readonly replacedFiles: number };
+type ImportResult = ArchiveContents & { readonly replacedFiles: number };
 
 /** Resolves when all data has arrived on the node. The data replaces the volume's content afterwards. */
 async function receiveVolume(
-  parts: Parts,
+  deps: ApiDependencies,
   upload: Upload,
-  place: Place,
-): Promise<{ readonly volume: Volume; readonly imported: Imported }> {
+  location: VolumeLocation,
+): Promise<{ readonly volume: Volume; readonly imported: ImportResult }> {
   const { actor, ifMatch } = upload;
-  const { backend, nodeStreams, streams } = parts;
-  const named = resolveRef("volume", backend.world().state.volume.values(), place.ref);
-  requireStack(parts, actor, "volume.import", named.stack);
-  checkIndex(`volume ${named.name}`, named, ifMatch);
-  const input: ImportInput = { ...place, ref: named.id, worldOf: worldOf(backend) };
-  const { volume, node } = importPlace(backend.world().state, input);
-  const giveBack = nodeStreams.take(actor, node);
-  const imported = await unpack(backend, node.id, volume, upload).finally(giveBack);
+  const { backend, nodeStreamLimits, streams } = deps;
+  const requestedVolume = findByNameOrId("volume", backend.world().state.volume.values(), location.ref);
+  requireStackAccess(deps, actor, "volume.import", requestedVolume.stack);
+  checkIndex(`volume ${requestedVolume.name}`, requestedVolume, ifMatch);
+  const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: worldOf(backend) };
+  const { volume, node } = resolveImportTarget(backend.world().state, input);
+  const release = nodeStreamLimits.acquire(actor, node);
+  const imported = await unpack(backend, node.id, volume, upload).finally(release);
   try {
     // An upload can take long, and the token may have expired or been revoked meanwhile.
-    const refusal = streams.refusalOf(actor);
-    if (refusal !== undefined) throw refusal;
+    const authError = streams.tokenErrorOf(actor);
+    if (authError !== undefined) throw authError;
     const command = ifUnchanged(
       `volume ${volume.name}`,
       ifMatch,
       (state) => state.volume.get(volume.id),
       importVolume(input),
     );
-    return { volume: (await mutate(parts, actor, "volume.import", command)).result, imported };
+    return { volume: (await mutate(deps, actor, "volume.import", command)).result, imported };
   } catch (error) {
     await backend.discardVolume(node.id, volume);
     throw error;
@@ -182,28 +187,35 @@ async function unpack(
   nodeId: NodeId,
   volume: Volume,
   { archive, allowEmpty }: Upload,
-): Promise<Imported> {
-  const what = `cannot import ${volume.name}`;
+): Promise<ImportResult> {
+  const errorPrefix = `cannot import ${volume.name}`;
   let contents: ArchiveContents = { files: 0 };
-  const checked = wholeArchive(what, piecesOf(what, archive), (found) => {
-    contents = found;
-    if (found.files > 0 || allowEmpty) return;
-    throw new DavitError("invalid_input", `${what}: the archive has no files, so nothing was changed`, {
+  const validatedArchive = validateTarStream(errorPrefix, readChunks(errorPrefix, archive), (archiveContents) => {
+    contents = archiveContents;
+    if (archiveContents.files > 0 || allowEmpty) return;
+    throw new DavitError("invalid_input", `${errorPrefix}: the archive has no files, so nothing was changed`, {
       wayOut:
         "check the path or volume name in the command that writes the archive. To empty the volume, add --allow-empty (API: allowEmpty=1)",
     });
   });
-  const replacedFiles = await backend.receiveVolume(nodeId, volume, checked);
+  const replacedFiles = await backend.receiveVolume(nodeId, volume, validatedArchive);
   return { ...contents, replacedFiles };
 }
 
-async function* piecesOf(what: string, archive: ReadableStream<Uint8Array> | null): AsyncGenerator<Uint8Array> {
+async function* readChunks(
+  errorPrefix: string,
+  archive: ReadableStream<Uint8Array> | null,
+): AsyncGenerator<Uint8Array> {
   try {
     if (archive !== null) yield* archive;
   } catch (cause) {
-    throw new DavitError("invalid_input", `${what}: the connection ended before the archive did: ${reasonOf(cause)}`, {
-      wayOut: "run the command again: nothing was changed",
-      cause,
-    });
+    throw new DavitError(
+      "invalid_input",
+      `${errorPrefix}: the connection ended before the archive did: ${reasonOf(cause)}`,
+      {
+        wayOut: "run the command again: nothing was changed",
+        cause,
+      },
+    );
   }
 }

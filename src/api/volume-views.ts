@@ -1,57 +1,57 @@
 // Builds the API views of volumes and networks.
 
-import { mounts } from "../core/commands/volume-users.ts";
-import { hindranceOf, isVolume, nodeName } from "../core/commands/volume-deletions.ts";
-import { replicasOf } from "../core/facts/replica-volumes.ts";
-import { copyOf, oldCopiesOf } from "../core/facts/volume-copies.ts";
+import { mountsVolume } from "../core/commands/volume-users.ts";
+import { deletionBlocker, volumeExists, nodeName } from "../core/commands/volume-deletions.ts";
+import { perReplicaVolumesOf } from "../core/facts/replica-volumes.ts";
+import { volumeReplicaOf, staleDataNodesOf } from "../core/facts/volume-copies.ts";
 import { transferOf } from "../core/facts/volume-transfers.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
-import type { DoomedCopy } from "../core/model/left-on-hosts.ts";
+import type { PendingDataDeletion } from "../core/model/left-on-hosts.ts";
 import type { Network, Volume } from "../core/model/records.ts";
 import type { State, World } from "../core/model/world.ts";
 import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from "../contract/volumes.ts";
-import type { Parts } from "./parts.ts";
-import { iso, maybe } from "./time.ts";
+import type { ApiDependencies } from "./parts.ts";
+import { iso, optionalField } from "./time.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, replacedIn } = volume;
   const { nodeIds: ids = [] } = state.volumePin.get(id) ?? {};
-  const old = oldCopiesOf(state, volume);
-  const removed = ids.filter((nodeId) => !state.node.has(nodeId));
-  const removedNodes = removed.map((nodeId) => state.removedNode.get(nodeId)?.name ?? nodeId);
-  const services = [...state.service.values()].filter((service) => mounts(state, service, volume));
-  const replicas = replicasOf(state, volume).map((one) => one.name);
+  const staleNodeIds = staleDataNodesOf(state, volume);
+  const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
+  const removedNodes = removedNodeIds.map((nodeId) => state.removedNode.get(nodeId)?.name ?? nodeId);
+  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  const replicas = perReplicaVolumesOf(state, volume).map((replicaVolume) => replicaVolume.name);
   return {
     id,
     name,
-    ...maybe("stack", stack),
+    ...optionalField("stack", stack),
     driver,
     external,
     ...(replicas.length === 0 ? {} : { replicas }),
-    ...maybe("replica", replica?.slot),
-    ...maybe("folder", volume.folder?.path),
+    ...optionalField("replica", replica?.slot),
+    ...optionalField("folder", volume.folder?.path),
     nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
     ...(removedNodes.length === 0 ? {} : { removedNodes }),
-    ...(old.length === 0 ? {} : { oldOn: old.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
     ...(replacedIn === undefined ? {} : { replaced: { volume: replacedIn, at: iso(volume.createdAtMs) } }),
-    ...maybe("copy", copyView(state, volume)),
-    ...maybe("transfer", transferView(state, volume)),
-    ...maybe("backup", volumeBackupView(state, volume)),
+    ...optionalField("copy", replicaView(state, volume)),
+    ...optionalField("transfer", transferView(state, volume)),
+    ...optionalField("backup", volumeBackupView(state, volume)),
     services: services.map((service) => service.name).sort(),
     index,
   };
 }
 
-function copyView(state: State, { id }: Volume): VolumeView["copy"] {
-  const copy = copyOf(state, id);
-  if (copy === undefined) return undefined;
-  const { nodeId, atMs, failure } = copy;
+function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
+  const replica = volumeReplicaOf(state, id);
+  if (replica === undefined) return undefined;
+  const { nodeId, atMs, failure } = replica;
   return {
     node: nodeName(state, nodeId),
     ...(atMs === undefined ? {} : { at: iso(atMs) }),
-    ...maybe("message", failure),
+    ...optionalField("message", failure),
   };
 }
 
@@ -63,22 +63,25 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
     isHeld,
-    ...maybe("message", failure),
+    ...optionalField("message", failure),
   };
 }
 
 /**
  * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
  */
-export async function volumeSizes({ backend }: Parts, volumes: readonly Volume[]): Promise<readonly VolumeSizeView[]> {
+export async function volumeSizes(
+  { backend }: ApiDependencies,
+  volumes: readonly Volume[],
+): Promise<readonly VolumeSizeView[]> {
   const { state } = backend.world();
-  const namesOn = new Map<NodeId, string[]>();
+  const volumeNamesByNode = new Map<NodeId, string[]>();
   for (const { id, name } of volumes) {
-    const { nodeIds = [], old = [] } = state.volumePin.get(id) ?? {};
-    for (const nodeId of [...nodeIds, ...old])
-      if (state.node.has(nodeId)) namesOn.set(nodeId, [...(namesOn.get(nodeId) ?? []), name]);
+    const { nodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+    for (const nodeId of [...nodeIds, ...staleNodeIds])
+      if (state.node.has(nodeId)) volumeNamesByNode.set(nodeId, [...(volumeNamesByNode.get(nodeId) ?? []), name]);
   }
-  const asked = [...namesOn].map(async ([nodeId, names]): Promise<readonly VolumeSizeView[]> => {
+  const queries = [...volumeNamesByNode].map(async ([nodeId, names]): Promise<readonly VolumeSizeView[]> => {
     const node = nodeName(state, nodeId);
     try {
       const sizes = await backend.volumeSizes(nodeId, names);
@@ -92,7 +95,7 @@ export async function volumeSizes({ backend }: Parts, volumes: readonly Volume[]
   });
   const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>
     `${a.volume} ${a.node}` < `${b.volume} ${b.node}` ? -1 : 1;
-  return (await Promise.all(asked)).flat().sort(compare);
+  return (await Promise.all(queries)).flat().sort(compare);
 }
 
 /**
@@ -102,20 +105,20 @@ export async function volumeSizes({ backend }: Parts, volumes: readonly Volume[]
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   return [...world.state.volumeDeletion.values()]
     .flatMap(({ id: volume, stack, askedAtMs, copies }) => {
-      const known = copies.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
-      const nodes = known.map((copy) => ({
-        node: nodeName(world.state, copy.nodeId),
-        message: whyKept(world, volume, copy),
+      const relevantTargets = copies.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
+      const nodes = relevantTargets.map((target) => ({
+        node: nodeName(world.state, target.nodeId),
+        message: deletionDelayReason(world, volume, target),
       }));
       if (nodes.length === 0) return [];
-      const kept = isVolume(world.state, volume) ? ({ isKept: true } as const) : {};
-      return [{ volume, ...maybe("stack", stack), ...kept, askedAt: iso(askedAtMs), nodes }];
+      const keptField = volumeExists(world.state, volume) ? ({ isKept: true } as const) : {};
+      return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: iso(askedAtMs), nodes }];
     })
     .sort((a, b) => (a.volume < b.volume ? -1 : 1));
 }
 
-function whyKept(world: World, volume: string, copy: DoomedCopy): string {
-  switch (hindranceOf(world, volume, copy)) {
+function deletionDelayReason(world: World, volume: string, target: PendingDataDeletion): string {
+  switch (deletionBlocker(world, volume, target)) {
     case "removed":
       return "the node was removed: it is deleted when the host joins again";
     case "down":
@@ -123,10 +126,10 @@ function whyKept(world: World, volume: string, copy: DoomedCopy): string {
     case "used":
       return "";
     case undefined:
-      return copy.failure ?? "";
+      return target.failure ?? "";
   }
 }
 
 export function networkView({ id, name, stack, driver, external }: Network): NetworkView {
-  return { id, name, ...maybe("stack", stack), driver, external };
+  return { id, name, ...optionalField("stack", stack), driver, external };
 }

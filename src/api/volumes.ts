@@ -1,14 +1,14 @@
 // Handles the API endpoints for volumes and networks.
 
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { promoteCopy } from "../core/commands/promote-copy.ts";
-import { resolveRef } from "../core/commands/resolve.ts";
+import { promoteVolumeReplica } from "../core/commands/promote-copy.ts";
+import { findByNameOrId } from "../core/commands/resolve.ts";
 import { volumesWithData } from "../core/facts/replica-volumes.ts";
-import { forgetData, removeOldCopies, removeVolume } from "../core/commands/volumes.ts";
+import { forgetData, removeStaleData, removeVolume } from "../core/commands/volumes.ts";
 import type { State } from "../core/model/world.ts";
 import type * as contract from "../contract/volumes.ts";
-import { type Handlers, mutate, requireStack } from "./bind.ts";
-import type { Parts } from "./parts.ts";
+import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
+import type { ApiDependencies } from "./parts.ts";
 import { volumeDataHandlers } from "./volume-data.ts";
 import { networkView, volumeDeletionViews, volumeSizes, volumeView } from "./volume-views.ts";
 
@@ -21,55 +21,55 @@ export function volumeViews(state: State): readonly contract.VolumeView[] {
     .sort(byName);
 }
 
-export function volumeHandlers(parts: Parts): Handlers<typeof contract> {
-  const { backend } = parts;
+export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  const { backend } = deps;
 
   return {
     "GET /v1/volumes": () => volumeViews(backend.world().state),
     "GET /v1/volumes/{ref}": ({ params }) => {
       const { state } = backend.world();
-      return volumeView(state, resolveRef("volume", state.volume.values(), params.ref));
+      return volumeView(state, findByNameOrId("volume", state.volume.values(), params.ref));
     },
     "DELETE /v1/volumes/{ref}": async ({ params, query, actor, ifMatch }) => {
-      const { id, name, stack } = resolveRef("volume", backend.world().state.volume.values(), params.ref);
-      requireStack(parts, actor, "volume.remove", stack);
+      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.remove", stack);
       const remove = removeVolume(id, query.data);
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), remove);
-      await mutate(parts, actor, "volume.remove", command);
+      await mutate(deps, actor, "volume.remove", command);
       return undefined;
     },
     "DELETE /v1/volumes/{ref}/old-copies": async ({ params, actor, ifMatch }) => {
-      const { id, name, stack } = resolveRef("volume", backend.world().state.volume.values(), params.ref);
-      requireStack(parts, actor, "volume.remove_old_copies", stack);
-      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), removeOldCopies(id));
-      await mutate(parts, actor, "volume.remove_old_copies", command);
+      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.remove_old_copies", stack);
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), removeStaleData(id));
+      await mutate(deps, actor, "volume.remove_old_copies", command);
       return undefined;
     },
     "GET /v1/volume-sizes": ({ query }) => {
       const { volume } = backend.world().state;
       return volumeSizes(
-        parts,
-        query.volume === undefined ? [...volume.values()] : [resolveRef("volume", volume.values(), query.volume)],
+        deps,
+        query.volume === undefined ? [...volume.values()] : [findByNameOrId("volume", volume.values(), query.volume)],
       );
     },
     "POST /v1/volumes/{ref}/forget": async ({ params, body, actor, ifMatch }) => {
-      const { state: now, presence } = backend.world();
-      const { id, name, stack } = resolveRef("volume", now.volume.values(), params.ref);
-      requireStack(parts, actor, "volume.forget", stack);
-      const forget = forgetData({ ref: id, node: body.node, isInContact: (node) => presence.get(node) === "ready" });
+      const { state: currentState, presence } = backend.world();
+      const { id, name, stack } = findByNameOrId("volume", currentState.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.forget", stack);
+      const forget = forgetData({ ref: id, node: body.node, isConnected: (node) => presence.get(node) === "ready" });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), forget);
-      const { result } = await mutate(parts, actor, "volume.forget", command);
+      const { result } = await mutate(deps, actor, "volume.forget", command);
       return volumeView(backend.world().state, result);
     },
     "POST /v1/volumes/{ref}/promote": async ({ params, actor, ifMatch }) => {
-      const { id, name, stack } = resolveRef("volume", backend.world().state.volume.values(), params.ref);
-      requireStack(parts, actor, "volume.promote", stack);
-      const promote = promoteCopy(id, (state) => ({ ...backend.world(), state }));
+      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.promote", stack);
+      const promote = promoteVolumeReplica(id, (state) => ({ ...backend.world(), state }));
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), promote);
-      const { result } = await mutate(parts, actor, "volume.promote", command);
+      const { result } = await mutate(deps, actor, "volume.promote", command);
       return volumeView(backend.world().state, result);
     },
-    ...volumeDataHandlers(parts),
+    ...volumeDataHandlers(deps),
     "GET /v1/volume-deletions": () => volumeDeletionViews(backend.world()),
     "GET /v1/networks": () => [...backend.world().state.network.values()].map(networkView).sort(byName),
   };

@@ -9,71 +9,71 @@ import { reasonOf } from "../core/model/errors.ts";
 import { findProblems } from "../core/problems/find-problems.ts";
 import { Loop } from "../ports/loop.ts";
 import type { Handlers } from "./bind.ts";
-import { aborted, type EventSink, eventStream } from "./event-stream.ts";
+import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import { certificateViews } from "./ingress.ts";
-import type { Parts } from "./parts.ts";
+import type { ApiDependencies } from "./parts.ts";
 import { rolloutViews } from "./rollouts.ts";
 import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
 
 /** Changes within this time are sent together. */
-const GATHER_MS = 250;
-const USAGE_EVERY_MS = 5_000;
+const BATCH_DELAY_MS = 250;
+const USAGE_INTERVAL_MS = 5_000;
 /**
  * Buffer limit per watcher. The first event contains the whole state: under 1 MB for 1,000 tasks, but several MB if
  * they have failed and include their last output.
  */
-const MAX_WAITING_BYTES = 16 * 1_048_576;
+const MAX_BUFFERED_BYTES = 16 * 1_048_576;
 
 type ListName = Exclude<keyof contract.WatchState, "revision" | "problems">;
 /** The items of a list, by key. */
-type List = ReadonlyMap<string, object>;
-type Snapshot = { readonly lists: Readonly<Record<ListName, List>>; readonly problems: readonly ClusterProblem[] };
+type KeyedList = ReadonlyMap<string, object>;
+type Snapshot = { readonly lists: Readonly<Record<ListName, KeyedList>>; readonly problems: readonly ClusterProblem[] };
 
-export function watchHandlers(parts: Parts): Handlers<typeof contract> {
-  let feed: Feed | undefined;
+export function watchHandlers(deps: ApiDependencies): Handlers<typeof contract> {
+  let feed: WatchFeed | undefined;
   const follow = async (sink: EventSink, stackLimit: string | undefined): Promise<void> => {
-    const own = (feed ??= new Feed(parts));
-    own.add(sink, stackLimit);
-    await aborted(sink.signal);
-    if (own.remove(sink) === "stopped") feed = undefined;
+    const currentFeed = (feed ??= new WatchFeed(deps));
+    currentFeed.add(sink, stackLimit);
+    await waitForAbort(sink.signal);
+    if (currentFeed.remove(sink) === "stopped") feed = undefined;
   };
   return {
     "GET /v1/watch": ({ actor }) => {
-      const stackLimit = stackLimitOf(parts, actor);
-      return eventStream(parts, actor, (sink) => follow(sink, stackLimit), MAX_WAITING_BYTES);
+      const stackLimit = stackLimitOf(deps, actor);
+      return eventStream(deps, actor, (sink) => follow(sink, stackLimit), MAX_BUFFERED_BYTES);
     },
   };
 }
 
-class Feed {
-  readonly #parts: Parts;
+class WatchFeed {
+  readonly #deps: ApiDependencies;
   /** Each watcher, with the stack that its token is limited to. */
   readonly #sinks = new Map<EventSink, string | undefined>();
-  readonly #stopListening: () => void;
-  readonly #comparing: Loop;
-  readonly #measuring: Loop;
+  readonly #unsubscribe: () => void;
+  readonly #changesLoop: Loop;
+  readonly #usageLoop: Loop;
   /** The state that was last sent to all watchers. */
   #snapshot: Snapshot;
   #revision: number;
   #usage: UsageView | undefined;
-  #isGathering = false;
+  #isUpdateScheduled = false;
 
-  constructor(parts: Parts) {
-    const { backend, options } = parts;
-    this.#parts = parts;
-    this.#snapshot = snapshotOf(parts);
+  constructor(deps: ApiDependencies) {
+    const { backend, options } = deps;
+    this.#deps = deps;
+    this.#snapshot = snapshotOf(deps);
     this.#revision = backend.revision();
     const onError = (error: unknown): void => options.log.error("cannot update watchers", { reason: reasonOf(error) });
-    const loop = { clock: options.clock, onError, retryMs: USAGE_EVERY_MS };
-    this.#comparing = new Loop({ ...loop, run: async () => this.#compare() });
-    this.#measuring = new Loop({ ...loop, run: () => this.#measure() });
-    this.#stopListening = backend.onChange(() => this.#compareSoon());
-    this.#measuring.wake();
+    const loopOptions = { clock: options.clock, onError, retryMs: USAGE_INTERVAL_MS };
+    this.#changesLoop = new Loop({ ...loopOptions, run: async () => this.#sendChanges() });
+    this.#usageLoop = new Loop({ ...loopOptions, run: () => this.#sendUsage() });
+    this.#unsubscribe = backend.onChange(() => this.#scheduleUpdate());
+    this.#usageLoop.wake();
   }
 
   add(sink: EventSink, stackLimit: string | undefined): void {
     this.#sinks.set(sink, stackLimit);
-    const problems = problemsIn(this.#snapshot, stackLimit);
+    const problems = visibleProblems(this.#snapshot, stackLimit);
     sink.send("state", { revision: this.#revision, ...changesSince(undefined, { ...this.#snapshot.lists, problems }) });
     if (this.#usage !== undefined) sink.send("usage", this.#usage);
   }
@@ -82,65 +82,65 @@ class Feed {
   remove(sink: EventSink): "running" | "stopped" {
     this.#sinks.delete(sink);
     if (this.#sinks.size > 0) return "running";
-    this.#stopListening();
-    this.#comparing.stop();
-    this.#measuring.stop();
+    this.#unsubscribe();
+    this.#changesLoop.stop();
+    this.#usageLoop.stop();
     return "stopped";
   }
 
-  #compareSoon(): void {
-    if (this.#isGathering) return;
-    this.#isGathering = true;
-    this.#parts.options.clock.after(GATHER_MS, () => this.#comparing.wake());
+  #scheduleUpdate(): void {
+    if (this.#isUpdateScheduled) return;
+    this.#isUpdateScheduled = true;
+    this.#deps.options.clock.after(BATCH_DELAY_MS, () => this.#changesLoop.wake());
   }
 
-  #compare(): undefined {
-    this.#isGathering = false;
-    const [before, after] = [this.#snapshot, snapshotOf(this.#parts)];
-    const shared = changesSince(before.lists, after.lists);
+  #sendChanges(): undefined {
+    this.#isUpdateScheduled = false;
+    const [before, after] = [this.#snapshot, snapshotOf(this.#deps)];
+    const sharedChanges = changesSince(before.lists, after.lists);
     this.#snapshot = after;
-    this.#revision = this.#parts.backend.revision();
+    this.#revision = this.#deps.backend.revision();
     for (const [sink, stackLimit] of this.#sinks) {
-      const own = changesSince(
-        { problems: problemsIn(before, stackLimit) },
-        { problems: problemsIn(after, stackLimit) },
+      const problemChanges = changesSince(
+        { problems: visibleProblems(before, stackLimit) },
+        { problems: visibleProblems(after, stackLimit) },
       );
-      const changes = { ...shared, ...own };
+      const changes = { ...sharedChanges, ...problemChanges };
       if (Object.keys(changes).length > 0) sink.send("state", { revision: this.#revision, ...changes });
     }
   }
 
-  async #measure(): Promise<number> {
+  async #sendUsage(): Promise<number> {
     // Some fields change without a commit, such as a node's free disk space.
-    this.#compareSoon();
-    this.#usage = await this.#parts.backend.usage.present();
+    this.#scheduleUpdate();
+    this.#usage = await this.#deps.backend.usage.present();
     for (const sink of this.#sinks.keys()) sink.send("usage", this.#usage);
-    return USAGE_EVERY_MS;
+    return USAGE_INTERVAL_MS;
   }
 }
 
-function snapshotOf(parts: Parts): Snapshot {
-  const views = clusterViews(parts);
+function snapshotOf(deps: ApiDependencies): Snapshot {
+  const views = clusterViews(deps);
   return {
     lists: {
-      nodes: by("id", views.nodes),
-      services: by("id", views.services),
-      tasks: by("id", views.tasks),
-      rollouts: by("serviceId", rolloutViews(parts.backend.world())),
-      jobs: by("id", views.jobs),
-      volumes: by("id", views.volumes),
-      certificates: by("name", certificateViews(parts)),
+      nodes: indexBy("id", views.nodes),
+      services: indexBy("id", views.services),
+      tasks: indexBy("id", views.tasks),
+      rollouts: indexBy("serviceId", rolloutViews(deps.backend.world())),
+      jobs: indexBy("id", views.jobs),
+      volumes: indexBy("id", views.volumes),
+      certificates: indexBy("name", certificateViews(deps)),
     },
-    problems: findProblems(views, parts.backend.nowMs()),
+    problems: findProblems(views, deps.backend.nowMs()),
   };
 }
 
-function problemsIn({ problems }: Snapshot, stackLimit: string | undefined): List {
+function visibleProblems({ problems }: Snapshot, stackLimit: string | undefined): KeyedList {
   const visible = problems.filter((problem) => isVisible(problem, stackLimit));
-  return by("id", visible);
+  return indexBy("id", visible);
 }
 
-function by<Key extends string>(key: Key, items: readonly Record<Key, string>[]): ReadonlyMap<string, object> {
+function indexBy<Key extends string>(key: Key, items: readonly Record<Key, string>[]): ReadonlyMap<string, object> {
   return new Map(items.map((item) => [item[key], item]));
 }
 
@@ -149,14 +149,14 @@ function by<Key extends string>(key: Key, items: readonly Record<Key, string>[])
  * an empty one.
  */
 function changesSince(
-  before: Readonly<Record<string, List>> | undefined,
-  after: Readonly<Record<string, List>>,
+  before: Readonly<Record<string, KeyedList>> | undefined,
+  after: Readonly<Record<string, KeyedList>>,
 ): object {
   const changes = Object.entries(after).flatMap(([name, items]) => {
-    const known = before?.[name];
-    const set = [...items].filter(([key, item]) => !Bun.deepEquals(known?.get(key), item)).map(([, item]) => item);
-    const removed = [...(known?.keys() ?? [])].filter((key) => !items.has(key));
-    return known !== undefined && set.length + removed.length === 0 ? [] : [[name, { set, removed }] as const];
+    const previous = before?.[name];
+    const set = [...items].filter(([key, item]) => !Bun.deepEquals(previous?.get(key), item)).map(([, item]) => item);
+    const removed = [...(previous?.keys() ?? [])].filter((key) => !items.has(key));
+    return previous !== undefined && set.length + removed.length === 0 ? [] : [[name, { set, removed }] as const];
   });
   return Object.fromEntries(changes);
 }

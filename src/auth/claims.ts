@@ -7,7 +7,7 @@ import type { Epoch } from "../core/model/lease.ts";
 import type { Claims } from "../ports/signer.ts";
 
 /** The values that the claims must have. Absent fields are not checked. */
-export type Expected = {
+export type ExpectedClaims = {
   /** A node's id, or "coordinator". */
   readonly audience: string;
   readonly issuer?: string;
@@ -22,18 +22,19 @@ export type Expected = {
 };
 
 /** Throws `unauthenticated`, or `forbidden` when only the scope is missing. */
-export function checkClaims(claims: Claims, expected: Expected): void {
-  if (claims.aud !== expected.audience) throw refused("it is for another audience");
-  if (expected.issuer !== undefined && claims.iss !== expected.issuer) throw refused("it is from another issuer");
+export function checkClaims(claims: Claims, expected: ExpectedClaims): void {
+  if (claims.aud !== expected.audience) throw unauthenticatedError("it is for another audience");
+  if (expected.issuer !== undefined && claims.iss !== expected.issuer)
+    throw unauthenticatedError("it is from another issuer");
   if (expected.nowSeconds !== undefined && claims.exp + (expected.leewaySeconds ?? 0) <= expected.nowSeconds)
-    throw refused("it has expired");
+    throw unauthenticatedError("it has expired");
   if (expected.challenge !== undefined && claims.challenge !== expected.challenge)
-    throw refused("it answers another challenge");
+    throw unauthenticatedError("it answers another challenge");
   if (
     expected.epoch !== undefined &&
     (claims.epoch !== expected.epoch.epoch || claims.epochNonce !== expected.epoch.nonce)
   ) {
-    throw refused("it is of another epoch");
+    throw unauthenticatedError("it is of another epoch");
   }
   if (expected.scope !== undefined && !scopesOf(claims).includes(expected.scope)) {
     throw new DavitError("forbidden", `check token: it lacks the scope ${expected.scope}`);
@@ -44,6 +45,6 @@ export function scopesOf(claims: Claims): readonly string[] {
   return claims.scope.split(" ").filter((scope) => scope !== "");
 }
 
-function refused(why: string): DavitError {
-  return new DavitError("unauthenticated", `check token: ${why}`);
+function unauthenticatedError(reason: string): DavitError {
+  return new DavitError("unauthenticated", `check token: ${reason}`);
 }

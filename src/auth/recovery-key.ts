@@ -4,12 +4,12 @@
 
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
-import type { CopyHeader } from "../core/model/state-copy.ts";
+import type { StateBackupHeader } from "../core/model/state-copy.ts";
 import type { Random } from "../ports/random.ts";
 
 /** Crockford's base 32. */
 const ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
-const IS_KEY = new RegExp(`^[${ALPHABET}]+$`);
+const KEY_PATTERN = new RegExp(`^[${ALPHABET}]+$`);
 /** 25 characters of 5 bits each (125 bits), shown in groups of five. */
 const KEY_LENGTH = 25;
 const NONCE_BYTES = 12;
@@ -17,17 +17,17 @@ const TAG_BYTES = 16;
 
 export function newRecoveryKey(random: Pick<Random, "bytes">): string {
   const letters = Array.from(random.bytes(KEY_LENGTH), (byte) => ALPHABET[byte & 31] ?? "0");
-  return grouped(letters.join(""));
+  return formatInGroups(letters.join(""));
 }
 
-function grouped(letters: string): string {
+function formatInGroups(letters: string): string {
   return (letters.match(/.{5}/g) ?? []).join("-");
 }
 
 /** Normalises a recovery key that a user typed. Throws `invalid_input` if it is malformed. */
-export function readRecoveryKey(typed: string): string {
-  const letters = typed.toUpperCase().replaceAll(/[\s-]/g, "").replaceAll("O", "0").replaceAll(/[IL]/g, "1");
-  if (letters.length === KEY_LENGTH && IS_KEY.test(letters)) return grouped(letters);
+export function parseRecoveryKey(input: string): string {
+  const letters = input.toUpperCase().replaceAll(/[\s-]/g, "").replaceAll("O", "0").replaceAll(/[IL]/g, "1");
+  if (letters.length === KEY_LENGTH && KEY_PATTERN.test(letters)) return formatInGroups(letters);
   throw new DavitError("invalid_input", "this is not a recovery key: it has five groups of five letters and digits", {
     wayOut: "it is the one that davit recovery-key printed",
   });
@@ -39,23 +39,23 @@ export function recoveryKeyId(key: string): string {
 }
 
 /** Returns a state backup file: one JSON header line, followed by the encrypted backup. */
-export function sealCopy(key: string, header: CopyHeader, backup: Uint8Array): Uint8Array {
-  const line = Buffer.from(`${JSON.stringify({ ...header, keyId: recoveryKeyId(key) })}\n`);
+export function encryptStateBackup(key: string, header: StateBackupHeader, backup: Uint8Array): Uint8Array {
+  const headerLine = Buffer.from(`${JSON.stringify({ ...header, keyId: recoveryKeyId(key) })}\n`);
   const nonce = randomBytes(NONCE_BYTES);
-  const cipher = createCipheriv("aes-256-gcm", cipherKey(key), nonce).setAAD(line);
-  const sealed = [cipher.update(backup), cipher.final()];
-  return Buffer.concat([line, nonce, cipher.getAuthTag(), ...sealed]);
+  const cipher = createCipheriv("aes-256-gcm", deriveCipherKey(key), nonce).setAAD(headerLine);
+  const ciphertext = [cipher.update(backup), cipher.final()];
+  return Buffer.concat([headerLine, nonce, cipher.getAuthTag(), ...ciphertext]);
 }
 
 /**
  * Decrypts a state backup file. Throws `invalid_input` for a wrong key or a damaged file, and `not_supported` for a
  * newer format.
  */
-export function openCopy(typedKey: string, copy: Uint8Array): Uint8Array {
-  const key = readRecoveryKey(typedKey);
-  const bytes = Buffer.from(copy.buffer, copy.byteOffset, copy.length);
-  const line = bytes.subarray(0, bytes.indexOf(10) + 1);
-  const { format, davitVersion, keyId } = readHeader(line);
+export function decryptStateBackup(typedKey: string, file: Uint8Array): Uint8Array {
+  const key = parseRecoveryKey(typedKey);
+  const bytes = Buffer.from(file.buffer, file.byteOffset, file.length);
+  const headerLine = bytes.subarray(0, bytes.indexOf(10) + 1);
+  const { format, davitVersion, keyId } = readHeader(headerLine);
   if (format !== 1)
     throw new DavitError("not_supported", `cannot read the copy: davit ${davitVersion} wrote it in a newer format`, {
       wayOut: `use davit ${davitVersion} or newer`,
@@ -64,29 +64,34 @@ export function openCopy(typedKey: string, copy: Uint8Array): Uint8Array {
     throw new DavitError("invalid_input", "cannot open the copy: it was made with another recovery key", {
       wayOut: "check the key. Each cluster has its own",
     });
-  const [nonceEnd, tagEnd] = [line.length + NONCE_BYTES, line.length + NONCE_BYTES + TAG_BYTES];
+  const [nonceEnd, tagEnd] = [headerLine.length + NONCE_BYTES, headerLine.length + NONCE_BYTES + TAG_BYTES];
   try {
-    const decipher = createDecipheriv("aes-256-gcm", cipherKey(key), bytes.subarray(line.length, nonceEnd), {
-      authTagLength: TAG_BYTES,
-    });
-    decipher.setAAD(line).setAuthTag(bytes.subarray(nonceEnd, tagEnd));
+    const decipher = createDecipheriv(
+      "aes-256-gcm",
+      deriveCipherKey(key),
+      bytes.subarray(headerLine.length, nonceEnd),
+      {
+        authTagLength: TAG_BYTES,
+      },
+    );
+    decipher.setAAD(headerLine).setAuthTag(bytes.subarray(nonceEnd, tagEnd));
     return Buffer.concat([decipher.update(bytes.subarray(tagEnd)), decipher.final()]);
   } catch (cause) {
-    throw damaged(cause);
+    throw damagedBackupError(cause);
   }
 }
 
-function readHeader(line: Uint8Array): CopyHeader & { readonly keyId: string } {
+function readHeader(headerLine: Uint8Array): StateBackupHeader & { readonly keyId: string } {
   try {
-    const header = JSON.parse(Buffer.from(line).toString("utf8")) as Partial<CopyHeader> | null;
-    if (typeof header?.format === "number") return header as CopyHeader & { readonly keyId: string };
+    const header = JSON.parse(Buffer.from(headerLine).toString("utf8")) as Partial<StateBackupHeader> | null;
+    if (typeof header?.format === "number") return header as StateBackupHeader & { readonly keyId: string };
   } catch {
     // Invalid JSON is reported below, like any other invalid header.
   }
-  throw damaged();
+  throw damagedBackupError();
 }
 
-function damaged(cause?: unknown): DavitError {
+function damagedBackupError(cause?: unknown): DavitError {
   return new DavitError(
     "invalid_input",
     "cannot open the copy: it is damaged, or not a copy of a coordinator's state",
@@ -97,6 +102,6 @@ function damaged(cause?: unknown): DavitError {
   );
 }
 
-function cipherKey(key: string): Uint8Array {
+function deriveCipherKey(key: string): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", key, "", "davit state copy", 32));
 }

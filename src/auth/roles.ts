@@ -21,12 +21,12 @@ export function scopesOfRole(role: Role, stack?: string): readonly string[] {
  * Whether `scopes` include the required access. For `api:deploy` with a stack, a scope restricted to that stack is
  * enough.
  */
-export function isAllowed(scopes: readonly string[], wanted: ApiScope, stack?: string): boolean {
-  if (scopes.includes(wanted)) return true;
-  return wanted === "api:deploy" && stack !== undefined && scopes.includes(`api:deploy:${stack}`);
+export function isAllowed(scopes: readonly string[], required: ApiScope, stack?: string): boolean {
+  if (scopes.includes(required)) return true;
+  return required === "api:deploy" && stack !== undefined && scopes.includes(`api:deploy:${stack}`);
 }
 
 /** Whether these scopes allow deploying at least one stack. Used before the target stack of a request is known. */
-export function mayDeploySomething(scopes: readonly string[]): boolean {
+export function mayDeployAnyStack(scopes: readonly string[]): boolean {
   return scopes.some((scope) => scope === "api:deploy" || scope.startsWith("api:deploy:"));
 }

@@ -10,11 +10,11 @@ const TAG_BYTES = 16;
 export const SEAL_KEY_BYTES = 32;
 
 /** Encrypts a string. Returns "v1.<base64url of nonce, tag, ciphertext>". */
-export function seal(key: Uint8Array, text: string): string {
+export function seal(key: Uint8Array, plaintext: string): string {
   const nonce = randomBytes(NONCE_BYTES);
   const cipher = createCipheriv("aes-256-gcm", key, nonce);
-  const sealed = Buffer.concat([cipher.update(text, "utf8"), cipher.final()]);
-  return `${FORMAT}.${Buffer.concat([nonce, cipher.getAuthTag(), sealed]).toString("base64url")}`;
+  const ciphertext = Buffer.concat([cipher.update(plaintext, "utf8"), cipher.final()]);
+  return `${FORMAT}.${Buffer.concat([nonce, cipher.getAuthTag(), ciphertext]).toString("base64url")}`;
 }
 
 /** Decrypts the result of `seal`. Throws `storage_failed` if the key is wrong or the string was altered. */

@@ -5,13 +5,13 @@ import { createHmac } from "node:crypto";
 import { isVariableText, type SecretValue } from "../core/model/secret.ts";
 import { seal } from "./seal.ts";
 
-const PURPOSE = "davit: ids of secrets";
+const ID_KEY_LABEL = "davit: ids of secrets";
 
 /** Encrypts the value of the named secret. */
 export type SealSecret = (name: string, bytes: Uint8Array) => SecretValue;
 
-export function secretSealer(key: Uint8Array): SealSecret {
-  const idKey = createHmac("sha256", key).update(PURPOSE).digest();
+export function createSecretSealer(key: Uint8Array): SealSecret {
+  const idKey = createHmac("sha256", key).update(ID_KEY_LABEL).digest();
   return (name, bytes) => ({
     // Names cannot contain NUL, so no other pair of name and value gives the same HMAC input.
     id: createHmac("sha256", idKey).update(`${name}\0`).update(bytes).digest("hex"),

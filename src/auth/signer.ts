@@ -14,15 +14,15 @@ export type SigningKey = {
 
 /** Creates a signer that uses the newest of `keys()`. Signing rejects with `unavailable` if there is no key. */
 export function createSigner(keys: () => readonly SigningKey[]): Signer {
-  const imported = new Map<string, ReturnType<typeof importJWK>>();
+  const keyCache = new Map<string, ReturnType<typeof importJWK>>();
   return {
     async sign(claims: Claims) {
       const newest = keys().toSorted((a, b) => b.createdAtMs - a.createdAtMs)[0];
       if (newest === undefined) throw new DavitError("unavailable", "cannot sign token: there is no signing key");
-      let key = imported.get(newest.kid);
+      let key = keyCache.get(newest.kid);
       if (key === undefined) {
         key = importJWK(JSON.parse(newest.privateJwk) as JWK, ALGORITHM);
-        imported.set(newest.kid, key);
+        keyCache.set(newest.kid, key);
       }
       return await new SignJWT({ ...claims })
         .setProtectedHeader({ alg: ALGORITHM, typ: "JWT", kid: newest.kid })

@@ -10,7 +10,7 @@ import { scopesOfRole } from "./roles.ts";
 export const COORDINATOR_AUDIENCE = "coordinator";
 
 /** Size limit of the cache of verified signatures. Claims are still checked on every use. */
-const MAX_KNOWN = 1_000;
+const MAX_CACHED_TOKENS = 1_000;
 
 /** Returns the signed token for a record. `issuer` is the cluster's id. */
 export function issueUserToken(signer: Signer, issuer: string, record: UserToken): Promise<string> {
@@ -25,7 +25,7 @@ export function issueUserToken(signer: Signer, issuer: string, record: UserToken
   });
 }
 
-export type UserTokenCheck = {
+export type UserTokenCheckContext = {
   readonly verifier: Verifier;
   readonly issuer: string;
   readonly nowMs: number;
@@ -36,27 +36,27 @@ export type UserTokenCheck = {
  * Authenticates user tokens, with a bounded cache of verified signatures. Verifying the signature on every request
  * would cost more than the request itself.
  */
-export class KnownTokens {
-  readonly #claims = new Map<string, Claims>();
+export class UserTokenCache {
+  readonly #claimsByToken = new Map<string, Claims>();
 
   /** Returns the token's record. Throws `unauthenticated` with the same message for every cause. */
-  async check(token: string, { verifier, issuer, nowMs, find }: UserTokenCheck): Promise<UserToken> {
-    const claims = this.#claims.get(token) ?? (await verifier.verify(token).catch(() => undefined));
+  async check(token: string, { verifier, issuer, nowMs, find }: UserTokenCheckContext): Promise<UserToken> {
+    const claims = this.#claimsByToken.get(token) ?? (await verifier.verify(token).catch(() => undefined));
     const record = claims?.jti === undefined ? undefined : find(claims.jti);
-    if (claims === undefined || record === undefined || !isGood(claims, record, issuer, nowMs)) {
-      this.#claims.delete(token);
-      throw refusedToken();
+    if (claims === undefined || record === undefined || !isValid(claims, record, issuer, nowMs)) {
+      this.#claimsByToken.delete(token);
+      throw invalidTokenError();
     }
-    if (this.#claims.size >= MAX_KNOWN) this.#claims.clear();
-    this.#claims.set(token, claims);
+    if (this.#claimsByToken.size >= MAX_CACHED_TOKENS) this.#claimsByToken.clear();
+    this.#claimsByToken.set(token, claims);
     return record;
   }
 
   /**
    * Clears the cache. Call it when the signing keys change, because a signature is valid only as long as its key is.
    */
-  forget(): void {
-    this.#claims.clear();
+  clear(): void {
+    this.#claimsByToken.clear();
   }
 }
 
@@ -64,14 +64,14 @@ export class KnownTokens {
  * Returns why a token is no longer valid, as the end of a sentence ("was revoked"), or undefined if it is still valid.
  * `scopes` are the scopes it had when it was accepted.
  */
-export function whyEnded(record: UserToken | undefined, scopes: string, nowMs: number): string | undefined {
+export function invalidationReason(record: UserToken | undefined, scopes: string, nowMs: number): string | undefined {
   if (record === undefined || record.revokedAtMs !== undefined) return "was revoked";
   if (record.expiresAtMs <= nowMs) return "has expired";
   return scopes === scopesOfRole(record.role, record.stack).join(" ") ? undefined : "has another role now";
 }
 
-function isGood(claims: Claims, record: UserToken, issuer: string, nowMs: number): boolean {
-  if (whyEnded(record, claims.scope, nowMs) !== undefined) return false;
+function isValid(claims: Claims, record: UserToken, issuer: string, nowMs: number): boolean {
+  if (invalidationReason(record, claims.scope, nowMs) !== undefined) return false;
   try {
     checkClaims(claims, { audience: COORDINATOR_AUDIENCE, issuer, nowSeconds: nowMs / 1_000 });
     return true;
@@ -81,7 +81,7 @@ function isGood(claims: Claims, record: UserToken, issuer: string, nowMs: number
 }
 
 /** The single error for a token that is missing, forged, expired, revoked or meant for another audience. */
-export function refusedToken(): DavitError {
+export function invalidTokenError(): DavitError {
   return new DavitError("unauthenticated", "a valid token is required", {
     wayOut: "an admin creates one with `davit token create`. The socket on the coordinator's own machine needs none",
   });

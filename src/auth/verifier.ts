@@ -15,21 +15,21 @@ const MAX_TOKEN_LENGTH = 4_096;
  * is checked against that key only.
  */
 export function createVerifier(publicJwks: () => readonly string[]): Verifier {
-  const imported = new Map<string, ReturnType<typeof importJWK>>();
-  const keyOf = (text: string): ReturnType<typeof importJWK> => {
-    let key = imported.get(text);
+  const keyCache = new Map<string, ReturnType<typeof importJWK>>();
+  const importCached = (jwk: string): ReturnType<typeof importJWK> => {
+    let key = keyCache.get(jwk);
     if (key === undefined) {
-      key = importJWK(JSON.parse(text) as JWK, ALGORITHM);
-      imported.set(text, key);
+      key = importJWK(JSON.parse(jwk) as JWK, ALGORITHM);
+      keyCache.set(jwk, key);
     }
     return key;
   };
   return {
     async verify(token: string) {
-      const known = publicJwks();
-      forgetOthers(imported, known);
-      for (const text of candidates(token, known)) {
-        const payload = await payloadOf(token, keyOf(text));
+      const knownJwks = publicJwks();
+      evictUnknownKeys(keyCache, knownJwks);
+      for (const jwk of candidateKeys(token, knownJwks)) {
+        const payload = await verifiedClaims(token, importCached(jwk));
         if (payload !== undefined) return payload;
       }
       throw new DavitError("unauthenticated", "verify token: not signed by a known key");
@@ -38,27 +38,27 @@ export function createVerifier(publicJwks: () => readonly string[]): Verifier {
 }
 
 /** Removes keys that are no longer known from the cache, so they do not stay in memory. */
-function forgetOthers(imported: Map<string, unknown>, known: readonly string[]): void {
-  if (imported.size <= known.length) return;
-  for (const text of imported.keys()) if (!known.includes(text)) imported.delete(text);
+function evictUnknownKeys(keyCache: Map<string, unknown>, knownJwks: readonly string[]): void {
+  if (keyCache.size <= knownJwks.length) return;
+  for (const jwk of keyCache.keys()) if (!knownJwks.includes(jwk)) keyCache.delete(jwk);
 }
 
-function candidates(token: string, known: readonly string[]): readonly string[] {
+function candidateKeys(token: string, knownJwks: readonly string[]): readonly string[] {
   if (token.length > MAX_TOKEN_LENGTH) return [];
   try {
     const { alg, kid } = decodeProtectedHeader(token);
     if (alg !== ALGORITHM) return [];
-    if (kid === undefined) return known;
-    return known.filter((text) => {
-      const own = (JSON.parse(text) as JWK).kid;
-      return own === undefined || own === kid;
+    if (kid === undefined) return knownJwks;
+    return knownJwks.filter((jwk) => {
+      const jwkKid = (JSON.parse(jwk) as JWK).kid;
+      return jwkKid === undefined || jwkKid === kid;
     });
   } catch {
     return [];
   }
 }
 
-async function payloadOf(token: string, key: ReturnType<typeof importJWK>): Promise<Claims | undefined> {
+async function verifiedClaims(token: string, key: ReturnType<typeof importJWK>): Promise<Claims | undefined> {
   try {
     const { payload } = await compactVerify(token, await key, { algorithms: [ALGORITHM] });
     const claims: unknown = JSON.parse(new TextDecoder().decode(payload));
@@ -72,7 +72,7 @@ function isClaims(value: unknown): value is Claims {
   if (typeof value !== "object" || value === null) return false;
   const { iss, sub, aud, scope, iat, exp } = value as Record<string, unknown>;
   return (
-    [iss, sub, aud, scope].every((text) => typeof text === "string") &&
+    [iss, sub, aud, scope].every((field) => typeof field === "string") &&
     [iat, exp].every((time) => typeof time === "number")
   );
 }

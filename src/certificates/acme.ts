@@ -7,7 +7,7 @@ import { createHash, createPublicKey } from "node:crypto";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import {
   type CertificateIssuer,
-  IssueRefused,
+  IssueRefusedError,
   type IssueRequest,
   type Proof,
   type RenewalAdvice,
@@ -18,12 +18,12 @@ import { certificateRequest } from "./x509.ts";
 
 const REQUEST_TIMEOUT_MS = 30_000;
 /** Timeout for polling an authorization or order. Validation takes seconds; a stuck order is retried later. */
-const PATIENCE_MS = 120_000;
-const LOOK_MS = 1_000;
+const POLL_TIMEOUT_MS = 120_000;
+const POLL_INTERVAL_MS = 1_000;
 /** How long renewal advice is valid if the server sends no Retry-After. Let's Encrypt uses the same value. */
-const ADVICE_GOOD_FOR_MS = 6 * 3_600_000;
+const DEFAULT_ADVICE_TTL_MS = 6 * 3_600_000;
 /** A server may reject a nonce at any time. The error response contains a new one. */
-const NONCE_TRIES = 4;
+const MAX_NONCE_ATTEMPTS = 4;
 
 export type AcmeSettings = {
   readonly directoryUrl: string;
@@ -50,35 +50,39 @@ type Order = {
 };
 type Challenge = { readonly type: string; readonly url: string; readonly token: string; readonly error?: Problem };
 type Authorization = { readonly status: string; readonly challenges: readonly Challenge[] };
-type Answer = { readonly headers: Headers; readonly text: string };
+type AcmeResponse = { readonly headers: Headers; readonly text: string };
 
 /** Creates a certificate issuer for one ACME server. */
 export function createAcmeIssuer(settings: AcmeSettings, clock: Clock): CertificateIssuer {
   return {
     directoryUrl: settings.directoryUrl,
     proofKind: () => (settings.byDns ? "dns" : "http"),
-    issue: (request) => new Exchange(settings, clock, request).run(),
-    renewal: (certificatePem) => adviceFor(settings, clock, certificatePem),
+    issue: (request) => new CertificateOrder(settings, clock, request).run(),
+    renewal: (certificatePem) => fetchRenewalAdvice(settings, clock, certificatePem),
   };
 }
 
 /** Fetches the server's suggested renewal window for a certificate. Returns undefined if there is none. */
-async function adviceFor(settings: AcmeSettings, clock: Clock, pem: string): Promise<RenewalAdvice | undefined> {
+async function fetchRenewalAdvice(
+  settings: AcmeSettings,
+  clock: Clock,
+  pem: string,
+): Promise<RenewalAdvice | undefined> {
   const id = renewalIdOf(pem);
   if (id === undefined) return undefined;
-  const { renewalInfo } = (await (await ask(settings, settings.directoryUrl)).json()) as Partial<Directory>;
+  const { renewalInfo } = (await (await sendRequest(settings, settings.directoryUrl)).json()) as Partial<Directory>;
   if (renewalInfo === undefined) return undefined;
-  const answer = await ask(settings, `${renewalInfo.replace(/\/$/, "")}/${id}`);
-  if (!answer.ok) return undefined;
-  const { suggestedWindow: window } = (await answer.json()) as {
+  const response = await sendRequest(settings, `${renewalInfo.replace(/\/$/, "")}/${id}`);
+  if (!response.ok) return undefined;
+  const { suggestedWindow: window } = (await response.json()) as {
     readonly suggestedWindow?: { readonly start: string; readonly end: string };
   };
   const [fromMs, untilMs] = [Date.parse(window?.start ?? ""), Date.parse(window?.end ?? "")];
-  const goodForMs = retryAfterOf(answer.headers, clock.nowMs()) ?? ADVICE_GOOD_FOR_MS;
+  const goodForMs = retryAfterOf(response.headers, clock.nowMs()) ?? DEFAULT_ADVICE_TTL_MS;
   return fromMs < untilMs ? { fromMs, untilMs, goodForMs } : undefined;
 }
 
-function ask({ caPem }: AcmeSettings, url: string, init: RequestInit = {}): Promise<Response> {
+function sendRequest({ caPem }: AcmeSettings, url: string, init: RequestInit = {}): Promise<Response> {
   const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   return fetch(url, { ...init, signal, ...(caPem === undefined ? {} : { tls: { ca: caPem } }) });
 }
@@ -94,7 +98,7 @@ export function retryAfterOf(headers: Headers, nowMs: number): number | undefine
 }
 
 /** Runs the ACME protocol for one certificate. */
-class Exchange {
+class CertificateOrder {
   readonly #settings: AcmeSettings;
   readonly #clock: Clock;
   readonly #request: IssueRequest;
@@ -113,24 +117,24 @@ class Exchange {
     const { host, keyPem } = this.#request;
     const directory = await this.#readDirectory();
     this.#directory = directory;
-    const made = await this.#order(directory, host);
-    const orderUrl = made.headers.get("location") ?? "";
-    const order = JSON.parse(made.text) as Order;
+    const created = await this.#createOrder(directory, host);
+    const orderUrl = created.headers.get("location") ?? "";
+    const order = JSON.parse(created.text) as Order;
     for (const url of order.authorizations) await this.#authorize(url);
-    await this.#until(orderUrl, ["ready", "valid"]);
+    await this.#waitForStatus(orderUrl, ["ready", "valid"]);
     const csr = Buffer.from(certificateRequest([host], keyPem)).toString("base64url");
     await this.#post(order.finalize, { csr });
-    const { certificate = "" } = await this.#until(orderUrl, ["valid"]);
+    const { certificate = "" } = await this.#waitForStatus(orderUrl, ["valid"]);
     return (await this.#post(certificate)).text;
   }
 
   async #readDirectory(): Promise<Directory> {
     const { directoryUrl } = this.#settings;
-    const answer = await this.#fetch(directoryUrl, {}).catch((error: unknown) => {
-      throw error instanceof Refused ? this.#failure(told(error.problem, "")) : error;
+    const response = await this.#fetch(directoryUrl, {}).catch((error: unknown) => {
+      throw error instanceof AcmeProblemError ? this.#failure(formatProblem(error.problem, "")) : error;
     });
     try {
-      const directory = JSON.parse(answer.text) as Partial<Directory>;
+      const directory = JSON.parse(response.text) as Partial<Directory>;
       const { newNonce, newAccount, newOrder } = directory;
       if ([newNonce, newAccount, newOrder].every((url) => typeof url === "string")) return directory as Directory;
     } catch {
@@ -143,16 +147,16 @@ class Exchange {
    * Creates the order. The server may not recognise the certificate to replace, or may have replaced it already. In
    * that case this orders a new certificate without `replaces`.
    */
-  async #order(directory: Directory, host: string): Promise<Answer> {
-    const wanted = { identifiers: [{ type: "dns", value: host }] };
+  async #createOrder(directory: Directory, host: string): Promise<AcmeResponse> {
+    const payload = { identifiers: [{ type: "dns", value: host }] };
     const { replaces } = this.#request;
     const id = replaces === undefined || directory.renewalInfo === undefined ? undefined : renewalIdOf(replaces);
-    if (id === undefined) return await this.#orderAs(directory, wanted);
+    if (id === undefined) return await this.#postOrder(directory, payload);
     try {
-      return await this.#orderAs(directory, { ...wanted, replaces: id });
+      return await this.#postOrder(directory, { ...payload, replaces: id });
     } catch (error) {
-      if (!(error instanceof Refused) || error.problem.type?.endsWith(":rateLimited") === true) throw error;
-      return await this.#orderAs(directory, wanted);
+      if (!(error instanceof AcmeProblemError) || error.problem.type?.endsWith(":rateLimited") === true) throw error;
+      return await this.#postOrder(directory, payload);
     }
   }
 
@@ -160,16 +164,17 @@ class Exchange {
    * Posts the order, registering the account first if needed. This is the first request that uses the account, so it
    * also registers again if the server no longer has it.
    */
-  async #orderAs(directory: Directory, wanted: object): Promise<Answer> {
-    const isKnown = this.#accountUrl !== undefined;
-    if (!isKnown) await this.#register(directory);
+  async #postOrder(directory: Directory, payload: object): Promise<AcmeResponse> {
+    const hasAccount = this.#accountUrl !== undefined;
+    if (!hasAccount) await this.#register(directory);
     try {
-      return await this.#post(directory.newOrder, wanted);
+      return await this.#post(directory.newOrder, payload);
     } catch (error) {
-      const isForgotten = error instanceof Refused && error.problem.type?.endsWith(":accountDoesNotExist") === true;
-      if (!isKnown || !isForgotten) throw error;
+      const isAccountMissing =
+        error instanceof AcmeProblemError && error.problem.type?.endsWith(":accountDoesNotExist") === true;
+      if (!hasAccount || !isAccountMissing) throw error;
       await this.#register(directory);
-      return await this.#post(directory.newOrder, wanted);
+      return await this.#post(directory.newOrder, payload);
     }
   }
 
@@ -177,8 +182,8 @@ class Exchange {
     this.#accountUrl = undefined;
     const { email } = this.#settings;
     const contact = email === undefined ? {} : { contact: [`mailto:${email}`] };
-    const answer = await this.#post(directory.newAccount, { termsOfServiceAgreed: true, ...contact });
-    const url = answer.headers.get("location");
+    const response = await this.#post(directory.newAccount, { termsOfServiceAgreed: true, ...contact });
+    const url = response.headers.get("location");
     if (url === null) throw this.#failure("it gave no account");
     await this.#request.account.registered(url);
     this.#accountUrl = url;
@@ -193,64 +198,64 @@ class Exchange {
       const offered = authorization.challenges.map((each) => each.type).join(", ");
       throw this.#failure(`it offers no proof by ${type}, only ${offered}`);
     }
-    await this.#request.prove(await this.#proof(challenge));
+    await this.#request.prove(await this.#buildProof(challenge));
     await this.#post(challenge.url, {});
-    const endMs = this.#clock.bootMs() + PATIENCE_MS;
+    const deadlineMs = this.#clock.bootMs() + POLL_TIMEOUT_MS;
     for (;;) {
-      const answer = await this.#post(url);
-      const { status, challenges } = JSON.parse(answer.text) as Authorization;
+      const response = await this.#post(url);
+      const { status, challenges } = JSON.parse(response.text) as Authorization;
       if (status === "valid") return;
       if (status !== "pending")
-        throw this.#failure(told(challenges.find(({ error }) => error !== undefined)?.error, status));
-      if (this.#clock.bootMs() > endMs) throw this.#failure("it did not look at the proof in time");
-      await this.#pause(answer, endMs);
+        throw this.#failure(formatProblem(challenges.find(({ error }) => error !== undefined)?.error, status));
+      if (this.#clock.bootMs() > deadlineMs) throw this.#failure("it did not look at the proof in time");
+      await this.#sleepBeforePoll(response, deadlineMs);
     }
   }
 
-  async #proof({ token }: Challenge): Promise<Proof> {
+  async #buildProof({ token }: Challenge): Promise<Proof> {
     // Validate the token (RFC 8555, section 8.1), because every node's proxy reads it as part of a line.
     if (!/^[\w-]{1,512}$/.test(token)) throw this.#failure("its challenge has a token that is not base64url");
-    const answer = `${token}.${await calculateJwkThumbprint(await this.#publicJwk())}`;
-    if (!this.#settings.byDns) return { kind: "http", token, answer };
-    const value = createHash("sha256").update(answer).digest("base64url");
+    const keyAuthorization = `${token}.${await calculateJwkThumbprint(await this.#publicJwk())}`;
+    if (!this.#settings.byDns) return { kind: "http", token, answer: keyAuthorization };
+    const value = createHash("sha256").update(keyAuthorization).digest("base64url");
     return { kind: "dns", name: `_acme-challenge.${this.#request.host.replace(/^\*\./, "")}`, value };
   }
 
-  async #until(url: string, wanted: readonly string[]): Promise<Order> {
-    const endMs = this.#clock.bootMs() + PATIENCE_MS;
+  async #waitForStatus(url: string, statuses: readonly string[]): Promise<Order> {
+    const deadlineMs = this.#clock.bootMs() + POLL_TIMEOUT_MS;
     for (;;) {
-      const answer = await this.#post(url);
-      const order = JSON.parse(answer.text) as Order;
-      if (wanted.includes(order.status)) return order;
-      if (order.status === "invalid") throw this.#failure(told(order.error, order.status));
-      if (this.#clock.bootMs() > endMs) throw this.#failure(`its order is still ${order.status}`);
-      await this.#pause(answer, endMs);
+      const response = await this.#post(url);
+      const order = JSON.parse(response.text) as Order;
+      if (statuses.includes(order.status)) return order;
+      if (order.status === "invalid") throw this.#failure(formatProblem(order.error, order.status));
+      if (this.#clock.bootMs() > deadlineMs) throw this.#failure(`its order is still ${order.status}`);
+      await this.#sleepBeforePoll(response, deadlineMs);
     }
   }
 
   /** Sleeps for the server's Retry-After, but not past the deadline. */
-  async #pause({ headers }: Answer, endMs: number): Promise<void> {
-    const wantedMs = Math.max(retryAfterOf(headers, this.#clock.nowMs()) ?? 0, LOOK_MS);
-    await this.#clock.sleep(Math.min(wantedMs, Math.max(endMs - this.#clock.bootMs(), LOOK_MS)));
+  async #sleepBeforePoll({ headers }: AcmeResponse, deadlineMs: number): Promise<void> {
+    const delayMs = Math.max(retryAfterOf(headers, this.#clock.nowMs()) ?? 0, POLL_INTERVAL_MS);
+    await this.#clock.sleep(Math.min(delayMs, Math.max(deadlineMs - this.#clock.bootMs(), POLL_INTERVAL_MS)));
   }
 
   /** Sends a POST signed with the account key. Without a payload it only reads the resource (POST-as-GET). */
-  async #post(url: string, payload?: unknown): Promise<Answer> {
-    for (let tries = 1; ; tries++) {
+  async #post(url: string, payload?: unknown): Promise<AcmeResponse> {
+    for (let attempt = 1; ; attempt++) {
       const nonce = this.#nonce ?? (await this.#newNonce());
       this.#nonce = undefined;
       const key = await importPKCS8(this.#request.account.keyPem, "ES256");
-      const who = this.#accountUrl === undefined ? { jwk: await this.#publicJwk() } : { kid: this.#accountUrl };
+      const keyHeader = this.#accountUrl === undefined ? { jwk: await this.#publicJwk() } : { kid: this.#accountUrl };
       const text = payload === undefined ? "" : JSON.stringify(payload);
       const jws = await new FlattenedSign(new TextEncoder().encode(text))
-        .setProtectedHeader({ alg: "ES256", nonce, url, ...who })
+        .setProtectedHeader({ alg: "ES256", nonce, url, ...keyHeader })
         .sign(key);
       const headers = { "content-type": "application/jose+json" };
       try {
         return await this.#fetch(url, { method: "POST", headers, body: JSON.stringify(jws) });
       } catch (error) {
-        const isNonce = error instanceof Refused && error.problem.type?.endsWith(":badNonce") === true;
-        if (!isNonce || tries >= NONCE_TRIES) throw error;
+        const isBadNonce = error instanceof AcmeProblemError && error.problem.type?.endsWith(":badNonce") === true;
+        if (!isBadNonce || attempt >= MAX_NONCE_ATTEMPTS) throw error;
       }
     }
   }
@@ -262,19 +267,19 @@ class Exchange {
     return this.#nonce;
   }
 
-  async #fetch(url: string, init: RequestInit): Promise<Answer> {
-    let answer: Response;
+  async #fetch(url: string, init: RequestInit): Promise<AcmeResponse> {
+    let response: Response;
     let text: string;
     try {
-      answer = await ask(this.#settings, url, init);
-      text = await answer.text();
+      response = await sendRequest(this.#settings, url, init);
+      text = await response.text();
     } catch (error) {
       throw this.#failure(`it does not answer: ${reasonOf(error)}`);
     }
-    this.#nonce = answer.headers.get("replay-nonce") ?? this.#nonce;
-    if (answer.ok) return { headers: answer.headers, text };
-    const retryAfterMs = retryAfterOf(answer.headers, this.#clock.nowMs());
-    throw new Refused(this.#failure("").message, problemIn(text, answer.status), retryAfterMs);
+    this.#nonce = response.headers.get("replay-nonce") ?? this.#nonce;
+    if (response.ok) return { headers: response.headers, text };
+    const retryAfterMs = retryAfterOf(response.headers, this.#clock.nowMs());
+    throw new AcmeProblemError(this.#failure("").message, parseProblem(text, response.status), retryAfterMs);
   }
 
   async #publicJwk(): Promise<JWK> {
@@ -288,16 +293,16 @@ class Exchange {
 }
 
 /** An error response with a problem document (RFC 7807). */
-class Refused extends IssueRefused {
+class AcmeProblemError extends IssueRefusedError {
   readonly problem: Problem;
 
-  constructor(about: string, problem: Problem, retryAfterMs: number | undefined) {
-    super(`${about}${told(problem, "")}`, retryAfterMs);
+  constructor(prefix: string, problem: Problem, retryAfterMs: number | undefined) {
+    super(`${prefix}${formatProblem(problem, "")}`, retryAfterMs);
     this.problem = problem;
   }
 }
 
-function problemIn(text: string, status: number): Problem {
+function parseProblem(text: string, status: number): Problem {
   try {
     return JSON.parse(text) as Problem;
   } catch {
@@ -306,7 +311,7 @@ function problemIn(text: string, status: number): Problem {
 }
 
 /** Formats a problem document, for example "DNS problem: NXDOMAIN looking up A for shop.example.com (dns)". */
-function told(problem: Problem | undefined, status: string): string {
+function formatProblem(problem: Problem | undefined, status: string): string {
   if (problem === undefined) return `the proof is ${status}`;
   const kind = problem.type?.replace("urn:ietf:params:acme:error:", "");
   return `${problem.detail ?? "no reason given"}${kind === undefined ? "" : ` (${kind})`}`;

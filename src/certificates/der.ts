@@ -4,8 +4,8 @@
 export function der(tag: number, ...content: readonly Uint8Array[]): Uint8Array {
   const body = Buffer.concat(content);
   if (body.length < 0x80) return Buffer.concat([Buffer.from([tag, body.length]), body]);
-  const digits = body.length < 0x100 ? [body.length] : [body.length >> 8, body.length & 0xff];
-  return Buffer.concat([Buffer.from([tag, 0x80 | digits.length, ...digits]), body]);
+  const lengthBytes = body.length < 0x100 ? [body.length] : [body.length >> 8, body.length & 0xff];
+  return Buffer.concat([Buffer.from([tag, 0x80 | lengthBytes.length, ...lengthBytes]), body]);
 }
 
 export function sequence(...items: readonly Uint8Array[]): Uint8Array {
@@ -23,7 +23,7 @@ export function oid(text: string): Uint8Array {
   const bytes = [first * 40 + second];
   for (const part of rest) {
     const digits = [part & 0x7f];
-    for (let left = part >>> 7; left > 0; left >>>= 7) digits.unshift((left & 0x7f) | 0x80);
+    for (let remaining = part >>> 7; remaining > 0; remaining >>>= 7) digits.unshift((remaining & 0x7f) | 0x80);
     bytes.push(...digits);
   }
   return der(0x06, Buffer.from(bytes));
@@ -48,15 +48,15 @@ export function utf8(text: string): Uint8Array {
   return der(0x0c, Buffer.from(text, "utf8"));
 }
 
-export function truth(): Uint8Array {
+export function booleanTrue(): Uint8Array {
   return der(0x01, Buffer.from([0xff]));
 }
 
 /** Encodes milliseconds since 1970 as RFC 5280 requires: UTCTime (two-digit year) until 2049, then GeneralizedTime. */
 export function time(ms: number): Uint8Array {
   const text = new Date(ms).toISOString().replace(/[-:T]|\.\d{3}/g, "");
-  const isLate = Number(text.slice(0, 4)) >= 2050;
-  return isLate ? der(0x18, Buffer.from(text)) : der(0x17, Buffer.from(text.slice(2)));
+  const needsFourDigitYear = Number(text.slice(0, 4)) >= 2050;
+  return needsFourDigitYear ? der(0x18, Buffer.from(text)) : der(0x17, Buffer.from(text.slice(2)));
 }
 
 /** Encodes bytes as PEM: base64 in lines of 64 characters between the BEGIN and END lines. */

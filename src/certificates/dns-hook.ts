@@ -12,10 +12,10 @@ export function createDnsHook(dnsHook: string, timeoutMs = HOOK_TIMEOUT_MS): Dns
   return (action, name, value) =>
     new Promise((resolve, reject) => {
       const child = spawn(dnsHook, [action, name, value], { stdio: ["ignore", "pipe", "pipe"] });
-      let said = "";
-      const hear = (chunk: Buffer): void => void (said = (said + chunk.toString("utf8")).slice(-2_000));
-      child.stdout.on("data", hear);
-      child.stderr.on("data", hear);
+      let output = "";
+      const appendOutput = (chunk: Buffer): void => void (output = (output + chunk.toString("utf8")).slice(-2_000));
+      child.stdout.on("data", appendOutput);
+      child.stderr.on("data", appendOutput);
       const fail = (reason: string): void =>
         reject(new DavitError("unavailable", `prove ${name} by DNS: ${dnsHook} ${action}: ${reason}`));
       const timer = setTimeout(() => {
@@ -23,13 +23,13 @@ export function createDnsHook(dnsHook: string, timeoutMs = HOOK_TIMEOUT_MS): Dns
         // A child process of the hook may survive and keep these pipes open, so close them instead of waiting for it.
         child.stdout.destroy();
         child.stderr.destroy();
-        fail(`no end within ${timeoutMs / 1_000} s: ${said.trim()}`);
+        fail(`no end within ${timeoutMs / 1_000} s: ${output.trim()}`);
       }, timeoutMs);
       child.on("error", (error) => (clearTimeout(timer), fail(error.message)));
       child.on("close", (code, signal) => {
         clearTimeout(timer);
         if (code === 0) resolve();
-        else fail(`${code === null ? `ended by ${signal}` : `exit code ${code}`}: ${said.trim()}`);
+        else fail(`${code === null ? `ended by ${signal}` : `exit code ${code}`}: ${output.trim()}`);
       });
     });
 }

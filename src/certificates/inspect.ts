@@ -6,9 +6,9 @@ import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts"
 import { hostProblem } from "../core/model/ingress.ts";
 
 /** Maximum size of the PEM. The nodes' proxies read it in one piece, together with some surrounding text. */
-const MAX_PEM = 14_000;
+const MAX_PEM_BYTES = 14_000;
 
-export type Inspected = {
+export type InspectedCertificate = {
   /** Certificate, chain and key, in the order that the proxies require. */
   readonly pem: string;
   readonly hosts: readonly string[];
@@ -21,47 +21,52 @@ export type Inspected = {
  * Validates a certificate, or throws `invalid_input` with all problems. `certificates` is the PEM of the certificate
  * and its chain, in any order. `key` is the PEM of its private key.
  */
-export function inspectCertificate(name: string, certificates: string, key: string, nowMs: number): Inspected {
-  const faults: ErrorDetail[] = [];
-  const privateKey = readKey(key, faults);
-  const all = readCertificates(certificates, faults);
-  if (privateKey === undefined || all.length === 0) throw refuse(name, faults);
+export function inspectCertificate(
+  name: string,
+  certificates: string,
+  key: string,
+  nowMs: number,
+): InspectedCertificate {
+  const problems: ErrorDetail[] = [];
+  const privateKey = readKey(key, problems);
+  const all = readCertificates(certificates, problems);
+  if (privateKey === undefined || all.length === 0) throw invalidCertificateError(name, problems);
   const leaf = all.find((certificate) => certificate.checkPrivateKey(privateKey));
   if (leaf === undefined) {
-    const shown = all.map(subjectOf).join("; ");
-    faults.push({ where: "key", message: `belongs to none of the certificates (${shown})` });
-    throw refuse(name, faults);
+    const subjects = all.map(subjectOf).join("; ");
+    problems.push({ where: "key", message: `belongs to none of the certificates (${subjects})` });
+    throw invalidCertificateError(name, problems);
   }
   const hosts = namesOf(leaf);
   if (hosts.length === 0)
-    faults.push({
+    problems.push({
       where: "certificate",
       message: "is for no host name: it has no DNS name in its subject alternative names",
     });
-  if (Date.parse(leaf.validTo) <= nowMs) faults.push({ where: "certificate", message: `expired on ${leaf.validTo}` });
+  if (Date.parse(leaf.validTo) <= nowMs) problems.push({ where: "certificate", message: `expired on ${leaf.validTo}` });
   const chain = chainOf(leaf, all);
-  const rest = all.filter((certificate) => certificate !== leaf && !chain.includes(certificate));
-  if (rest.length > 0)
-    faults.push({
+  const unused = all.filter((certificate) => certificate !== leaf && !chain.includes(certificate));
+  if (unused.length > 0)
+    problems.push({
       where: "chain",
-      message: `${rest.length} of its certificates did not sign any other: the chain is broken`,
+      message: `${unused.length} of its certificates did not sign any other: the chain is broken`,
     });
   for (const certificate of chain)
     if (Date.parse(certificate.validTo) <= nowMs)
-      faults.push({
+      problems.push({
         where: "chain",
         message: `${subjectOf(certificate)} expired on ${certificate.validTo}`,
       });
   const pem = [leaf, ...chain].map(String).concat(exportKey(privateKey)).join("");
-  if (pem.length > MAX_PEM)
-    faults.push({ where: "chain", message: `is too long: ${pem.length} bytes, at most ${MAX_PEM}` });
-  if (faults.length > 0) throw refuse(name, faults);
-  return { pem, hosts, ...described(leaf) };
+  if (pem.length > MAX_PEM_BYTES)
+    problems.push({ where: "chain", message: `is too long: ${pem.length} bytes, at most ${MAX_PEM_BYTES}` });
+  if (problems.length > 0) throw invalidCertificateError(name, problems);
+  return { pem, hosts, ...issuerAndValidity(leaf) };
 }
 
 /** Returns the issuer and validity period of the first certificate in a PEM. */
-export function describePem(pem: string): Pick<Inspected, "issuer" | "notBeforeMs" | "notAfterMs"> {
-  return described(new X509Certificate(pem));
+export function describePem(pem: string): Pick<InspectedCertificate, "issuer" | "notBeforeMs" | "notAfterMs"> {
+  return issuerAndValidity(new X509Certificate(pem));
 }
 
 /**
@@ -76,10 +81,10 @@ const AUTHORITY_KEY_ID = Buffer.from([0x06, 0x03, 0x55, 0x1d, 0x23, 0x04]);
  */
 export function renewalIdOf(pem: string): string | undefined {
   const { raw, serialNumber } = new X509Certificate(pem);
-  const at = raw.indexOf(AUTHORITY_KEY_ID) + AUTHORITY_KEY_ID.length;
-  const [, tag, , keyTag, length = 0] = raw.subarray(at, at + 5);
-  if (at < AUTHORITY_KEY_ID.length || tag !== 0x30 || keyTag !== 0x80) return undefined;
-  return renewalId(raw.subarray(at + 5, at + 5 + length), serialNumber);
+  const offset = raw.indexOf(AUTHORITY_KEY_ID) + AUTHORITY_KEY_ID.length;
+  const [, tag, , keyTag, length = 0] = raw.subarray(offset, offset + 5);
+  if (offset < AUTHORITY_KEY_ID.length || tag !== 0x30 || keyTag !== 0x80) return undefined;
+  return renewalId(raw.subarray(offset + 5, offset + 5 + length), serialNumber);
 }
 
 /**
@@ -88,12 +93,14 @@ export function renewalIdOf(pem: string): string | undefined {
  */
 export function renewalId(keyId: Uint8Array, serialNumber: string): string {
   const digits = serialNumber.replace(/^0+(?=.)/, "");
-  const even = digits.length % 2 === 0 ? digits : `0${digits}`;
-  const serial = Buffer.from(/^[89a-f]/i.test(even) ? `00${even}` : even, "hex");
+  const padded = digits.length % 2 === 0 ? digits : `0${digits}`;
+  const serial = Buffer.from(/^[89a-f]/i.test(padded) ? `00${padded}` : padded, "hex");
   return `${Buffer.from(keyId).toString("base64url")}.${serial.toString("base64url")}`;
 }
 
-function described(certificate: X509Certificate): Pick<Inspected, "issuer" | "notBeforeMs" | "notAfterMs"> {
+function issuerAndValidity(
+  certificate: X509Certificate,
+): Pick<InspectedCertificate, "issuer" | "notBeforeMs" | "notAfterMs"> {
   const issuer = /CN=(.*)/.exec(certificate.issuer)?.[1] ?? certificate.issuer.replaceAll("\n", ", ");
   return { issuer, notBeforeMs: Date.parse(certificate.validFrom), notAfterMs: Date.parse(certificate.validTo) };
 }
@@ -106,30 +113,30 @@ function subjectOf(certificate: X509Certificate): string {
     : subject.replaceAll("\n", ", ");
 }
 
-function readKey(key: string, faults: ErrorDetail[]): KeyObject | undefined {
+function readKey(key: string, problems: ErrorDetail[]): KeyObject | undefined {
   try {
     return createPrivateKey(key);
   } catch (error) {
-    const isLocked = key.includes("ENCRYPTED");
-    const message = isLocked
+    const isEncrypted = key.includes("ENCRYPTED");
+    const message = isEncrypted
       ? "has a passphrase: write it without one (openssl pkey)"
       : key.includes("-----BEGIN ")
         ? `cannot be read: ${reasonOf(error)}`
         : "is not a PEM file: it has no line that starts with -----BEGIN";
-    faults.push({ where: "key", message });
+    problems.push({ where: "key", message });
     return undefined;
   }
 }
 
-function readCertificates(text: string, faults: ErrorDetail[]): readonly X509Certificate[] {
+function readCertificates(text: string, problems: ErrorDetail[]): readonly X509Certificate[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   if (blocks.length === 0)
-    faults.push({ where: "certificate", message: "is not a PEM file: it has no line -----BEGIN CERTIFICATE-----" });
-  return blocks.flatMap((block, at) => {
+    problems.push({ where: "certificate", message: "is not a PEM file: it has no line -----BEGIN CERTIFICATE-----" });
+  return blocks.flatMap((block, index) => {
     try {
       return [new X509Certificate(block)];
     } catch (error) {
-      faults.push({ where: "certificate", message: `number ${at + 1} cannot be read: ${reasonOf(error)}` });
+      problems.push({ where: "certificate", message: `number ${index + 1} cannot be read: ${reasonOf(error)}` });
       return [];
     }
   });
@@ -165,8 +172,9 @@ function exportKey(key: KeyObject): string {
   return key.export({ format: "pem", type: "pkcs8" });
 }
 
-function refuse(name: string, faults: readonly ErrorDetail[]): DavitError {
-  const [first] = faults;
-  const message = faults.length === 1 ? `${first?.where ?? ""}: ${first?.message ?? ""}` : `${faults.length} problems`;
-  return new DavitError("invalid_input", `cannot add certificate ${name}: ${message}`, { details: faults });
+function invalidCertificateError(name: string, problems: readonly ErrorDetail[]): DavitError {
+  const [first] = problems;
+  const message =
+    problems.length === 1 ? `${first?.where ?? ""}: ${first?.message ?? ""}` : `${problems.length} problems`;
+  return new DavitError("invalid_input", `cannot add certificate ${name}: ${message}`, { details: problems });
 }

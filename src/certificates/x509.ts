@@ -9,7 +9,7 @@ import {
   sign,
   X509Certificate,
 } from "node:crypto";
-import { bitString, der, integer, octetString, oid, pem, sequence, tagged, time, truth, utf8 } from "./der.ts";
+import { bitString, der, integer, octetString, oid, pem, sequence, tagged, time, booleanTrue, utf8 } from "./der.ts";
 
 const ECDSA_SHA256 = sequence(oid("1.2.840.10045.4.3.2"));
 const COMMON_NAME = "2.5.4.3";
@@ -24,7 +24,7 @@ const EXTENSION = {
 const SERVER_AUTH = "1.3.6.1.5.5.7.3.1";
 const EXTENSION_REQUEST = "1.2.840.113549.1.9.14";
 /** New certificates are backdated, so that a client whose clock is slightly behind accepts them. */
-const SLACK_MS = 3_600_000;
+const BACKDATE_MS = 3_600_000;
 
 /** Generates a P-256 key and returns it as PKCS #8 PEM. */
 export function newKey(): string {
@@ -37,14 +37,14 @@ export function certificateRequest(hosts: readonly string[], keyPem: string): Ui
   const extensions = sequence(alternativeNames(hosts, false));
   const attributes = tagged(0, sequence(oid(EXTENSION_REQUEST), der(0x31, extensions)));
   const info = sequence(integer(Buffer.from([0])), sequence(), publicKeyOf(keyPem), attributes);
-  return signed(info, keyPem);
+  return withSignature(info, keyPem);
 }
 
 /** Creates a self-signed CA certificate that is valid for `lifetimeMs`. Returns PEM. */
 export function newAuthority(name: string, keyPem: string, nowMs: number, lifetimeMs: number): string {
-  const subject = named(name);
+  const subject = distinguishedName(name);
   const extensions = [
-    extension(EXTENSION.basicConstraints, true, sequence(truth(), integer(Buffer.from([0])))),
+    extension(EXTENSION.basicConstraints, true, sequence(booleanTrue(), integer(Buffer.from([0])))),
     // keyCertSign and cRLSign
     extension(EXTENSION.keyUsage, true, der(0x03, Buffer.from([1, 0x06]))),
     extension(EXTENSION.subjectKeyId, false, octetString(keyId(keyPem))),
@@ -71,7 +71,7 @@ export function newCertificate(input: {
   ];
   const [, issuerName = ""] = /CN=(.*)/.exec(new X509Certificate(authority.certificatePem).subject) ?? [];
   return issue({
-    issuer: named(issuerName),
+    issuer: distinguishedName(issuerName),
     issuerKey: authority.keyPem,
     subject: sequence(),
     keyPem,
@@ -97,15 +97,15 @@ function issue(input: {
     integer(serial),
     ECDSA_SHA256,
     issuer,
-    sequence(time(nowMs - SLACK_MS), time(nowMs + lifetimeMs)),
+    sequence(time(nowMs - BACKDATE_MS), time(nowMs + lifetimeMs)),
     subject,
     publicKeyOf(keyPem),
     tagged(3, sequence(...extensions)),
   );
-  return pem("CERTIFICATE", signed(body, issuerKey));
+  return pem("CERTIFICATE", withSignature(body, issuerKey));
 }
 
-function signed(body: Uint8Array, keyPem: string): Uint8Array {
+function withSignature(body: Uint8Array, keyPem: string): Uint8Array {
   return sequence(body, ECDSA_SHA256, bitString(sign("sha256", body, createPrivateKey(keyPem))));
 }
 
@@ -118,12 +118,12 @@ function keyId(keyPem: string): Uint8Array {
   return publicKeyOf(keyPem).subarray(-64, -44);
 }
 
-function named(name: string): Uint8Array {
+function distinguishedName(name: string): Uint8Array {
   return sequence(der(0x31, sequence(oid(COMMON_NAME), utf8(name))));
 }
 
 function extension(id: string, isCritical: boolean, value: Uint8Array): Uint8Array {
-  return sequence(oid(id), ...(isCritical ? [truth()] : []), octetString(value));
+  return sequence(oid(id), ...(isCritical ? [booleanTrue()] : []), octetString(value));
 }
 
 /** Builds the subjectAltName extension. RFC 5280 requires it to be critical if the subject is empty. */

@@ -3,7 +3,7 @@
 import { type Application, buildApplication, buildRouteMap, text_en, version as versionFlag } from "@stricli/core";
 import packageJson from "../../package.json" with { type: "json" };
 import { DavitError } from "../core/model/errors.ts";
-import { badArguments } from "./bad-arguments.ts";
+import { toArgumentError } from "./bad-arguments.ts";
 import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import type { CliContext, Commands } from "./context.ts";
 import { dashboard } from "./dashboard.ts";
@@ -32,7 +32,7 @@ import { upgrade } from "./system/upgrade.ts";
 import { events, ps, rebalance, up, version } from "./system/verbs.ts";
 import { TOKEN_COMMANDS } from "./token.ts";
 import { top } from "./top.ts";
-import { unknownCommand } from "./unknown-command.ts";
+import { unknownCommandError } from "./unknown-command.ts";
 import { VOLUME_COMMANDS } from "./volume.ts";
 
 export type AppOptions = {
@@ -41,10 +41,10 @@ export type AppOptions = {
   /** Print errors as JSON. */
   readonly asJson: boolean;
   /** The command line arguments, for error messages that quote them. */
-  readonly words?: readonly string[];
+  readonly args?: readonly string[];
 };
 
-export function buildCli({ withStack, asJson, words = [] }: AppOptions): Application<CliContext> {
+export function buildCli({ withStack, asJson, args = [] }: AppOptions): Application<CliContext> {
   const render = (error: unknown): string => (asJson ? renderErrorAsJson(error) : renderError(error, withStack));
   const root = rootRoutes();
   return buildApplication<CliContext>(
@@ -58,8 +58,8 @@ export function buildCli({ withStack, asJson, words = [] }: AppOptions): Applica
         text: {
           ...text_en,
           exceptionWhileRunningCommand: render,
-          exceptionWhileParsingArguments: (error) => render(badArguments(error, words)),
-          noCommandRegisteredForInput: ({ input }) => render(unknownCommand(root, words, input)),
+          exceptionWhileParsingArguments: (error) => render(toArgumentError(error, args)),
+          noCommandRegisteredForInput: ({ input }) => render(unknownCommandError(root, args, input)),
         },
       },
     },
@@ -71,7 +71,8 @@ export function buildCli({ withStack, asJson, words = [] }: AppOptions): Applica
 }
 
 function rootRoutes() {
-  const noun = (brief: string, routes: Commands) => buildRouteMap<string, CliContext>({ routes, docs: { brief } });
+  const commandGroup = (brief: string, routes: Commands) =>
+    buildRouteMap<string, CliContext>({ routes, docs: { brief } });
   return buildRouteMap({
     routes: {
       up,
@@ -83,19 +84,19 @@ function rootRoutes() {
       top,
       dashboard,
       lookup,
-      node: noun("manage nodes: add, drain, remove", NODE_COMMANDS),
-      stack: noun("manage stacks, the services of Compose files", STACK_COMMANDS),
-      service: noun("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
-      rollout: noun("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
-      function: noun("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),
-      job: noun("manage jobs: run, history, logs", JOB_COMMANDS),
-      volume: noun("manage volumes: list, move, import, export", VOLUME_COMMANDS),
-      secret: noun("manage secrets that stacks share", SECRET_COMMANDS),
-      ingress: noun("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),
-      certificate: noun("manage TLS certificates", CERTIFICATE_COMMANDS),
-      image: noun("send images to the cluster, without a registry", IMAGE_COMMANDS),
-      registry: noun("manage logins to image registries", REGISTRY_COMMANDS),
-      token: noun("manage tokens for remote access", TOKEN_COMMANDS),
+      node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
+      stack: commandGroup("manage stacks, the services of Compose files", STACK_COMMANDS),
+      service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
+      rollout: commandGroup("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
+      function: commandGroup("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),
+      job: commandGroup("manage jobs: run, history, logs", JOB_COMMANDS),
+      volume: commandGroup("manage volumes: list, move, import, export", VOLUME_COMMANDS),
+      secret: commandGroup("manage secrets that stacks share", SECRET_COMMANDS),
+      ingress: commandGroup("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),
+      certificate: commandGroup("manage TLS certificates", CERTIFICATE_COMMANDS),
+      image: commandGroup("send images to the cluster, without a registry", IMAGE_COMMANDS),
+      registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),
+      token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
       rebalance,
       export: exportStack,
       backup,

@@ -8,26 +8,26 @@ export type PreparedArguments = {
   readonly host: string | undefined;
   readonly wantsJson: boolean;
   /** The remaining arguments; never empty. */
-  readonly words: readonly string[];
+  readonly args: readonly string[];
 };
 
 const EXEC_FLAGS_WITH_VALUE = new Set(["-u", "--user", "-w", "--workdir", "--host"]);
 
 /** Throws `invalid_input` if --host has no value. */
 export function prepareArguments(argv: readonly string[]): PreparedArguments {
-  const { host, rest } = takeHost(escapeExec(argv));
-  const own = ownWords(rest);
-  return { host, wantsJson: own.includes("--json"), words: asHelp(rest) };
+  const { host, rest } = extractHost(insertExecSeparator(argv));
+  const davitArgs = argsBeforeSeparator(rest);
+  return { host, wantsJson: davitArgs.includes("--json"), args: rewriteHelp(rest) };
 }
 
 /** `davit` alone shows the help, and `davit help node` is the same as `davit node --help`. */
-function asHelp(words: readonly string[]): readonly string[] {
-  if (words.length === 0) return ["--help"];
-  return words[0] === "help" ? [...words.slice(1), "--help"] : words;
+function rewriteHelp(args: readonly string[]): readonly string[] {
+  if (args.length === 0) return ["--help"];
+  return args[0] === "help" ? [...args.slice(1), "--help"] : args;
 }
 
 /** The arguments before `--`. */
-function ownWords(argv: readonly string[]): readonly string[] {
+function argsBeforeSeparator(argv: readonly string[]): readonly string[] {
   const end = argv.indexOf("--");
   return end === -1 ? argv : argv.slice(0, end);
 }
@@ -36,34 +36,34 @@ function ownWords(argv: readonly string[]): readonly string[] {
  * Removes --host and its value from the arguments. It can be anywhere before `--`, but after `function deploy` it is
  * that command's own flag. Throws `invalid_input` if it has no value.
  */
-export function takeHost(argv: readonly string[]): {
+export function extractHost(argv: readonly string[]): {
   readonly host: string | undefined;
   readonly rest: readonly string[];
 } {
-  const at = ownWords(argv).findIndex((word) => word === "--host" || word.startsWith("--host="));
-  if (at === -1 || (argv[0] === "function" && argv[1] === "deploy")) return { host: undefined, rest: argv };
-  const isInline = argv[at] !== "--host";
-  const host = isInline ? argv[at]?.slice("--host=".length) : argv[at + 1];
+  const index = argsBeforeSeparator(argv).findIndex((arg) => arg === "--host" || arg.startsWith("--host="));
+  if (index === -1 || (argv[0] === "function" && argv[1] === "deploy")) return { host: undefined, rest: argv };
+  const isInline = argv[index] !== "--host";
+  const host = isInline ? argv[index]?.slice("--host=".length) : argv[index + 1];
   if (host === undefined || host === "" || host.startsWith("--"))
     throw new DavitError("invalid_input", "--host needs a value", {
       wayOut: "write --host ssh://user@host, --host https://host, or the path of a socket",
     });
-  return { host, rest: [...argv.slice(0, at), ...argv.slice(at + (isInline ? 1 : 2))] };
+  return { host, rest: [...argv.slice(0, index), ...argv.slice(index + (isInline ? 1 : 2))] };
 }
 
 /**
  * In `service exec -it web ls -la`, the arguments after the service name are the command to run in the container.
  * Inserts `--` before them.
  */
-function escapeExec(argv: readonly string[]): readonly string[] {
-  let at = 0;
-  while (argv[at]?.startsWith("--host") === true) at += argv[at] === "--host" ? 2 : 1;
-  if (argv[at] !== "service" || argv[at + 1] !== "exec") return argv;
-  at += 2;
-  while (argv[at]?.startsWith("-") === true) {
-    if (argv[at] === "--") return argv;
-    at += EXEC_FLAGS_WITH_VALUE.has(argv[at] ?? "") ? 2 : 1;
+function insertExecSeparator(argv: readonly string[]): readonly string[] {
+  let index = 0;
+  while (argv[index]?.startsWith("--host") === true) index += argv[index] === "--host" ? 2 : 1;
+  if (argv[index] !== "service" || argv[index + 1] !== "exec") return argv;
+  index += 2;
+  while (argv[index]?.startsWith("-") === true) {
+    if (argv[index] === "--") return argv;
+    index += EXEC_FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1;
   }
-  if (at + 1 >= argv.length || argv[at + 1] === "--") return argv;
-  return [...argv.slice(0, at + 1), "--", ...argv.slice(at + 1)];
+  if (index + 1 >= argv.length || argv[index + 1] === "--") return argv;
+  return [...argv.slice(0, index + 1), "--", ...argv.slice(index + 1)];
 }

@@ -11,45 +11,45 @@ import {
   UnsatisfiedPositionalError,
 } from "@stricli/core";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { nearest } from "../core/model/nearest.ts";
+import { closestMatch } from "../core/model/nearest.ts";
 
 /**
  * Converts a parser error to a `DavitError` with a hint. Errors thrown by davit's own value parsers are returned
  * unchanged. `args` is the whole command line.
  */
-export function badArguments(error: unknown, words: readonly string[]): DavitError {
+export function toArgumentError(error: unknown, args: readonly string[]): DavitError {
   if (error instanceof ArgumentParseError && error.exception instanceof DavitError) return error.exception;
-  return new DavitError("invalid_input", messageOf(error, words), { wayOut: hintFor(error, words) });
+  return new DavitError("invalid_input", messageOf(error, args), { wayOut: hintFor(error, args) });
 }
 
-function hintFor(error: unknown, words: readonly string[]): string {
-  if (error instanceof UnsatisfiedPositionalError) return `write davit ${[...words, missingOf(error)].join(" ")}`;
+function hintFor(error: unknown, args: readonly string[]): string {
+  if (error instanceof UnsatisfiedPositionalError) return `write davit ${[...args, missingArguments(error)].join(" ")}`;
   if (error instanceof UnexpectedPositionalError && /\.ya?ml$/.test(error.input))
     return "use -f to name a Compose file";
   return "add --help to see the arguments and flags";
 }
 
-function messageOf(error: unknown, words: readonly string[]): string {
+function messageOf(error: unknown, args: readonly string[]): string {
   if (error instanceof FlagNotFoundError) {
-    const near = nearest(error.input, error.corrections);
-    return `there is no flag ${flagName(error.input)}${near === undefined ? "" : `; did you mean ${flagName(near)}?`}`;
+    const suggestion = closestMatch(error.input, error.corrections);
+    return `there is no flag ${flagName(error.input)}${suggestion === undefined ? "" : `; did you mean ${flagName(suggestion)}?`}`;
   }
   if (error instanceof AliasNotFoundError) return `there is no flag -${error.input}`;
   if (error instanceof EnumValidationError)
-    return `'${error.input}' is not valid for ${flagName(error.externalFlagName)}: use ${either(error.values)}`;
+    return `'${error.input}' is not valid for ${flagName(error.externalFlagName)}: use ${formatChoices(error.values)}`;
   if (error instanceof UnsatisfiedFlagError) {
     const name = flagName(error.externalFlagName);
-    return `${name} ${words.includes(name) ? "needs a value" : "is missing"}`;
+    return `${name} ${args.includes(name) ? "needs a value" : "is missing"}`;
   }
   if (error instanceof UnexpectedFlagError) return `${flagName(error.externalFlagName)} can be given only once`;
   if (error instanceof UnexpectedPositionalError) return `unexpected argument '${error.input}'`;
-  if (error instanceof UnsatisfiedPositionalError) return `${missingOf(error)} is missing`;
+  if (error instanceof UnsatisfiedPositionalError) return `${missingArguments(error)} is missing`;
   return `invalid arguments: ${reasonOf(error)}`;
 }
 
 /** Returns the missing arguments of a placeholder that names several, such as "SERVICE COMMAND". */
-function missingOf({ placeholder, limit: [, given] = [0, 0] }: UnsatisfiedPositionalError): string {
-  return placeholder.split(" ").slice(given).join(" ") || placeholder;
+function missingArguments({ placeholder, limit: [, providedCount] = [0, 0] }: UnsatisfiedPositionalError): string {
+  return placeholder.split(" ").slice(providedCount).join(" ") || placeholder;
 }
 
 /** Returns a flag as the user types it: "--dry-run" for `dryRun`. */
@@ -58,6 +58,6 @@ export function flagName(name: string): string {
 }
 
 /** Formats choices as "a, b or c". */
-export function either(choices: readonly string[]): string {
+export function formatChoices(choices: readonly string[]): string {
   return choices.length < 2 ? choices.join("") : `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`;
 }

@@ -6,9 +6,9 @@ import { buildCommand } from "@stricli/core";
 import { textOfFile } from "../compose/tree/disk.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
-import { type CliContext, type Commands, JSON_FLAG, say, sayJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { certificateNames, oneRef } from "./refs.ts";
-import { cut, renderTable } from "./render/table.ts";
+import { truncate, renderTable } from "./render/table.ts";
 
 /** davit certificate ls */
 const certificateLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
@@ -17,26 +17,31 @@ const certificateLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const certificates = await client("GET /v1/certificates");
-    if (json) return sayJson(this, certificates);
+    if (json) return printJson(this, certificates);
     if (certificates.length === 0)
-      return say(this, "there are no certificates yet: davit gets them for ingress routes");
-    const rows = certificates.map((one) => [
-      one.name,
-      one.source,
-      one.state,
-      one.notAfter?.slice(0, 10) ?? "-",
-      one.renewsAt?.slice(0, 10) ?? "-",
-      cut(one.issuer ?? "-", 40),
-      cut(one.trouble === undefined ? "" : `${one.trouble}; next attempt: ${one.nextTryAt ?? "soon"}`, 160),
+      return printResult(this, "there are no certificates yet: davit gets them for ingress routes");
+    const rows = certificates.map((certificate) => [
+      certificate.name,
+      certificate.source,
+      certificate.state,
+      certificate.notAfter?.slice(0, 10) ?? "-",
+      certificate.renewsAt?.slice(0, 10) ?? "-",
+      truncate(certificate.issuer ?? "-", 40),
+      truncate(
+        certificate.trouble === undefined
+          ? ""
+          : `${certificate.trouble}; next attempt: ${certificate.nextTryAt ?? "soon"}`,
+        160,
+      ),
     ]);
-    say(this, renderTable(["NAME", "SOURCE", "STATE", "EXPIRES", "RENEWS", "ISSUER", "ERROR"], rows));
+    printResult(this, renderTable(["NAME", "SOURCE", "STATE", "EXPIRES", "RENEWS", "ISSUER", "ERROR"], rows));
   },
 });
 
-type Flags = { readonly cert: string; readonly key: string };
+type AddFlags = { readonly cert: string; readonly key: string };
 
 /** davit certificate add NAME --cert FILE --key FILE */
-const certificateAdd = buildCommand<Flags, [string], CliContext>({
+const certificateAdd = buildCommand<AddFlags, [string], CliContext>({
   docs: { brief: "add your own certificate; if NAME is a host name, that host uses it" },
   parameters: {
     positional: oneRef("NAME", "host name, or a name that routes refer to"),
@@ -51,17 +56,20 @@ const certificateAdd = buildCommand<Flags, [string], CliContext>({
     },
   },
   async func({ cert, key }, name) {
-    const [certificatePem, keyPem] = [read(this, cert), read(this, key)];
+    const [certificatePem, keyPem] = [readPemFile(this, cert), readPemFile(this, key)];
     const client = await this.client();
     const view = await client("PUT /v1/certificates/{name}", { name, body: { certificatePem, keyPem } });
-    say(this, `added ${view.name} for ${view.hosts.join(", ")}; it expires on ${view.notAfter?.slice(0, 10) ?? "?"}`);
+    printResult(
+      this,
+      `added ${view.name} for ${view.hosts.join(", ")}; it expires on ${view.notAfter?.slice(0, 10) ?? "?"}`,
+    );
   },
 });
 
-function read(context: CliContext, path: string): string {
-  const found = textOfFile(readDiskFile(resolve(context.cwd, path)));
-  if ("text" in found) return found.text;
-  throw new DavitError("invalid_input", `cannot read ${path}: it ${found.fault}`, { wayOut: "name a PEM file" });
+function readPemFile(context: CliContext, path: string): string {
+  const result = textOfFile(readDiskFile(resolve(context.cwd, path)));
+  if ("text" in result) return result.text;
+  throw new DavitError("invalid_input", `cannot read ${path}: it ${result.fault}`, { wayOut: "name a PEM file" });
 }
 
 /** davit certificate renew NAME */
@@ -71,7 +79,7 @@ const certificateRenew = buildCommand<Record<never, never>, [string], CliContext
   async func(_flags, name) {
     const client = await this.client();
     await client("POST /v1/certificates/{name}/renew", { name });
-    say(this, `renewing ${name}; davit certificate ls shows the result`);
+    printResult(this, `renewing ${name}; davit certificate ls shows the result`);
   },
 });
 
@@ -82,7 +90,7 @@ const certificateRm = buildCommand<Record<never, never>, [string], CliContext>({
   async func(_flags, name) {
     const client = await this.client();
     await client("DELETE /v1/certificates/{name}", { name });
-    say(this, `removed ${name} from the coordinator and the nodes`);
+    printResult(this, `removed ${name} from the coordinator and the nodes`);
   },
 });
 
@@ -93,7 +101,7 @@ const certificateAuthority = buildCommand<{ readonly json: boolean }, [], CliCon
   async func({ json }) {
     const client = await this.client();
     const authority = await client("GET /v1/authority");
-    if (json) return sayJson(this, authority);
+    if (json) return printJson(this, authority);
     this.process.stdout.write(authority.certificatePem);
   },
 });

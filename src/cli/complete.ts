@@ -3,18 +3,18 @@
 
 import { proposeCompletions } from "@stricli/core";
 import { buildCli } from "./app.ts";
-import { type CliContext, say } from "./context.ts";
+import { type CliContext, printResult } from "./context.ts";
 
 /**
  * The last item of `typedWords` is the word being typed, which may be empty. Never fails: after an error it prints
  * nothing.
  */
-export async function complete(context: CliContext, typed: readonly string[]): Promise<void> {
+export async function complete(context: CliContext, typedWords: readonly string[]): Promise<void> {
   const app = buildCli({ withStack: false, asJson: false });
   try {
-    const found = await proposeCompletions(app, typed.length === 0 ? [""] : typed, context);
-    const words = found.map(({ completion }) => completion).filter((word) => word !== "--" && word !== "-h");
-    if (words.length > 0) say(context, words.join("\n"));
+    const proposals = await proposeCompletions(app, typedWords.length === 0 ? [""] : typedWords, context);
+    const completions = proposals.map(({ completion }) => completion).filter((word) => word !== "--" && word !== "-h");
+    if (completions.length > 0) printResult(context, completions.join("\n"));
   } catch {
     // Unknown command: print nothing, so that the shell completes file names.
   }

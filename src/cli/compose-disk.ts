@@ -9,19 +9,19 @@ import { MAX_FILE_BYTES } from "../compose/tree/parse.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import { readFolder } from "./read-folder.ts";
 
-const ANYONE_RUNS = 0o111;
+const EXECUTE_BITS = 0o111;
 
 /** Reads the file at an absolute path, following symlinks. Never blocks on a pipe or device. */
 export function readDiskFile(path: string): FileContent {
   const folder: FileContent = { kind: "directory", contents: () => readFolder(path) };
-  let file: number | undefined;
+  let fd: number | undefined;
   try {
-    file = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
-    const stat = fstatSync(file);
+    fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+    const stat = fstatSync(fd);
     if (stat.isDirectory()) return folder;
     if (!stat.isFile()) return { kind: "failed", reason: "it is not a regular file" };
     if (stat.size > MAX_FILE_BYTES) return { kind: "large", size: stat.size };
-    return { kind: "file", bytes: readFileSync(file), isExecutable: (stat.mode & ANYONE_RUNS) !== 0 };
+    return { kind: "file", bytes: readFileSync(fd), isExecutable: (stat.mode & EXECUTE_BITS) !== 0 };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return { kind: "missing" };
@@ -29,7 +29,7 @@ export function readDiskFile(path: string): FileContent {
     if (code === "EISDIR" || (code === "EACCES" && isFolder(path))) return folder;
     return { kind: "failed", reason: code === "EACCES" ? "permission denied" : reasonOf(error) };
   } finally {
-    if (file !== undefined) closeSync(file);
+    if (fd !== undefined) closeSync(fd);
   }
 }
 

@@ -3,7 +3,7 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import type { Loaded, LoadInput } from "../compose/load.ts";
+import type { LoadResult, LoadInput } from "../compose/load.ts";
 import type { BuildSpec } from "../compose/spec/build.ts";
 import type { SecretSource } from "../compose/spec/secrets.ts";
 import type { HasVolume } from "../compose/spec/local-mounts.ts";
@@ -16,8 +16,8 @@ import { DavitError } from "../core/model/errors.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
-import { type CliContext, note } from "./context.ts";
-import type { Bundled } from "./function/bundle.ts";
+import { type CliContext, printInfo } from "./context.ts";
+import type { BundleResult } from "./function/bundle.ts";
 
 export const COMPOSE_FLAGS = {
   file: {
@@ -67,8 +67,8 @@ export type ComposeFlags = {
   readonly projectDirectory?: string;
 };
 
-const USUAL = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-const OVERRIDES = [
+const DEFAULT_FILE_NAMES = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+const OVERRIDE_FILE_NAMES = [
   "compose.override.yaml",
   "compose.override.yml",
   "docker-compose.override.yaml",
@@ -99,15 +99,15 @@ export async function readCompose(
     loadCompose(context, flags, findVolumes),
     import("../compose/diagnostics.ts"),
   ]);
-  for (const warning of renderWarnings(loaded.warnings)) note(context, `warning: ${warning}`);
+  for (const warning of renderWarnings(loaded.warnings)) printInfo(context, `warning: ${warning}`);
   const { stack, merged, builds, secrets = [], problems } = loaded;
   if (stack !== undefined && merged !== undefined && builds !== undefined) return { stack, merged, builds, secrets };
   const files = flags.file ?? [];
   throw new DavitError(
     "invalid_input",
-    `${countOf(problems)} in ${files.length === 0 ? "the Compose file" : files.map((file) => (file === "-" ? "stdin" : file)).join(", ")}`,
+    `${formatProblemCount(problems)} in ${files.length === 0 ? "the Compose file" : files.map((file) => (file === "-" ? "stdin" : file)).join(", ")}`,
     {
-      details: problems.map(detailOf),
+      details: problems.map(toErrorDetail),
       wayOut: "davit's manual describes all keys (docs/compose.md). Nothing was changed",
     },
   );
@@ -118,22 +118,25 @@ export async function loadCompose(
   context: CliContext,
   flags: ComposeFlags,
   findVolumes?: FindVolumes,
-): Promise<Loaded> {
+): Promise<LoadResult> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
     throw new DavitError("invalid_input", `'${flags.name}' of --name is not a valid stack name`, {
       wayOut: `${STACK_NAME_RULE}, such as my-shop`,
     });
-  const outer = shellOf(context);
-  const here = withEnvFiles(context, outer, flags.envFile, flags.projectDirectory ?? ".");
-  const names = findFiles(context.cwd, flags.file, here.variables.values["COMPOSE_FILE"]);
-  const directory = resolve(context.cwd, flags.projectDirectory ?? dirname(names[0] === "-" ? "." : (names[0] ?? ".")));
+  const shellVariables = readShellVariables(context);
+  const initialEnv = withEnvFiles(context, shellVariables, flags.envFile, flags.projectDirectory ?? ".");
+  const fileNames = findFiles(context.cwd, flags.file, initialEnv.variables.values["COMPOSE_FILE"]);
+  const directory = resolve(
+    context.cwd,
+    flags.projectDirectory ?? dirname(fileNames[0] === "-" ? "." : (fileNames[0] ?? ".")),
+  );
   if (flags.projectDirectory !== undefined && readDiskFile(directory).kind !== "directory")
     throw new DavitError("invalid_input", `cannot use ${flags.projectDirectory}: it is not a directory`, {
       wayOut: "--project-directory needs the base directory for relative paths",
     });
   const files: SourceFile[] = [];
-  for (const name of names) files.push(await readSource(context, name));
-  const { variables, warnings } = withEnvFiles(context, outer, flags.envFile, directory);
+  for (const name of fileNames) files.push(await readSource(context, name));
+  const { variables, warnings } = withEnvFiles(context, shellVariables, flags.envFile, directory);
   const profiles =
     flags.profile ?? (variables.values["COMPOSE_PROFILES"] ?? "").split(",").filter((name) => name !== "");
   const input: LoadInput = {
@@ -143,10 +146,10 @@ export async function loadCompose(
     profiles,
     read: readDiskFile,
     hash: hashBytes,
-    nextTick: await context.calendar(),
+    nextRunTime: await context.calendar(),
     ...(flags.name === undefined ? {} : { name: flags.name }),
   };
-  const bundles = new Map<string, Bundled>();
+  const bundles = new Map<string, BundleResult>();
   let loaded = await loadWithBundles(context, input, bundles);
   // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
   // its volume already exists.
@@ -162,11 +165,11 @@ export async function loadCompose(
 export async function loadWithBundles(
   { cwd }: CliContext,
   input: LoadInput,
-  bundles: Map<string, Bundled>,
-): Promise<Loaded> {
+  bundles: Map<string, BundleResult>,
+): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
   const missing = new Set<string>();
-  const bundle = (path: string): Bundled | undefined => bundles.get(path) ?? void missing.add(path);
+  const bundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void missing.add(path);
   const loaded = loadStack({ ...input, bundle });
   if (missing.size === 0) return loaded;
   const { bundleFunction } = await import("./function/bundle.ts");
@@ -174,27 +177,31 @@ export async function loadWithBundles(
   return loadStack({ ...input, bundle });
 }
 
-export function countOf(problems: readonly unknown[]): string {
+export function formatProblemCount(problems: readonly unknown[]): string {
   return `${problems.length} ${problems.length === 1 ? "problem" : "problems"}`;
 }
 
-function detailOf({ at, path, message }: Problem): DavitError["details"][number] {
+function toErrorDetail({ at, path, message }: Problem): DavitError["details"][number] {
   return { at, ...(path === "" ? {} : { where: path }), message };
 }
 
 function findFiles(
   cwd: string,
-  given: readonly string[] | undefined,
+  fromFlags: readonly string[] | undefined,
   fromVariable: string | undefined,
 ): readonly string[] {
-  if (given !== undefined && given.length > 0) return given;
+  if (fromFlags !== undefined && fromFlags.length > 0) return fromFlags;
   if (fromVariable !== undefined && fromVariable !== "") return fromVariable.split(":").filter((name) => name !== "");
-  const base = USUAL.find((name) => existsSync(join(cwd, name)));
+  const base = DEFAULT_FILE_NAMES.find((name) => existsSync(join(cwd, name)));
   if (base === undefined)
-    throw new DavitError("invalid_input", `there is no Compose file in this directory (${USUAL.join(", ")})`, {
-      wayOut: "use -f to name one",
-    });
-  const override = OVERRIDES.find((name) => existsSync(join(cwd, name)));
+    throw new DavitError(
+      "invalid_input",
+      `there is no Compose file in this directory (${DEFAULT_FILE_NAMES.join(", ")})`,
+      {
+        wayOut: "use -f to name one",
+      },
+    );
+  const override = OVERRIDE_FILE_NAMES.find((name) => existsSync(join(cwd, name)));
   return override === undefined ? [base] : [base, override];
 }
 
@@ -206,18 +213,18 @@ async function readSource(context: CliContext, name: string): Promise<SourceFile
 
 function readText(path: string, name: string): string {
   const content = readDiskFile(path);
-  const found = textOfFile(content);
-  if ("text" in found) return found.text;
+  const result = textOfFile(content);
+  if ("text" in result) return result.text;
   const wayOut =
     content.kind === "directory"
-      ? `name a file in this directory, such as ${join(name, USUAL[0] ?? "")}`
+      ? `name a file in this directory, such as ${join(name, DEFAULT_FILE_NAMES[0] ?? "")}`
       : content.kind === "file"
         ? "save it as UTF-8"
         : "check the path and its permissions";
-  throw new DavitError("invalid_input", `cannot read ${name}: it ${found.fault}`, { wayOut });
+  throw new DavitError("invalid_input", `cannot read ${name}: it ${result.fault}`, { wayOut });
 }
 
-export function shellOf({ env }: CliContext): Variables {
+export function readShellVariables({ env }: CliContext): Variables {
   const values: Record<string, string> = {};
   for (const [name, value] of Object.entries(env)) if (value !== undefined) values[name] = value;
   return { values, origins: Object.fromEntries(Object.keys(values).map((name) => [name, "the shell"])) };
@@ -230,18 +237,18 @@ export function shellOf({ env }: CliContext): Variables {
 function withEnvFiles(
   context: CliContext,
   shell: Variables,
-  given: readonly string[] | undefined,
+  envFiles: readonly string[] | undefined,
   directory: string,
 ): { readonly variables: Variables; readonly warnings: readonly Problem[] } {
-  const usual = join(directory, ".env");
-  const names = given ?? (existsSync(resolve(context.cwd, usual)) ? [usual] : []);
+  const defaultEnvFile = join(directory, ".env");
+  const names = envFiles ?? (existsSync(resolve(context.cwd, defaultEnvFile)) ? [defaultEnvFile] : []);
   const values: Record<string, string> = {};
   const origins: Record<string, string> = {};
   const warnings: Problem[] = [];
   for (const name of names) {
     const parsed = parseEnvFile(readText(resolve(context.cwd, name), name), shell.values, values);
     if (parsed.problems.length > 0)
-      throw new DavitError("invalid_input", `${countOf(parsed.problems)} in ${name}`, {
+      throw new DavitError("invalid_input", `${formatProblemCount(parsed.problems)} in ${name}`, {
         details: parsed.problems.map(({ line, message }) => ({ at: { file: name, line, column: 1 }, message })),
       });
     for (const { line, message } of parsed.warnings)

@@ -12,7 +12,7 @@ import { DavitError } from "../core/model/errors.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-export type Where =
+export type CoordinatorAddress =
   | { readonly kind: "socket"; readonly path: string }
   | { readonly kind: "url"; readonly url: string }
   | { readonly kind: "ssh"; readonly target: string; readonly path: string };
@@ -21,8 +21,8 @@ export type Where =
 const INSTALLED_SOCKET = "/var/lib/davit-coordinator/davit.sock";
 
 /** Parses an address. Throws `invalid_input`. */
-export function parseHost(text: string | undefined, env: Environment): Where {
-  if (text === undefined || text === "") return { kind: "socket", path: usualSocket(env) };
+export function parseHost(text: string | undefined, env: Environment): CoordinatorAddress {
+  if (text === undefined || text === "") return { kind: "socket", path: defaultSocketPath(env) };
   if (/^https?:\/\//.test(text)) return { kind: "url", url: text.replace(/\/$/, "") };
   if (text.startsWith("ssh://")) {
     const match = /^ssh:\/\/([^/]+)(\/.*)?$/.exec(text);
@@ -41,38 +41,38 @@ export function parseHost(text: string | undefined, env: Environment): Where {
   return { kind: "socket", path };
 }
 
-function usualSocket(env: Environment): string {
+function defaultSocketPath(env: Environment): string {
   const dataDir =
     env["DAVIT_DATA_DIR"] ?? join(env["XDG_DATA_HOME"] ?? join(env["HOME"] ?? homedir(), ".local/share"), "davit");
-  const own = join(dataDir, "davit.sock");
-  return !existsSync(own) && existsSync(dirname(INSTALLED_SOCKET)) ? INSTALLED_SOCKET : own;
+  const userSocket = join(dataDir, "davit.sock");
+  return !existsSync(userSocket) && existsSync(dirname(INSTALLED_SOCKET)) ? INSTALLED_SOCKET : userSocket;
 }
 
 /** Creates a client, which connects on its first request. */
-export async function connectTo(where: Where, env: Environment): Promise<DavitClient> {
+export async function connectTo(address: CoordinatorAddress, env: Environment): Promise<DavitClient> {
   const { createClient } = await import("../client/client.ts");
-  return createClient(await targetOf(where, env), { userAgent: `davit/${packageJson.version}` });
+  return createClient(await targetOf(address, env), { userAgent: `davit/${packageJson.version}` });
 }
 
-async function targetOf(where: Where, env: Environment): Promise<ClientTarget> {
-  switch (where.kind) {
+async function targetOf(address: CoordinatorAddress, env: Environment): Promise<ClientTarget> {
+  switch (address.kind) {
     case "socket":
-      if (isForbidden(where.path)) throw notOwner(where.path);
-      return { kind: "socket", socketPath: where.path };
+      if (isAccessDenied(address.path)) throw accessDeniedError(address.path);
+      return { kind: "socket", socketPath: address.path };
     case "url": {
       const token = env["DAVIT_TOKEN"];
       if (token === undefined || token === "")
-        throw new DavitError("unauthenticated", `cannot connect to ${where.url}: DAVIT_TOKEN is not set`, {
+        throw new DavitError("unauthenticated", `cannot connect to ${address.url}: DAVIT_TOKEN is not set`, {
           wayOut: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",
         });
-      return { kind: "url", url: where.url, token };
+      return { kind: "url", url: address.url, token };
     }
     case "ssh":
-      return { kind: "dial", dial: await sshDialer(where, env), target: `ssh://${where.target}` };
+      return { kind: "dial", dial: await sshDialer(address, env), target: `ssh://${address.target}` };
   }
 }
 
-function isForbidden(path: string): boolean {
+function isAccessDenied(path: string): boolean {
   try {
     accessSync(path, constants.W_OK);
     return false;
@@ -81,7 +81,7 @@ function isForbidden(path: string): boolean {
   }
 }
 
-function notOwner(path: string): DavitError {
+function accessDeniedError(path: string): DavitError {
   return new DavitError(
     "forbidden",
     `cannot connect to the coordinator at ${path}: permission denied, only its owner may use this socket`,
@@ -93,25 +93,28 @@ function notOwner(path: string): DavitError {
 }
 
 /** Uses one SSH connection for all requests of the command. If it breaks, the next request opens a new one. */
-async function sshDialer(where: Extract<Where, { kind: "ssh" }>, env: Environment): Promise<() => Promise<Duplex>> {
+async function sshDialer(
+  address: Extract<CoordinatorAddress, { kind: "ssh" }>,
+  env: Environment,
+): Promise<() => Promise<Duplex>> {
   const { openUserShell } = await import("../ssh/user-shell.ts");
   const open = async (): Promise<() => Promise<Duplex>> => {
-    const shell = await openUserShell(where.target, env).catch((error: unknown) =>
-      Promise.reject(withSshHint(error, where.target)),
+    const shell = await openUserShell(address.target, env).catch((error: unknown) =>
+      Promise.reject(withSshHint(error, address.target)),
     );
-    void shell.closed.then(() => (opened = undefined));
-    const path = where.path === "" ? await remoteSocket(shell) : where.path;
+    void shell.closed.then(() => (connection = undefined));
+    const path = address.path === "" ? await findRemoteSocket(shell) : address.path;
     return () => shell.dial(path);
   };
-  let opened: Promise<() => Promise<Duplex>> | undefined;
+  let connection: Promise<() => Promise<Duplex>> | undefined;
   return async () => {
-    opened ??= open();
+    connection ??= open();
     try {
       return await (
-        await opened
+        await connection
       )();
     } catch (error) {
-      opened = undefined;
+      connection = undefined;
       throw error;
     }
   };
@@ -129,12 +132,12 @@ export function withSshHint(error: unknown, target: string): unknown {
   });
 }
 
-async function remoteSocket(shell: {
+async function findRemoteSocket(shell: {
   exec(argv: readonly string[]): Promise<{ readonly stdout: string }>;
 }): Promise<string> {
   const script = `for s in "\${XDG_DATA_HOME:-$HOME/.local/share}/davit/davit.sock" ${INSTALLED_SOCKET}; do [ -S "$s" ] && { echo "$s"; exit 0; }; done`;
-  const found = (await shell.exec(["sh", "-c", script])).stdout.trim();
-  if (found === "")
+  const socketPath = (await shell.exec(["sh", "-c", script])).stdout.trim();
+  if (socketPath === "")
     throw new DavitError(
       "unavailable",
       "there is no coordinator on that host: its socket is in none of the usual places",
@@ -142,5 +145,5 @@ async function remoteSocket(shell: {
         wayOut: "start it there (davit up), or give the path of its socket: ssh://user@host/path/davit.sock",
       },
     );
-  return found;
+  return socketPath;
 }

@@ -3,8 +3,8 @@
 
 import type { Command, CommandContext } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
-import type { NextTick } from "../core/model/job.ts";
-import { jsonText } from "./render/clean.ts";
+import type { NextRunTime } from "../core/model/job.ts";
+import { toSafeJson } from "./render/clean.ts";
 import type { DavitClient } from "../client/types.ts";
 import type { Restorer } from "../ports/restorer.ts";
 import type { CoordinatorHost } from "./upgrade/coordinator-host.ts";
@@ -22,11 +22,11 @@ export interface Terminal {
   /** True if standard input and output are both a terminal. */
   readonly isInteractive: boolean;
   size(): { readonly columns: number; readonly rows: number };
-  onResize(resized: () => void): () => void;
+  onResize(listener: () => void): () => void;
   /** Enables raw mode, which passes on every key, including Ctrl-C. Returns a function that disables it. */
   setRaw(): () => void;
   /** Starts reading standard input. Returns a function that stops reading. */
-  onInput(receive: (bytes: Uint8Array) => void, ended: () => void): () => void;
+  onInput(onData: (bytes: Uint8Array) => void, onEnd: () => void): () => void;
   /** Writes output of a container unchanged. */
   write(stream: StreamName, bytes: Uint8Array): void;
 }
@@ -49,9 +49,9 @@ export interface CliContext extends CommandContext {
   readonly terminal: Terminal;
   readonly nowMs: () => number;
   /** Returns the function that calculates the next run time of a schedule. It is loaded on first use. */
-  readonly calendar: () => Promise<NextTick>;
+  readonly calendar: () => Promise<NextRunTime>;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
-  readonly after: (delayMs: number, run: () => void) => () => void;
+  readonly setTimer: (delayMs: number, run: () => void) => () => void;
   /** Returns the client for the coordinator, created on first use. */
   readonly client: () => Promise<DavitClient>;
   /** True if the coordinator runs on this machine, so that it can use this user's ssh-agent. */
@@ -74,26 +74,26 @@ export interface CliContext extends CommandContext {
   /** Reads all of standard input as text. */
   readonly readStdin: () => Promise<string>;
   /** Calls the listener on Ctrl-C instead of exiting. Returns a function that removes the listener. */
-  readonly onInterrupt: (interrupted: () => void) => () => void;
+  readonly onInterrupt: (listener: () => void) => () => void;
 }
 
 /** Writes a line to standard output. */
-export function say(context: CliContext, text: string): void {
+export function printResult(context: CliContext, text: string): void {
   context.process.stdout.write(`${text}\n`);
 }
 
 /** Writes a line to standard error, for everything that is not the command's result. */
-export function note(context: CliContext, text: string): void {
+export function printInfo(context: CliContext, text: string): void {
   context.process.stderr.write(`${text}\n`);
 }
 
 /** Prints a value as JSON, for `--json`. */
-export function sayJson(context: CliContext, value: unknown): void {
-  say(context, jsonText(value, 2));
+export function printJson(context: CliContext, value: unknown): void {
+  printResult(context, toSafeJson(value, 2));
 }
 
 /** Asks a yes/no question. Returns true only for "y" or "yes". */
-export async function agrees(context: CliContext, question: string): Promise<boolean> {
+export async function askYesNo(context: CliContext, question: string): Promise<boolean> {
   const answer = await context.ask(`${question} [y/N] `);
   return /^y(es)?$/i.test(answer?.trim() ?? "");
 }
@@ -101,17 +101,17 @@ export async function agrees(context: CliContext, question: string): Promise<boo
 /**
  * Like `askYesNo`, for actions that require confirmation: without a terminal it throws an error with the given hint.
  */
-export async function isConfirmed(context: CliContext, question: string, wayOut: string): Promise<boolean> {
+export async function askConfirmation(context: CliContext, question: string, wayOut: string): Promise<boolean> {
   if (!context.canAsk)
     throw new DavitError("invalid_input", "cannot ask for confirmation: there is no terminal", { wayOut });
-  return await agrees(context, question);
+  return await askYesNo(context, question);
 }
 
 /** Resolves after the delay, or when the signal aborts. */
-export function pause(context: CliContext, delayMs: number, signal?: AbortSignal): Promise<void> {
+export function delay(context: CliContext, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) return resolve();
-    const cancel = context.after(delayMs, resolve);
+    const cancel = context.setTimer(delayMs, resolve);
     signal?.addEventListener("abort", () => (cancel(), resolve()), { once: true });
   });
 }

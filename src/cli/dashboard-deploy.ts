@@ -2,7 +2,7 @@
 // only the upload: it reads no file or variable of this machine, and runs no program for a secret or a build.
 
 import { renderWarnings } from "../compose/diagnostics.ts";
-import { type Loaded, loadStack } from "../compose/load.ts";
+import { type LoadResult, loadStack } from "../compose/load.ts";
 import type { ReadFile } from "../compose/tree/disk.ts";
 import { parseEnvFile } from "../compose/tree/env-file.ts";
 import { get, type Problem, written } from "../compose/tree/node.ts";
@@ -13,63 +13,64 @@ import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import type { Upload } from "../dashboard/protocol.ts";
 import { hashBytes } from "./compose-disk.ts";
 import type { CliContext } from "./context.ts";
-import { atLines } from "./stack/at-lines.ts";
+import { withSourceLocations } from "./stack/at-lines.ts";
 import { readSecrets } from "./stack/secrets.ts";
 
 /** The virtual directory that contains the uploaded files. */
-const DIRECTORY = "/upload";
-const NOT_UPLOADED =
+const UPLOAD_DIRECTORY = "/upload";
+const NOT_UPLOADED_MESSAGE =
   "the dashboard reads nothing on this machine. Add it under 'More files', or use davit deploy for folders";
-const RUNS_A_PROGRAM = "needs a program on this machine, and the dashboard runs none: use davit deploy";
+const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboard runs none: use davit deploy";
 
 /**
  * Returns the deploy plan, or applies it if the upload is confirmed. Throws if the stack has changed since the
  * confirmed plan was made.
  */
 export async function deployUpload(context: CliContext, upload: Upload): Promise<DeployView> {
-  const { stack, merged, builds = [], secrets = [], problems, warnings } = await load(context, upload);
-  if (stack === undefined || merged === undefined) throw refusal(problems);
-  const programs = secrets.filter(({ from }) => from.kind !== "value");
-  if (programs.length > 0) throw refusal(programs.map(({ at, path }) => ({ at, path, message: RUNS_A_PROGRAM })));
+  const { stack, merged, builds = [], secrets = [], problems, warnings } = await loadUpload(context, upload);
+  if (stack === undefined || merged === undefined) throw invalidUploadError(problems);
+  const programSecrets = secrets.filter(({ from }) => from.kind !== "value");
+  if (programSecrets.length > 0)
+    throw invalidUploadError(programSecrets.map(({ at, path }) => ({ at, path, message: NEEDS_PROGRAM_MESSAGE })));
   if (stack.services.length === 0)
     throw new DavitError("invalid_input", "no service is active: each has a profile", {
       wayOut: "set COMPOSE_PROFILES under 'Variables'",
     });
   const body = secrets.length === 0 ? stack : { ...stack, secrets: await readSecrets(context, secrets) };
   const client = await context.client();
-  const put = (dryRun: boolean, ifMatch?: number): Promise<DeployView> =>
+  const putStack = (dryRun: boolean, ifMatch?: number): Promise<DeployView> =>
     client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun }, ifMatch === undefined ? {} : { ifMatch }).catch(
-      (error: unknown) => Promise.reject(atLines(error, stack.name, merged)),
+      (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
     );
-  const plan = await put(true);
-  const unbuilt = builds.map(
+  const plan = await putStack(true);
+  const buildWarnings = builds.map(
     ({ service }) => `${service}: the dashboard builds nothing, and uses the image of the last davit deploy --build`,
   );
   if (upload.confirmed === undefined)
-    return { ...plan, warnings: [...renderWarnings(warnings), ...unbuilt, ...plan.warnings] };
+    return { ...plan, warnings: [...renderWarnings(warnings), ...buildWarnings, ...plan.warnings] };
   if (upload.confirmed.index !== plan.index)
     throw new DavitError("out_of_sequence", `cannot deploy ${stack.name}: it has changed since the plan was made`, {
       wayOut: "show the plan again",
     });
-  return await put(false, plan.index);
+  return await putStack(false, plan.index);
 }
 
-async function load(context: CliContext, { name, compose, variables, files }: Upload): Promise<Loaded> {
+async function loadUpload(context: CliContext, { name, compose, variables, files }: Upload): Promise<LoadResult> {
   if (name !== "" && !isStackName(name))
     throw new DavitError("invalid_input", `'${name}' is not a valid stack name`, { wayOut: STACK_NAME_RULE });
   const { values, problems, warnings } = parseEnvFile(variables, {});
-  if (problems.length > 0) throw refusal(problems.map(inVariables));
+  if (problems.length > 0) throw invalidUploadError(problems.map(toVariablesProblem));
   const dotEnv = { name: ".env", data: Buffer.from(variables).toString("base64") };
   const loaded = loadStack({
     files: [{ name: "compose.yaml", text: compose }],
-    directory: DIRECTORY,
+    directory: UPLOAD_DIRECTORY,
     variables: { values, origins: Object.fromEntries(Object.keys(values).map((key) => [key, ".env"])) },
     profiles: (values["COMPOSE_PROFILES"] ?? "").split(",").filter((profile) => profile !== ""),
-    read: readerOf(variables === "" ? files : [dotEnv, ...files]),
+    read: uploadedFileReader(variables === "" ? files : [dotEnv, ...files]),
     // Bundling is refused, because the bundler would follow imports to files of this machine.
-    bundle: () => ({ files: new Map(), problems: [{ message: RUNS_A_PROGRAM }], warnings: [] }),
+    bundle: () => ({ files: new Map(), problems: [{ message: NEEDS_PROGRAM_MESSAGE }], warnings: [] }),
     hash: hashBytes,
-    nextTick: await context.calendar(),
+    nextRunTime: await context.calendar(),
     ...(name === "" ? {} : { name }),
   });
   const isNamed =
@@ -78,16 +79,16 @@ async function load(context: CliContext, { name, compose, variables, files }: Up
     throw new DavitError("invalid_input", "the stack has no name", {
       wayOut: "fill in 'Stack name', or add name: to the file",
     });
-  return { ...loaded, warnings: [...warnings.map(inVariables), ...loaded.warnings] };
+  return { ...loaded, warnings: [...warnings.map(toVariablesProblem), ...loaded.warnings] };
 }
 
 /**
  * A path that was not uploaded is reported as an error, not as missing: a missing folder would become an empty volume.
  */
-function readerOf(files: Upload["files"]): ReadFile {
+function uploadedFileReader(files: Upload["files"]): ReadFile {
   return (path) => {
-    const file = files.find(({ name }) => path === `${DIRECTORY}/${name}`);
-    if (file === undefined) return { kind: "failed", reason: NOT_UPLOADED };
+    const file = files.find(({ name }) => path === `${UPLOAD_DIRECTORY}/${name}`);
+    if (file === undefined) return { kind: "failed", reason: NOT_UPLOADED_MESSAGE };
     const bytes = Buffer.from(file.data, "base64");
     if (bytes.length > MAX_FILE_BYTES) return { kind: "large", size: bytes.length };
     // Browsers do not report file modes, so a file with a shebang counts as executable.
@@ -95,11 +96,11 @@ function readerOf(files: Upload["files"]): ReadFile {
   };
 }
 
-function inVariables({ line, message }: { readonly line: number; readonly message: string }): Problem {
+function toVariablesProblem({ line, message }: { readonly line: number; readonly message: string }): Problem {
   return { at: { file: "Variables", line, column: 1 }, path: "", message };
 }
 
-function refusal(problems: readonly Problem[]): DavitError {
+function invalidUploadError(problems: readonly Problem[]): DavitError {
   return new DavitError("invalid_input", "cannot deploy this file; nothing was changed", {
     details: problems.map(({ at, path, message }) => ({ at, where: path, message })),
   });

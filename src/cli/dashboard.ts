@@ -2,7 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, note, say } from "./context.ts";
+import { type CliContext, printInfo, printResult } from "./context.ts";
 
 type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
 
@@ -34,23 +34,23 @@ export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
       import("./dashboard-deploy.ts"),
       import("./dashboard-browser.ts"),
     ]);
-    const served = serveDashboard({
+    const server = serveDashboard({
       client,
       deploy: (upload) => deployUpload(this, upload),
       assets: await loadAssets(),
       port,
       onLogin: () => {
         removeLinkFile?.();
-        note(this, "a browser has logged in. The link for another one:");
-        say(this, served.link());
+        printInfo(this, "a browser has logged in. The link for another one:");
+        printResult(this, server.link());
       },
     });
-    note(this, "the dashboard runs until you press Ctrl-C. This link logs in one browser:");
-    say(this, served.link());
-    const removeLinkFile = noOpen ? undefined : openBrowser(this, served.link());
+    printInfo(this, "the dashboard runs until you press Ctrl-C. This link logs in one browser:");
+    printResult(this, server.link());
+    const removeLinkFile = noOpen ? undefined : openBrowser(this, server.link());
     await new Promise<void>((resolve) => void this.onInterrupt(resolve));
     removeLinkFile?.();
-    served.stop();
+    server.stop();
   },
 });
 

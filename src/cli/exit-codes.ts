@@ -13,7 +13,7 @@ export const EXIT = {
   detached: 130,
 } as const;
 
-const BY_CODE: Partial<Readonly<Record<ErrorCode, number>>> = {
+const EXIT_BY_ERROR_CODE: Partial<Readonly<Record<ErrorCode, number>>> = {
   invalid_input: EXIT.usage,
   not_supported: EXIT.usage,
   not_yet: EXIT.usage,
@@ -32,7 +32,7 @@ const BY_CODE: Partial<Readonly<Record<ErrorCode, number>>> = {
 
 /** The exit code of an error. */
 export function exitCodeOf(code: ErrorCode | undefined): number {
-  return (code === undefined ? undefined : BY_CODE[code]) ?? EXIT.failed;
+  return (code === undefined ? undefined : EXIT_BY_ERROR_CODE[code]) ?? EXIT.failed;
 }
 
 /**
@@ -42,8 +42,8 @@ export function exitCodeOf(code: ErrorCode | undefined): number {
 export function exitCodeOfRun(code: number | string | null | undefined): number {
   const value = Number(code ?? EXIT.ok);
   if (value >= 0) return value;
-  return UNUSABLE_WORDS.has(value) ? EXIT.usage : EXIT.failed;
+  return STRICLI_USAGE_CODES.has(value) ? EXIT.usage : EXIT.failed;
 }
 
 /** stricli's ExitCode.InvalidArgument and ExitCode.UnknownCommand. */
-const UNUSABLE_WORDS: ReadonlySet<number> = new Set([-4, -5]);
+const STRICLI_USAGE_CODES: ReadonlySet<number> = new Set([-4, -5]);

@@ -10,28 +10,28 @@ type Flag = NonNullable<CommandHelp["parameters"]["flags"]>[string];
 type Row = readonly [name: string, text: string];
 
 /** Flags that every command has. run.ts removes --host before the parser runs. */
-const COMMON: readonly Row[] = [
+const COMMON_FLAGS: readonly Row[] = [
   ["   --host ADDRESS", "the coordinator, such as ssh://user@host (default: DAVIT_HOST, or the one on this machine)"],
   ["-h --help", "show this help"],
 ];
 
 /** `commandPath` is the command as the user types it. `commonFlags` are listed after the command's own flags. */
 export function renderHelp(
-  words: readonly string[],
+  commandPath: readonly string[],
   target: CommandHelp | GroupHelp,
-  common: readonly Row[] = COMMON,
+  commonFlags: readonly Row[] = COMMON_FLAGS,
 ): string {
   const isGroup = "getAllEntries" in target;
-  const usage = isGroup ? `${words.join(" ")} COMMAND` : usageOf(words, target);
+  const usage = isGroup ? `${commandPath.join(" ")} COMMAND` : usageOf(commandPath, target);
   const flags = isGroup ? [] : Object.entries(target.parameters.flags ?? {}).filter(([, flag]) => flag.hidden !== true);
   const aliases = isGroup ? {} : (target.parameters.aliases ?? {});
-  const others = common.filter(([row]) => !flags.some(([name]) => row.includes(`${flagName(name)} `)));
+  const commonRows = commonFlags.filter(([row]) => !flags.some(([name]) => row.includes(`${flagName(name)} `)));
   return [
     `USAGE\n  ${usage}`,
     target.fullDescription ?? target.brief,
     ...(isGroup ? [section("COMMANDS", commandRows(target))] : [section("ARGUMENTS", argumentRows(target))]),
-    section("FLAGS", [...flags.map(([name, flag]) => flagRow(name, flag, aliases)), ...others]),
-    flags.some(([, flag]) => valueOf(flag) === " TIME")
+    section("FLAGS", [...flags.map(([name, flag]) => flagRow(name, flag, aliases)), ...commonRows]),
+    flags.some(([, flag]) => placeholderOf(flag) === " TIME")
       ? "TIME is a number with a unit, such as 90s, 5m, 1h or 2d."
       : "",
   ]
@@ -56,13 +56,13 @@ export function helpFlags(): Readonly<Record<string, StricliIntegration<CliConte
   return { help: flag("h"), helpAll: flag("H") };
 }
 
-function usageOf(words: readonly string[], { parameters }: CommandHelp): string {
+function usageOf(commandPath: readonly string[], { parameters }: CommandHelp): string {
   const flags = Object.entries(parameters.flags ?? {});
   const required = flags
     .filter(([, flag]) => isRequired(flag))
-    .map(([name, flag]) => `${flagName(name)}${valueOf(flag)}`);
-  const others = flags.length > required.length ? ["[FLAGS]"] : [];
-  return [...words, ...others, ...required, ...argumentsOf(parameters.positional)].join(" ");
+    .map(([name, flag]) => `${flagName(name)}${placeholderOf(flag)}`);
+  const optionalFlags = flags.length > required.length ? ["[FLAGS]"] : [];
+  return [...commandPath, ...optionalFlags, ...required, ...argumentsOf(parameters.positional)].join(" ");
 }
 
 function argumentsOf(positional: CommandHelp["parameters"]["positional"]): readonly string[] {
@@ -77,24 +77,24 @@ function argumentsOf(positional: CommandHelp["parameters"]["positional"]): reado
 
 function argumentRows({ parameters: { positional } }: CommandHelp): readonly Row[] {
   if (positional === undefined) return [];
-  const all = positional.kind === "tuple" ? positional.parameters : [positional.parameter];
-  return all.map(({ placeholder = "VALUE", brief }) => [placeholder, brief]);
+  const parameters = positional.kind === "tuple" ? positional.parameters : [positional.parameter];
+  return parameters.map(({ placeholder = "VALUE", brief }) => [placeholder, brief]);
 }
 
 function commandRows(group: GroupHelp): readonly Row[] {
-  const shown = group.getAllEntries().filter(({ hidden }) => !hidden);
-  return shown.map(({ name, target }) => [name["convert-camel-to-kebab"], target.brief]);
+  const visibleCommands = group.getAllEntries().filter(({ hidden }) => !hidden);
+  return visibleCommands.map(({ name, target }) => [name["convert-camel-to-kebab"], target.brief]);
 }
 
 function flagRow(name: string, flag: Flag, aliases: Readonly<Record<string, string>>): Row {
-  const alias = Object.entries(aliases).find(([, of]) => of === name)?.[0];
+  const alias = Object.entries(aliases).find(([, aliasedFlag]) => aliasedFlag === name)?.[0];
   const notes = [
     ...("variadic" in flag && flag.variadic !== undefined && flag.variadic !== false ? ["can be repeated"] : []),
     ...(typeof defaultOf(flag) === "string" ? [`default: ${String(defaultOf(flag))}`] : []),
     ...(isRequired(flag) ? ["required"] : []),
   ];
   const text = `${flag.brief}${notes.length === 0 ? "" : ` (${notes.join("; ")})`}`;
-  return [`${alias === undefined ? "  " : `-${alias}`} ${flagName(name)}${valueOf(flag)}`, text];
+  return [`${alias === undefined ? "  " : `-${alias}`} ${flagName(name)}${placeholderOf(flag)}`, text];
 }
 
 function isRequired(flag: Flag): boolean {
@@ -106,7 +106,7 @@ function defaultOf(flag: Flag): unknown {
 }
 
 /** Returns the value placeholder that follows a flag, such as " FILE", or "" if the flag takes no value. */
-function valueOf(flag: Flag): string {
+function placeholderOf(flag: Flag): string {
   if (flag.kind === "enum") return ` ${flag.placeholder ?? flag.values.join("|")}`;
   return flag.kind === "parsed" ? ` ${flag.placeholder ?? "VALUE"}` : "";
 }

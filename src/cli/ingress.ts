@@ -2,11 +2,11 @@
 // logs.
 
 import { buildCommand } from "@stricli/core";
-import type { IngressFigures } from "../core/model/ingress-figures.ts";
-import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "./context.ts";
+import type { TrafficStats } from "../core/model/ingress-figures.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { oneRef, serviceNames } from "./refs.ts";
-import { cut, renderTable } from "./render/table.ts";
-import { bytes } from "./render/units.ts";
+import { truncate, renderTable } from "./render/table.ts";
+import { formatBytes } from "./render/units.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
 
 /** davit ingress ls */
@@ -16,21 +16,34 @@ const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const routes = await client("GET /v1/ingress");
-    if (json) return sayJson(this, routes);
-    if (routes.length === 0) return say(this, "there are no routes yet: add x-davit.ingress to a service");
+    if (json) return printJson(this, routes);
+    if (routes.length === 0) return printResult(this, "there are no routes yet: add x-davit.ingress to a service");
     const rows = routes.map((route) => [
       `${route.host}${route.path}`,
       `${route.service}:${route.port}`,
       route.tls,
       route.certificate ?? "-",
       route.maintenance ? "maintenance" : route.options.join(", ") || "-",
-      cut(route.trouble ?? "", 120),
+      truncate(route.trouble ?? "", 120),
     ]);
-    say(this, renderTable(["ROUTE", "SERVICE", "TLS", "CERTIFICATE", "OPTIONS", "ERROR"], rows));
+    printResult(this, renderTable(["ROUTE", "SERVICE", "TLS", "CERTIFICATE", "OPTIONS", "ERROR"], rows));
   },
 });
 
-const HEAD = ["REQUESTS", "2XX", "3XX", "4XX", "5XX", "REJECTED", "RETRIES", "FAILED", "OPEN", "IN", "OUT", "TIME"];
+const STATS_COLUMNS = [
+  "REQUESTS",
+  "2XX",
+  "3XX",
+  "4XX",
+  "5XX",
+  "REJECTED",
+  "RETRIES",
+  "FAILED",
+  "OPEN",
+  "IN",
+  "OUT",
+  "TIME",
+];
 
 /** davit ingress stats: shows the traffic of services, in total or by node. */
 const ingressStats = buildCommand<
@@ -65,26 +78,26 @@ TIME      until the first byte of the response, and until its end: mean of the l
   async func({ nodes, json }, service) {
     const client = await this.client();
     const stats = await client("GET /v1/ingress/stats", service === undefined ? {} : { service });
-    if (json) return sayJson(this, stats);
-    for (const { node, reason } of stats.missing) note(this, `warning: ${node} is not included: ${reason}`);
-    if (stats.services.length === 0) return say(this, "there are no statistics yet: no service has a route");
-    const rows = stats.services.flatMap((each) =>
+    if (json) return printJson(this, stats);
+    for (const { node, reason } of stats.missing) printInfo(this, `warning: ${node} is not included: ${reason}`);
+    if (stats.services.length === 0) return printResult(this, "there are no statistics yet: no service has a route");
+    const rows = stats.services.flatMap((serviceStats) =>
       nodes
-        ? each.nodes.map(({ node, figures }) => [each.service, node, ...cells(figures)])
-        : [[each.service, ...cells(each.total)]],
+        ? serviceStats.nodes.map(({ node, figures }) => [serviceStats.service, node, ...statsCells(figures)])
+        : [[serviceStats.service, ...statsCells(serviceStats.total)]],
     );
-    say(this, renderTable(nodes ? ["SERVICE", "NODE", ...HEAD] : ["SERVICE", ...HEAD], rows));
+    printResult(this, renderTable(nodes ? ["SERVICE", "NODE", ...STATS_COLUMNS] : ["SERVICE", ...STATS_COLUMNS], rows));
   },
 });
 
-function cells(figures: IngressFigures): readonly string[] {
+function statsCells(stats: TrafficStats): readonly string[] {
   const { answers, requests, rejected, retries, unreached, broken, open, bytesIn, bytesOut, firstByteMs, tookMs } =
-    figures;
+    stats;
   const counts = [requests, answers["2"], answers["3"], answers["4"], answers["5"], rejected, retries];
   return [
     ...[...counts, unreached + broken, open].map(String),
-    bytes(bytesIn),
-    bytes(bytesOut),
+    formatBytes(bytesIn),
+    formatBytes(bytesOut),
     `${firstByteMs}/${tookMs} ms`,
   ];
 }

@@ -4,13 +4,13 @@ import { buildCommand } from "@stricli/core";
 import type { JobView, RunView } from "../contract/jobs.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { MAX_MISSED_COUNT } from "../core/model/job.ts";
-import { type CliContext, type Commands, JSON_FLAG, say, sayJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { jobNames, oneRef } from "./refs.ts";
-import { cut, renderTable } from "./render/table.ts";
-import { ago, duration } from "./render/units.ts";
+import { truncate, renderTable } from "./render/table.ts";
+import { formatAge, formatDuration } from "./render/units.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
-import { sayNone, STACK_FLAG } from "./stack-filter.ts";
+import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
 import { WAIT_FLAGS, waitUnlessDetached } from "./wait.ts";
 
 type LsFlags = { readonly stack?: string; readonly graph: boolean; readonly json: boolean };
@@ -28,15 +28,15 @@ const jobLs = buildCommand<LsFlags, [], CliContext>({
   async func({ stack, graph, json }) {
     const client = await this.client();
     const jobs = await client("GET /v1/jobs", stack === undefined ? {} : { stack });
-    if (json) return sayJson(this, jobs);
+    if (json) return printJson(this, jobs);
     if (jobs.length === 0)
-      return await sayNone(
+      return await printEmptyList(
         this,
         stack,
         "jobs",
         "there are no jobs yet. A service with x-davit.schedule, x-davit.after or x-davit.job is a job",
       );
-    say(this, graph ? renderGraph(jobs) : renderJobs(jobs, this.nowMs()));
+    printResult(this, graph ? renderGraph(jobs) : renderJobs(jobs, this.nowMs()));
   },
 });
 
@@ -45,17 +45,17 @@ export function renderJobs(jobs: readonly JobView[], nowMs: number): string {
     const { lastRun } = job;
     return [
       job.name,
-      whenOf(job),
+      describeTrigger(job),
       job.suspended ? "suspended" : job.active.length > 0 ? `running (${job.active.join(", ")})` : "idle",
       job.suspended || job.nextRunAt === undefined ? "" : job.nextRunAt.replace(/:\d\d\.\d{3}Z$/, "Z"),
-      lastRun === undefined ? "" : `${lastRun.number} ${lastRun.state} ${ago(lastRun.createdAt, nowMs)} ago`,
-      cut(lastRun?.message ?? "", 80),
+      lastRun === undefined ? "" : `${lastRun.number} ${lastRun.state} ${formatAge(lastRun.createdAt, nowMs)} ago`,
+      truncate(lastRun?.message ?? "", 80),
     ];
   });
   return renderTable(["NAME", "RUNS", "NOW", "NEXT", "LAST RUN", "MESSAGE"], rows);
 }
 
-function whenOf({ schedule, after }: JobView): string {
+function describeTrigger({ schedule, after }: JobView): string {
   if (schedule !== undefined)
     return schedule.timezone === "UTC" ? schedule.cron : `${schedule.cron} (${schedule.timezone})`;
   return after.length > 0 ? `after ${after.join(", ")}` : "when deployed";
@@ -67,13 +67,15 @@ function whenOf({ schedule, after }: JobView): string {
  */
 export function renderGraph(jobs: readonly JobView[]): string {
   const lines: string[] = [];
-  const shown = new Set<string>();
+  const visited = new Set<string>();
   const draw = (job: JobView, depth: number): void => {
-    const last = job.lastRun === undefined ? "" : `  ${job.lastRun.state}`;
-    const others = depth > 0 && job.after.length > 1 ? `  (after ${job.after.join(", ")})` : "";
-    lines.push(`${"   ".repeat(Math.max(0, depth - 1))}${depth > 0 ? "└─ " : ""}${job.name}${last}${others}`);
-    if (shown.has(job.name)) return;
-    shown.add(job.name);
+    const lastState = job.lastRun === undefined ? "" : `  ${job.lastRun.state}`;
+    const predecessors = depth > 0 && job.after.length > 1 ? `  (after ${job.after.join(", ")})` : "";
+    lines.push(
+      `${"   ".repeat(Math.max(0, depth - 1))}${depth > 0 ? "└─ " : ""}${job.name}${lastState}${predecessors}`,
+    );
+    if (visited.has(job.name)) return;
+    visited.add(job.name);
     for (const next of jobs) if (next.after.includes(job.name)) draw(next, depth + 1);
   };
   const names = new Set(jobs.map((job) => job.name));
@@ -96,7 +98,7 @@ const jobRun = buildCommand<RunFlags, [string], CliContext>({
   async func(flags, ref) {
     const client = await this.client();
     const job = await client("POST /v1/jobs/{ref}/run", { ref });
-    say(this, `${job.name}: run requested`);
+    printResult(this, `${job.name}: run requested`);
     await waitUnlessDetached(this, [job], { ...flags, waitMonitor: false });
   },
 });
@@ -108,13 +110,13 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
   async func({ json }, ref) {
     const client = await this.client();
     const job = await client("GET /v1/jobs/{ref}", { ref });
-    if (json) return sayJson(this, job.runs);
+    if (json) return printJson(this, job.runs);
     if (job.runs.length === 0)
-      return say(
+      return printResult(
         this,
         `${job.name} has not run yet${job.nextRunAt === undefined ? "" : `; it runs next at ${job.nextRunAt}`}`,
       );
-    say(this, renderRuns(job.runs, this.nowMs()));
+    printResult(this, renderRuns(job.runs, this.nowMs()));
   },
 });
 
@@ -122,17 +124,19 @@ export function renderRuns(runs: readonly RunView[], nowMs: number): string {
   const rows = runs.map((run) => [
     String(run.number),
     run.state,
-    run.cause === "scheduled" && run.missed !== undefined ? `scheduled, for ${countOf(run.missed)}` : run.cause,
+    run.cause === "scheduled" && run.missed !== undefined
+      ? `scheduled, for ${formatMissedCount(run.missed)}`
+      : run.cause,
     `${run.completed}/${run.wanted}`,
-    `${ago(run.createdAt, nowMs)} ago`,
-    duration((run.endedAt === undefined ? nowMs : Date.parse(run.endedAt)) - Date.parse(run.createdAt)),
+    `${formatAge(run.createdAt, nowMs)} ago`,
+    formatDuration((run.endedAt === undefined ? nowMs : Date.parse(run.endedAt)) - Date.parse(run.createdAt)),
     `v${run.version}`,
-    cut(run.message, 100),
+    truncate(run.message, 100),
   ]);
   return renderTable(["RUN", "STATE", "CAUSE", "DONE", "BEGAN", "TOOK", "VERSION", "MESSAGE"], rows);
 }
 
-function countOf(missed: number): string {
+function formatMissedCount(missed: number): string {
   return missed < MAX_MISSED_COUNT ? `${missed} more` : `${MAX_MISSED_COUNT} or more`;
 }
 
@@ -148,7 +152,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
       ...LOG_FLAGS,
       run: {
         kind: "parsed",
-        parse: parseRun,
+        parse: parseRunNumber,
         optional: true,
         brief: "the run's number (davit job history)",
         placeholder: "N",
@@ -161,7 +165,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
   },
 });
 
-function parseRun(text: string): number {
+function parseRunNumber(text: string): number {
   if (!/^[1-9]\d{0,8}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a run`);
   return Number(text);
 }
@@ -176,7 +180,7 @@ const jobSuspend = buildCommand<Readonly<Record<never, never>>, [string], CliCon
     const client = await this.client();
     const job = await client("POST /v1/jobs/{ref}/suspend", { ref });
     const active = job.active.length === 0 ? "" : `; run ${job.active.join(", ")} continues`;
-    say(this, `${job.name} is suspended${active}`);
+    printResult(this, `${job.name} is suspended${active}`);
   },
 });
 
@@ -186,7 +190,7 @@ const jobResume = buildCommand<Readonly<Record<never, never>>, [string], CliCont
   async func(_flags, ref) {
     const client = await this.client();
     const job = await client("POST /v1/jobs/{ref}/resume", { ref });
-    say(this, `${job.name} runs again as scheduled`);
+    printResult(this, `${job.name} runs again as scheduled`);
   },
 });
 

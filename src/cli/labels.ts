@@ -30,16 +30,16 @@ export function parseLabelChanges(texts: readonly string[]): Readonly<Record<str
  * `invalid_input`.
  */
 export function parseVariables(
-  set: readonly string[],
-  remove: readonly string[],
+  assignments: readonly string[],
+  namesToRemove: readonly string[],
 ): Readonly<Record<string, string | null>> {
   const changes: Record<string, string | null> = {};
-  for (const text of set) {
-    const at = text.indexOf("=");
-    if (at < 1) throw new DavitError("invalid_input", `'${text}' is not a variable: write NAME=value`);
-    changes[text.slice(0, at)] = text.slice(at + 1);
+  for (const text of assignments) {
+    const separatorIndex = text.indexOf("=");
+    if (separatorIndex < 1) throw new DavitError("invalid_input", `'${text}' is not a variable: write NAME=value`);
+    changes[text.slice(0, separatorIndex)] = text.slice(separatorIndex + 1);
   }
-  for (const name of remove) {
+  for (const name of namesToRemove) {
     if (name === "" || name.includes("="))
       throw new DavitError("invalid_input", `'${name}' is not the name of a variable: write --env-rm NAME`);
     changes[name] = null;

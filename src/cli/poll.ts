@@ -3,15 +3,15 @@
 // waiting. wait.ts reads a stream instead of polling, but shares the Ctrl-C and retry helpers.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { type CliContext, note, pause } from "./context.ts";
+import { type CliContext, printInfo, delay } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
-import { duration } from "./render/units.ts";
+import { formatDuration } from "./render/units.ts";
 
-const POLL_EVERY_MS = 300;
+const POLL_INTERVAL_MS = 300;
 /** How long a command retries while the coordinator is unreachable. A restart takes only seconds. */
-const RECONNECT_FOR_MS = 60_000;
+const RECONNECT_TIMEOUT_MS = 60_000;
 
-type Poll<Value> = {
+type PollOptions<Value> = {
   readonly read: () => Promise<Value>;
   readonly isDone: (value: Value) => boolean;
   readonly timeoutMs: number;
@@ -20,28 +20,28 @@ type Poll<Value> = {
 /** Reads until the value is final, the timeout expires or the signal aborts. Returns the last value. */
 export async function poll<Value>(
   context: CliContext,
-  { read, isDone, timeoutMs }: Poll<Value>,
+  { read, isDone, timeoutMs }: PollOptions<Value>,
   signal?: AbortSignal,
 ): Promise<Value> {
-  const untilMs = context.nowMs() + timeoutMs;
+  const deadlineMs = context.nowMs() + timeoutMs;
   for (;;) {
     const value = await read();
-    if (isDone(value) || context.nowMs() >= untilMs) return value;
-    await pause(context, POLL_EVERY_MS, signal);
+    if (isDone(value) || context.nowMs() >= deadlineMs) return value;
+    await delay(context, POLL_INTERVAL_MS, signal);
     if (signal?.aborted === true) return value;
   }
 }
 
 /** An operation that continues on the coordinator after the command exits. */
-type Background = {
+type BackgroundOperation = {
   /** The operation's name in messages, such as "the drain". */
-  readonly what: string;
+  readonly operation: string;
   /** The command that shows its progress. */
   readonly progressCommand: string;
 };
 
-type Change<Value> = Poll<Value> &
-  Background & {
+type WaitForChangeOptions<Value> = PollOptions<Value> &
+  BackgroundOperation & {
     /** Returns the progress line for a value that is not final. The line is printed when it changes. */
     readonly describe?: (value: Value) => string | undefined;
   };
@@ -52,44 +52,47 @@ type Change<Value> = Poll<Value> &
  */
 export async function waitForChange<Value extends object>(
   context: CliContext,
-  change: Change<Value>,
+  options: WaitForChangeOptions<Value>,
 ): Promise<Value | undefined> {
-  const { isDone, describe, timeoutMs } = change;
-  const untilMs = context.nowMs() + timeoutMs;
+  const { isDone, describe, timeoutMs } = options;
+  const deadlineMs = context.nowMs() + timeoutMs;
   const abort = new AbortController();
-  const release = context.onInterrupt(() => abort.abort());
-  const outage = new Outage(context, (line) => note(context, line));
-  let printed: string | undefined;
+  const removeInterruptListener = context.onInterrupt(() => abort.abort());
+  const outage = new OutageTracker(context, (line) => printInfo(context, line));
+  let lastPrintedLine: string | undefined;
   const read = async (): Promise<Value | undefined> => {
     try {
-      const value = await change.read();
+      const value = await options.read();
       outage.end();
       const line = isDone(value) ? undefined : describe?.(value);
-      if (line !== undefined && line !== printed) note(context, line);
-      printed = line;
+      if (line !== undefined && line !== lastPrintedLine) printInfo(context, line);
+      lastPrintedLine = line;
       return value;
     } catch (error) {
       if (abort.signal.aborted) return undefined;
-      if (context.nowMs() >= untilMs) throw error;
-      outage.tolerate(error);
+      if (context.nowMs() >= deadlineMs) throw error;
+      outage.throwUnlessRetryable(error);
       return undefined;
     }
   };
   const isFinal = (value: Value | undefined): boolean =>
-    value !== undefined && (isDone(value) || context.nowMs() >= untilMs);
+    value !== undefined && (isDone(value) || context.nowMs() >= deadlineMs);
   try {
-    const last = await poll(context, { read, isDone: isFinal, timeoutMs: Infinity }, abort.signal);
-    if (last !== undefined && (isDone(last) || !abort.signal.aborted)) return last;
+    const lastValue = await poll(context, { read, isDone: isFinal, timeoutMs: Infinity }, abort.signal);
+    if (lastValue !== undefined && (isDone(lastValue) || !abort.signal.aborted)) return lastValue;
   } finally {
-    release();
+    removeInterruptListener();
   }
-  reportDetached(context, change);
+  reportDetached(context, options);
   return undefined;
 }
 
 /** Reports that Ctrl-C stopped only the waiting, not the operation, and sets the exit code. */
-export function reportDetached(context: CliContext, { what, progressCommand }: Background): void {
-  note(context, `stopped waiting; ${what} continues in the background\n  see its progress: ${progressCommand}`);
+export function reportDetached(context: CliContext, { operation, progressCommand }: BackgroundOperation): void {
+  printInfo(
+    context,
+    `stopped waiting; ${operation} continues in the background\n  see its progress: ${progressCommand}`,
+  );
   context.process.exitCode = EXIT.detached;
 }
 
@@ -99,10 +102,10 @@ export function isDetached(context: CliContext): boolean {
 }
 
 /** Tracks how long the coordinator has been unreachable, and prints a message when the outage starts and ends. */
-export class Outage {
+export class OutageTracker {
   readonly #context: CliContext;
   readonly #print: (line: string) => void;
-  #sinceMs: number | undefined;
+  #startedAtMs: number | undefined;
 
   constructor(context: CliContext, print: (line: string) => void) {
     this.#context = context;
@@ -110,17 +113,18 @@ export class Outage {
   }
 
   /** Returns normally if the request should be retried. Otherwise rethrows the error. */
-  tolerate(error: unknown): void {
+  throwUnlessRetryable(error: unknown): void {
     const isTransient = error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
     if (!isTransient) throw error;
-    if (this.#sinceMs === undefined) this.#print(`${reasonOf(error)}; trying again for ${duration(RECONNECT_FOR_MS)}`);
-    this.#sinceMs ??= this.#context.nowMs();
-    if (this.#context.nowMs() - this.#sinceMs >= RECONNECT_FOR_MS) throw error;
+    if (this.#startedAtMs === undefined)
+      this.#print(`${reasonOf(error)}; trying again for ${formatDuration(RECONNECT_TIMEOUT_MS)}`);
+    this.#startedAtMs ??= this.#context.nowMs();
+    if (this.#context.nowMs() - this.#startedAtMs >= RECONNECT_TIMEOUT_MS) throw error;
   }
 
   /** Ends the outage, if there is one. Call it after each successful response. */
   end(): void {
-    if (this.#sinceMs !== undefined) this.#print("the coordinator answers again");
-    this.#sinceMs = undefined;
+    if (this.#startedAtMs !== undefined) this.#print("the coordinator answers again");
+    this.#startedAtMs = undefined;
   }
 }

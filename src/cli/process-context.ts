@@ -7,14 +7,14 @@ import { connectTo, parseHost } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
 
 /** The size to assume if a terminal does not report one. */
-const USUAL_SIZE = { columns: 120, rows: 40 };
+const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
 
 /** `host` is the value of --host. Throws `invalid_input` if it or DAVIT_HOST is not an address. */
 export function createProcessContext(
   host: string | undefined,
   { calendar, restorer }: Pick<CliContext, "calendar" | "restorer">,
 ): CliContext {
-  const where = parseHost(host ?? process.env["DAVIT_HOST"], process.env);
+  const address = parseHost(host ?? process.env["DAVIT_HOST"], process.env);
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
@@ -28,30 +28,30 @@ export function createProcessContext(
     terminal: processTerminal(),
     nowMs: () => Date.now(),
     calendar,
-    after: (delayMs, run) => {
+    setTimer: (delayMs, run) => {
       const timer = setTimeout(run, delayMs);
       return () => clearTimeout(timer);
     },
-    client: () => (client ??= connectTo(where, process.env)),
-    isLocal: where.kind === "socket",
+    client: () => (client ??= connectTo(address, process.env)),
+    isLocal: address.kind === "socket",
     coordinatorHost: async (sudoPassword) => {
       const { openCoordinatorHost } = await import("./upgrade/coordinator-host.ts");
-      return await openCoordinatorHost(where, process.env, sudoPassword);
+      return await openCoordinatorHost(address, process.env, sudoPassword);
     },
     restorer,
     ask,
-    pipeOut: process.stdout.isTTY ? undefined : writeOut,
+    pipeOut: process.stdout.isTTY ? undefined : writeStdout,
     pipeIn: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
     readStdin: async () => await Bun.stdin.text(),
-    onInterrupt: (interrupted) => {
-      process.once("SIGINT", interrupted);
-      return () => void process.off("SIGINT", interrupted);
+    onInterrupt: (listener) => {
+      process.once("SIGINT", listener);
+      return () => void process.off("SIGINT", listener);
     },
   };
 }
 
 /** Avoids Bun.write, which writes some data twice when a pipe is full. */
-function writeOut(bytes: Uint8Array): Promise<void> {
+function writeStdout(bytes: Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(bytes, (error) => (error ? reject(error) : resolve()));
   });
@@ -67,23 +67,26 @@ function processTerminal(): Terminal {
     isInteractive: process.stdin.isTTY && process.stdout.isTTY,
     size: () => {
       const stream = process.stdout.isTTY ? process.stdout : process.stderr;
-      return { columns: stream.columns || USUAL_SIZE.columns, rows: stream.rows || USUAL_SIZE.rows };
+      return {
+        columns: stream.columns || DEFAULT_TERMINAL_SIZE.columns,
+        rows: stream.rows || DEFAULT_TERMINAL_SIZE.rows,
+      };
     },
-    onResize: (resized) => {
-      process.stdout.on("resize", resized);
-      return () => void process.stdout.off("resize", resized);
+    onResize: (listener) => {
+      process.stdout.on("resize", listener);
+      return () => void process.stdout.off("resize", listener);
     },
     setRaw: () => {
       process.stdin.setRawMode(true);
       return () => void process.stdin.setRawMode(false);
     },
-    onInput: (receive, ended) => {
-      process.stdin.on("data", receive);
-      process.stdin.once("end", ended);
+    onInput: (onData, onEnd) => {
+      process.stdin.on("data", onData);
+      process.stdin.once("end", onEnd);
       process.stdin.resume();
       return () => {
-        process.stdin.off("data", receive);
-        process.stdin.off("end", ended);
+        process.stdin.off("data", onData);
+        process.stdin.off("end", onEnd);
         process.stdin.pause();
       };
     },
@@ -94,8 +97,8 @@ function processTerminal(): Terminal {
 async function ask(question: string, options: { readonly hidden?: boolean } = {}): Promise<string | undefined> {
   if (!process.stdin.isTTY) return undefined;
   process.stderr.write(question);
-  const sink = new Writable({ write: (_chunk, _encoding, done) => done() });
-  const output = options.hidden === true ? sink : process.stderr;
+  const discard = new Writable({ write: (_chunk, _encoding, done) => done() });
+  const output = options.hidden === true ? discard : process.stderr;
   const reader = createInterface({ input: process.stdin, output, terminal: true });
   try {
     return await new Promise<string | undefined>((resolve) => {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import type { FolderContents } from "../compose/tree/disk.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import {
-  FOLDER_ITSELF,
+  FOLDER_ROOT,
   type FolderEntry,
   MAX_FOLDER_BYTES,
   MAX_FOLDER_ENTRIES,
@@ -15,50 +15,52 @@ import {
 
 /** Files that only keep an otherwise empty directory in a Git repository. */
 const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitignore"]);
-const PERMISSIONS = 0o777;
+const PERMISSION_BITS = 0o777;
 
-type Found = { readonly path: string; readonly stats: Stats };
+type ScannedEntry = { readonly path: string; readonly stats: Stats };
 
 /** Reads the directory recursively. Never throws: errors are returned as a "failed" result. */
 export function readFolder(folder: string): FolderContents {
   let path = "";
   try {
     const leftOut: string[] = [];
-    const found: Found[] = [{ path: FOLDER_ITSELF, stats: statSync(folder) }];
+    const scanned: ScannedEntry[] = [{ path: FOLDER_ROOT, stats: statSync(folder) }];
     const sizes = { files: 0, bytes: 0 };
-    const open = [""];
-    for (let inside = open.pop(); inside !== undefined; inside = open.pop()) {
-      path = inside;
-      for (const name of namesIn(join(folder, inside))) {
-        path = inside === "" ? name : `${inside}/${name}`;
+    const pendingDirectories = [""];
+    for (let directory = pendingDirectories.pop(); directory !== undefined; directory = pendingDirectories.pop()) {
+      path = directory;
+      for (const name of listNames(join(folder, directory))) {
+        path = directory === "" ? name : `${directory}/${name}`;
         const stats = lstatSync(join(folder, path));
-        const isKept = name !== ".git" && (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink());
-        if (!isKept) {
+        const isIncluded = name !== ".git" && (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink());
+        if (!isIncluded) {
           leftOut.push(path);
           continue;
         }
-        found.push({ path, stats });
-        if (stats.isDirectory()) open.push(path);
+        scanned.push({ path, stats });
+        if (stats.isDirectory()) pendingDirectories.push(path);
         else sizes.files++;
         if (stats.isFile()) sizes.bytes += stats.size;
-        const large = tooLarge(sizes, found.length);
-        if (large !== undefined) return { kind: "large", reason: large };
+        const exceededLimit = findExceededLimit(sizes, scanned.length);
+        if (exceededLimit !== undefined) return { kind: "large", reason: exceededLimit };
       }
     }
-    const kept = found.every(({ path: one }) => one === FOLDER_ITSELF || PLACEHOLDERS.has(one)) ? [] : found;
-    const entries = kept.map((one) => {
-      ({ path } = one);
-      return entryOf(folder, one);
+    const included = scanned.every(({ path: entry }) => entry === FOLDER_ROOT || PLACEHOLDERS.has(entry))
+      ? []
+      : scanned;
+    const entries = included.map((entry) => {
+      ({ path } = entry);
+      return toFolderEntry(folder, entry);
     });
-    const from = lstatSync(folder).isSymbolicLink() ? { from: realpathSync(folder) } : {};
-    return { kind: "small", entries, leftOut, ...from };
+    const symlinkTarget = lstatSync(folder).isSymbolicLink() ? { from: realpathSync(folder) } : {};
+    return { kind: "small", entries, leftOut, ...symlinkTarget };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     return { kind: "failed", path, reason: code === "EACCES" ? "permission denied" : reasonOf(error) };
   }
 }
 
-function namesIn(folder: string): readonly string[] {
+function listNames(folder: string): readonly string[] {
   const decoder = new TextDecoder("utf-8", { fatal: true });
   return readdirSync(folder, { encoding: "buffer" })
     .map((name) => {
@@ -71,19 +73,19 @@ function namesIn(folder: string): readonly string[] {
     .sort();
 }
 
-function tooLarge(
+function findExceededLimit(
   { files, bytes }: { readonly files: number; readonly bytes: number },
-  all: number,
+  entryCount: number,
 ): string | undefined {
   if (files > MAX_FOLDER_FILES) return `more than ${MAX_FOLDER_FILES} files`;
   if (bytes > MAX_FOLDER_BYTES) return `more than ${MAX_FOLDER_BYTES / 1_048_576} MiB`;
-  return all > MAX_FOLDER_ENTRIES ? `more than ${MAX_FOLDER_ENTRIES} folders` : undefined;
+  return entryCount > MAX_FOLDER_ENTRIES ? `more than ${MAX_FOLDER_ENTRIES} folders` : undefined;
 }
 
-function entryOf(folder: string, { path, stats }: Found): FolderEntry {
+function toFolderEntry(folder: string, { path, stats }: ScannedEntry): FolderEntry {
   const { uid, gid } = stats;
-  const owned = { path, mode: stats.mode & PERMISSIONS, uid, gid };
+  const metadata = { path, mode: stats.mode & PERMISSION_BITS, uid, gid };
   if (stats.isSymbolicLink()) return { kind: "link", path, to: readlinkSync(join(folder, path)) };
-  if (stats.isDirectory()) return { kind: "directory", ...owned };
-  return { kind: "file", ...owned, data: readFileSync(join(folder, path)).toString("base64") };
+  if (stats.isDirectory()) return { kind: "directory", ...metadata };
+  return { kind: "file", ...metadata, data: readFileSync(join(folder, path)).toString("base64") };
 }

@@ -5,16 +5,16 @@ import type { DavitClient } from "../client/types.ts";
 import type { CliContext } from "./context.ts";
 
 /** Returns names for shell completion. */
-type Propose = (this: CliContext, partial: string) => Promise<readonly string[]>;
+type Completer = (this: CliContext, partial: string) => Promise<readonly string[]>;
 
 /** With a longer timeout, the shell would seem to hang. */
-const PROPOSE_WITHIN_MS = 2_000;
+const COMPLETION_TIMEOUT_MS = 2_000;
 
-export function oneRef(placeholder: string, brief: string, proposeCompletions: Propose = nothing) {
+export function oneRef(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
   return { kind: "tuple", parameters: [{ parse: String, placeholder, brief, proposeCompletions }] } as const;
 }
 
-export function manyRefs(placeholder: string, brief: string, proposeCompletions: Propose = nothing) {
+export function manyRefs(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
   return {
     kind: "array",
     parameter: { parse: String, placeholder, brief, proposeCompletions },
@@ -22,30 +22,38 @@ export function manyRefs(placeholder: string, brief: string, proposeCompletions:
   } as const;
 }
 
-async function nothing(this: CliContext): Promise<readonly string[]> {
+async function noCompletions(this: CliContext): Promise<readonly string[]> {
   return [];
 }
 
-export const nodeNames = namesBy(async (client) => (await client("GET /v1/nodes")).map((node) => node.name));
-export const serviceNames = namesBy(async (client) =>
+export const nodeNames = createCompleter(async (client) => (await client("GET /v1/nodes")).map((node) => node.name));
+export const serviceNames = createCompleter(async (client) =>
   (await client("GET /v1/services")).map((service) => service.name),
 );
-export const volumeNames = namesBy(async (client) => (await client("GET /v1/volumes")).map((volume) => volume.name));
-export const secretNames = namesBy(async (client) => (await client("GET /v1/secrets")).map((secret) => secret.name));
-export const imageNames = namesBy(async (client) => [
+export const volumeNames = createCompleter(async (client) =>
+  (await client("GET /v1/volumes")).map((volume) => volume.name),
+);
+export const secretNames = createCompleter(async (client) =>
+  (await client("GET /v1/secrets")).map((secret) => secret.name),
+);
+export const imageNames = createCompleter(async (client) => [
   ...new Set((await client("GET /v1/images")).map(({ name }) => name)),
 ]);
-export const jobNames = namesBy(async (client) => (await client("GET /v1/jobs")).map((job) => job.name));
-export const stackNames = namesBy(async (client) => (await client("GET /v1/stacks")).map((stack) => stack.name));
-export const tokenNames = namesBy(async (client) => (await client("GET /v1/tokens")).map((token) => token.name));
-export const certificateNames = namesBy(async (client) =>
+export const jobNames = createCompleter(async (client) => (await client("GET /v1/jobs")).map((job) => job.name));
+export const stackNames = createCompleter(async (client) =>
+  (await client("GET /v1/stacks")).map((stack) => stack.name),
+);
+export const tokenNames = createCompleter(async (client) =>
+  (await client("GET /v1/tokens")).map((token) => token.name),
+);
+export const certificateNames = createCompleter(async (client) =>
   (await client("GET /v1/certificates")).map(({ name }) => name),
 );
-export const registryHosts = namesBy(async (client) =>
+export const registryHosts = createCompleter(async (client) =>
   (await client("GET /v1/registries")).map((registry) => registry.host),
 );
 /** Completes "SERVICE=" for `davit service scale`, where the replica count follows the equals sign. */
-export const serviceWishes = namesBy(async (client) =>
+export const serviceScalePrefixes = createCompleter(async (client) =>
   (await client("GET /v1/services")).map((service) => `${service.name}=`),
 );
 
@@ -53,12 +61,12 @@ export const serviceWishes = namesBy(async (client) =>
  * Creates a completer from a function that lists names. It returns no names if the request fails or times out, because
  * completion must not print errors.
  */
-export function namesBy(list: (client: DavitClient) => Promise<readonly string[]>): Propose {
+export function createCompleter(listNames: (client: DavitClient) => Promise<readonly string[]>): Completer {
   return async function (this: CliContext) {
-    const late = Promise.withResolvers<readonly string[]>();
-    const cancel = this.after(PROPOSE_WITHIN_MS, () => late.resolve([]));
+    const timeout = Promise.withResolvers<readonly string[]>();
+    const cancel = this.setTimer(COMPLETION_TIMEOUT_MS, () => timeout.resolve([]));
     try {
-      return await Promise.race([this.client().then(list), late.promise]);
+      return await Promise.race([this.client().then(listNames), timeout.promise]);
     } catch {
       return [];
     } finally {

@@ -2,14 +2,14 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, type Commands, JSON_FLAG, say, sayJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { oneRef, registryHosts } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 
-type Flags = { readonly username?: string; readonly passwordStdin: boolean };
+type LoginFlags = { readonly username?: string; readonly passwordStdin: boolean };
 
 /** davit registry login: saves credentials for nodes. The coordinator stores them encrypted and never shows them again. */
-const registryLogin = buildCommand<Flags, [string], CliContext>({
+const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
   docs: { brief: "log in to a registry, so that nodes can pull private images" },
   parameters: {
     aliases: { u: "username" },
@@ -21,19 +21,19 @@ const registryLogin = buildCommand<Flags, [string], CliContext>({
   },
   async func(flags, host) {
     const username = flags.username ?? (await this.ask(`user name for ${host}: `));
-    if (username === undefined || username === "") throw missing(host, "user name");
+    if (username === undefined || username === "") throw missingCredentialError(host, "user name");
     const password = flags.passwordStdin
       ? (await this.readStdin()).replace(/\r?\n$/, "")
       : await this.ask(`password of ${username} at ${host}: `, { hidden: true });
-    if (password === undefined || password === "") throw missing(host, "password");
+    if (password === undefined || password === "") throw missingCredentialError(host, "password");
     const client = await this.client();
     const view = await client("PUT /v1/registries/{host}", { host, body: { username, password } });
-    say(this, `nodes now log in to ${view.host} as ${view.username}`);
+    printResult(this, `nodes now log in to ${view.host} as ${view.username}`);
   },
 });
 
-function missing(host: string, what: string): DavitError {
-  return new DavitError("invalid_input", `cannot log in to ${host}: there is no ${what}`, {
+function missingCredentialError(host: string, field: string): DavitError {
+  return new DavitError("invalid_input", `cannot log in to ${host}: there is no ${field}`, {
     wayOut: "use --username NAME and --password-stdin, or run the command in a terminal, where it asks",
   });
 }
@@ -45,10 +45,11 @@ const registryLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const registries = await client("GET /v1/registries");
-    if (json) return sayJson(this, registries);
-    if (registries.length === 0) return say(this, "there are no logins yet; add one with davit registry login HOST");
+    if (json) return printJson(this, registries);
+    if (registries.length === 0)
+      return printResult(this, "there are no logins yet; add one with davit registry login HOST");
     const rows = registries.map((registry) => [registry.host, registry.username]);
-    say(this, renderTable(["HOST", "USERNAME"], rows));
+    printResult(this, renderTable(["HOST", "USERNAME"], rows));
   },
 });
 
@@ -59,7 +60,7 @@ const registryLogout = buildCommand<Record<never, never>, [string], CliContext>(
   async func(_flags, host) {
     const client = await this.client();
     await client("DELETE /v1/registries/{host}", { host });
-    say(this, `removed the login to ${host} from the coordinator and the nodes`);
+    printResult(this, `removed the login to ${host} from the coordinator and the nodes`);
   },
 });
 

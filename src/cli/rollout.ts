@@ -3,17 +3,17 @@
 import { buildCommand } from "@stricli/core";
 import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import { joinDifferences } from "../core/commands/describe-change.ts";
-import { type CliContext, type Commands, JSON_FLAG, say, sayJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { oneRef, serviceNames } from "./refs.ts";
-import { cut, renderTable } from "./render/table.ts";
-import { ago, shortImage } from "./render/units.ts";
-import { sayNone, STACK_FLAG } from "./stack-filter.ts";
+import { truncate, renderTable } from "./render/table.ts";
+import { formatAge, shortImage } from "./render/units.ts";
+import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
-type Flags = { readonly stack?: string; readonly json: boolean };
+type LsFlags = { readonly stack?: string; readonly json: boolean };
 
 /** davit rollout ls */
-const rolloutLs = buildCommand<Flags, [], CliContext>({
+const rolloutLs = buildCommand<LsFlags, [], CliContext>({
   docs: { brief: "list the latest rollout of each service, those in progress first" },
   parameters: {
     flags: {
@@ -24,15 +24,15 @@ const rolloutLs = buildCommand<Flags, [], CliContext>({
   async func({ stack, json }) {
     const client = await this.client();
     const rollouts = await client("GET /v1/rollouts", stack === undefined ? {} : { stack });
-    if (json) return sayJson(this, rollouts);
+    if (json) return printJson(this, rollouts);
     if (rollouts.length === 0)
-      return await sayNone(
+      return await printEmptyList(
         this,
         stack,
         "rollouts: none of its services has changed since it was first deployed",
         "there are no rollouts: no service has changed since it was first deployed",
       );
-    say(this, renderRollouts(rollouts, this.nowMs()));
+    printResult(this, renderRollouts(rollouts, this.nowMs()));
   },
 });
 
@@ -43,22 +43,22 @@ export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number):
     rollout.strategy,
     rollout.state.replaceAll("_", " "),
     rollout.progress === undefined ? "" : `${rollout.progress.done}/${rollout.progress.of}`,
-    `${ago(rollout.startedAt, nowMs)} ago`,
-    cut(whatNext(rollout, nowMs), 110),
+    `${formatAge(rollout.startedAt, nowMs)} ago`,
+    truncate(describeNextStep(rollout, nowMs), 110),
   ]);
   return renderTable(["SERVICE", "CHANGE", "STRATEGY", "STATE", "DONE", "STARTED", "MESSAGE"], rows);
 }
 
 /** Returns the rollout's message, followed by when its next step happens or which command continues it. */
-function whatNext(rollout: RolloutView, nowMs: number): string {
+function describeNextStep(rollout: RolloutView, nowMs: number): string {
   const { message, service, waitsForPromotion, promotesAt, keptUntil } = rollout;
   if (waitsForPromotion) return `${message}: davit rollout promote ${service}`;
-  if (promotesAt !== undefined) return `${message}; in ${until(promotesAt, nowMs)}`;
-  return keptUntil === undefined ? message : `${message}; for ${until(keptUntil, nowMs)} more`;
+  if (promotesAt !== undefined) return `${message}; in ${formatTimeUntil(promotesAt, nowMs)}`;
+  return keptUntil === undefined ? message : `${message}; for ${formatTimeUntil(keptUntil, nowMs)} more`;
 }
 
-function until(iso: string, nowMs: number): string {
-  return ago(new Date(nowMs).toISOString(), Date.parse(iso));
+function formatTimeUntil(timestamp: string, nowMs: number): string {
+  return formatAge(new Date(nowMs).toISOString(), Date.parse(timestamp));
 }
 
 const positional = oneRef("SERVICE", "name, ID or start of the ID", serviceNames);
@@ -72,7 +72,7 @@ const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliC
   async func(_flags, ref) {
     const client = await this.client();
     const { name } = await client("POST /v1/rollouts/{ref}/pause", { ref });
-    say(this, `paused the rollout of ${name}; davit rollout resume ${name} continues it`);
+    printResult(this, `paused the rollout of ${name}; davit rollout resume ${name} continues it`);
   },
 });
 
@@ -82,7 +82,7 @@ const rolloutResume = buildCommand<WaitFlags, [string], CliContext>({
   async func(flags, ref) {
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/resume", { ref });
-    say(this, `resumed the rollout of ${service.name}`);
+    printResult(this, `resumed the rollout of ${service.name}`);
     await waitUnlessDetached(this, [service], flags);
   },
 });
@@ -93,7 +93,7 @@ const rolloutAbort = buildCommand<WaitFlags, [string], CliContext>({
   async func(flags, ref) {
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/abort", { ref });
-    say(this, `${service.name} returns to version ${service.version}`);
+    printResult(this, `${service.name} returns to version ${service.version}`);
     await waitUnlessDetached(this, [service], flags);
   },
 });
@@ -107,7 +107,7 @@ const rolloutPromote = buildCommand<WaitFlags, [string], CliContext>({
   async func(flags, ref) {
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/promote", { ref });
-    say(this, `promoted version ${service.version} of ${service.name}`);
+    printResult(this, `promoted version ${service.version} of ${service.name}`);
     await waitUnlessDetached(this, [service], flags);
   },
 });
@@ -122,20 +122,20 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
   async func({ json }, ref) {
     const client = await this.client();
     const { versions } = await client("GET /v1/rollouts/{ref}", { ref });
-    if (json) return sayJson(this, versions);
-    say(this, renderHistory(versions, this.nowMs()));
+    if (json) return printJson(this, versions);
+    printResult(this, renderHistory(versions, this.nowMs()));
   },
 });
 
 export function renderHistory(versions: readonly VersionHistoryView[], nowMs: number): string {
   const rows = versions.map((version) => [
     `${version.isCurrent ? "*" : " "} ${version.version}`,
-    `${ago(version.createdAt, nowMs)} ago`,
+    `${formatAge(version.createdAt, nowMs)} ago`,
     version.by === "socket" ? "local user" : (version.by ?? ""),
     version.stable ? "stable" : "",
     outcomeOf(version),
-    cut(whatDiffers(version), 60),
-    cut(version.outcome?.message ?? "", 100),
+    truncate(describeChanges(version), 60),
+    truncate(version.outcome?.message ?? "", 100),
   ]);
   return renderTable(["VERSION", "CREATED", "BY", "", "RESULT", "CHANGES", "MESSAGE"], rows);
 }
@@ -144,7 +144,7 @@ function outcomeOf({ outcome }: VersionHistoryView): string {
   return outcome?.state.replaceAll("_", " ") ?? "";
 }
 
-function whatDiffers({ comparedTo, changes, image }: VersionHistoryView): string {
+function describeChanges({ comparedTo, changes, image }: VersionHistoryView): string {
   if (comparedTo === undefined) return `image ${shortImage(image)}`;
   return changes.length === 0 ? `none since ${comparedTo}` : joinDifferences(changes);
 }

@@ -4,14 +4,14 @@
 
 import { run } from "@stricli/core";
 import { buildCli } from "./app.ts";
-import { prepareArguments, takeHost } from "./arguments.ts";
+import { prepareArguments, extractHost } from "./arguments.ts";
 import { complete } from "./complete.ts";
 import type { CliContext, StreamName } from "./context.ts";
 import { EXIT, exitCodeOfRun } from "./exit-codes.ts";
-import { clean, cleanBut } from "./render/clean.ts";
+import { sanitize, sanitizeKeepingColors } from "./render/clean.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
-export type RunSetting = {
+export type RunOptions = {
   /** Creates the context for a value of --host. Throws `invalid_input` if it is not an address. */
   readonly contextFor: (host: string | undefined) => CliContext;
   /** Prints errors that occur before a context exists. */
@@ -23,40 +23,40 @@ export type RunSetting = {
 };
 
 /** Resolves with the exit code; never rejects. */
-export async function runOn(argv: readonly string[], setting: RunSetting): Promise<number> {
+export async function runCommandLine(argv: readonly string[], options: RunOptions): Promise<number> {
   const asJson = argv.includes("--json");
   try {
-    if (argv[0] === "__complete") return await runCompletion(argv.slice(argv[1] === "--" ? 2 : 1), setting);
-    const { host, wantsJson, words } = prepareArguments(argv);
-    const context = withCleanOutput(setting.contextFor(host));
-    if (words[0] === "up" && words.some((word) => word === "--help" || word === "-h")) {
-      context.process.stdout.write(await setting.helpOfUp());
+    if (argv[0] === "__complete") return await runCompletion(argv.slice(argv[1] === "--" ? 2 : 1), options);
+    const { host, wantsJson, args } = prepareArguments(argv);
+    const context = withSanitizedOutput(options.contextFor(host));
+    if (args[0] === "up" && args.some((arg) => arg === "--help" || arg === "-h")) {
+      context.process.stdout.write(await options.helpOfUp());
       return EXIT.ok;
     }
-    await run(buildCli({ withStack: setting.withStack, asJson: wantsJson, words }), words, context);
+    await run(buildCli({ withStack: options.withStack, asJson: wantsJson, args }), args, context);
     return exitCodeOfRun(context.process.exitCode);
   } catch (error) {
-    setting.writeError(clean(`${asJson ? renderErrorAsJson(error) : renderError(error, setting.withStack)}\n`));
+    options.writeError(sanitize(`${asJson ? renderErrorAsJson(error) : renderError(error, options.withStack)}\n`));
     return EXIT.usage;
   }
 }
 
-function withCleanOutput(context: CliContext): CliContext {
+function withSanitizedOutput(context: CliContext): CliContext {
   const { process, hasColor } = context;
-  const cleaned = (stream: StreamName) => ({
-    write: (text: string) => process[stream].write(cleanBut(text, hasColor[stream])),
+  const sanitizedStream = (stream: StreamName) => ({
+    write: (text: string) => process[stream].write(sanitizeKeepingColors(text, hasColor[stream])),
   });
   return {
     ...context,
-    process: { stdout: cleaned("stdout"), stderr: cleaned("stderr"), exitCode: null },
-    ask: (question, options) => context.ask(clean(question), options),
+    process: { stdout: sanitizedStream("stdout"), stderr: sanitizedStream("stderr"), exitCode: null },
+    ask: (question, options) => context.ask(sanitize(question), options),
   };
 }
 
-async function runCompletion(typed: readonly string[], setting: RunSetting): Promise<number> {
+async function runCompletion(typedWords: readonly string[], options: RunOptions): Promise<number> {
   try {
-    const { host, rest } = takeHost(typed);
-    await complete(withCleanOutput(setting.contextFor(host)), rest);
+    const { host, rest } = extractHost(typedWords);
+    await complete(withSanitizedOutput(options.contextFor(host)), rest);
   } catch {
     // Ignore errors: during completion, --host may be incomplete.
   }

@@ -5,7 +5,7 @@ import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
-import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, say, sayJson } from "./context.ts";
+import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { manyRefs, oneRef, secretNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
@@ -39,21 +39,24 @@ const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
     const data = Buffer.from(await readValue(this, name, file)).toString("base64");
     const client = await this.client();
     const secret = await client("PUT /v1/secrets/{name}", { name, body: { data, replace } });
-    const users = (await client("GET /v1/services")).filter((service) => secret.services.includes(service.name));
-    const used = users.length === 0 ? "" : `; updating ${users.map((user) => user.name).join(", ")}`;
-    say(this, `saved secret ${secret.name}${used}`);
-    await waitUnlessDetached(this, users, flags);
+    const usingServices = (await client("GET /v1/services")).filter((service) =>
+      secret.services.includes(service.name),
+    );
+    const updateSuffix =
+      usingServices.length === 0 ? "" : `; updating ${usingServices.map((service) => service.name).join(", ")}`;
+    printResult(this, `saved secret ${secret.name}${updateSuffix}`);
+    await waitUnlessDetached(this, usingServices, flags);
   },
 });
 
 /** Reads the value from a prompt, standard input or a file. Throws `invalid_input`. */
 async function readValue(context: CliContext, name: string, file: string | undefined): Promise<Uint8Array> {
-  const refuse = (why: string, wayOut: string): DavitError =>
-    new DavitError("invalid_input", `cannot create secret ${name}: ${why}`, { wayOut });
+  const invalidInput = (reason: string, wayOut: string): DavitError =>
+    new DavitError("invalid_input", `cannot create secret ${name}: ${reason}`, { wayOut });
   if (file === undefined) {
     const value = await context.ask(`value of ${name}: `, { hidden: true });
     if (value !== undefined && value !== "") return new TextEncoder().encode(value);
-    throw refuse(
+    throw invalidInput(
       "no value was given",
       "name a file, use - for standard input, or run the command in a terminal, where it asks",
     );
@@ -61,18 +64,18 @@ async function readValue(context: CliContext, name: string, file: string | undef
   if (file === "-") {
     const text = await context.readStdin();
     // Standard input is read as text, which would corrupt binary data.
-    if (text.includes("\u{FFFD}")) throw refuse("standard input is binary", "write it to a file, and name that");
+    if (text.includes("\u{FFFD}")) throw invalidInput("standard input is binary", "write it to a file, and name that");
     return new TextEncoder().encode(text);
   }
   const content = readDiskFile(resolve(context.cwd, file));
   if (content.kind === "file") return content.bytes;
-  const why = {
+  const reasonByKind = {
     directory: "is a directory",
     missing: "does not exist",
     large: "is too large",
     failed: "cannot be read",
   };
-  throw refuse(`${file} ${why[content.kind]}`, "name a file with the value");
+  throw invalidInput(`${file} ${reasonByKind[content.kind]}`, "name a file with the value");
 }
 
 /** davit secret ls */
@@ -82,15 +85,16 @@ const secretLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const secrets = await client("GET /v1/secrets");
-    if (json) return sayJson(this, secrets);
-    if (secrets.length === 0) return say(this, "there are no secrets yet; create one with davit secret create NAME");
+    if (json) return printJson(this, secrets);
+    if (secrets.length === 0)
+      return printResult(this, "there are no secrets yet; create one with davit secret create NAME");
     const rows = secrets.map(({ name, stack, updatedAt, services }) => [
       name,
       stack ?? "-",
       updatedAt.slice(0, "2026-01-31T00:00".length).replace("T", " "),
       services.join(", ") || "-",
     ]);
-    say(this, renderTable(["NAME", "STACK", "CHANGED", "SERVICES"], rows));
+    printResult(this, renderTable(["NAME", "STACK", "CHANGED", "SERVICES"], rows));
   },
 });
 
@@ -103,7 +107,7 @@ const secretInspect = buildCommand<{ readonly json: boolean }, [string], CliCont
   },
   async func(_flags, ref) {
     const client = await this.client();
-    sayJson(this, await client("GET /v1/secrets/{name}", { name: ref }));
+    printJson(this, await client("GET /v1/secrets/{name}", { name: ref }));
   },
 });
 
@@ -115,7 +119,7 @@ const secretRm = buildCommand<Record<never, never>, string[], CliContext>({
     const client = await this.client();
     for (const ref of refs) {
       await client("DELETE /v1/secrets/{name}", { name: ref });
-      say(this, `removed secret ${ref}`);
+      printResult(this, `removed secret ${ref}`);
     }
   },
 });

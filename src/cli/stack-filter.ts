@@ -1,6 +1,6 @@
 // Defines the --stack flag of list commands, and the message they print when the list is empty.
 
-import { type CliContext, say } from "./context.ts";
+import { type CliContext, printResult } from "./context.ts";
 
 export const STACK_FLAG = {
   kind: "parsed",
@@ -14,14 +14,14 @@ export const STACK_FLAG = {
  * Prints that the stack has no `pluralNoun`, or prints `clusterMessage` if no stack is given. Throws `not_found` if the
  * stack does not exist.
  */
-export async function sayNone(
+export async function printEmptyList(
   context: CliContext,
   stack: string | undefined,
-  nouns: string,
-  otherwise: string,
+  pluralNoun: string,
+  clusterMessage: string,
 ): Promise<void> {
-  if (stack === undefined) return say(context, otherwise);
+  if (stack === undefined) return printResult(context, clusterMessage);
   const client = await context.client();
   await client("GET /v1/stacks/{name}", { name: stack });
-  say(context, `stack ${stack} has no ${nouns}`);
+  printResult(context, `stack ${stack} has no ${pluralNoun}`);
 }

@@ -3,7 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, JSON_FLAG, note, say, sayJson } from "./context.ts";
+import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { paintFor } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
@@ -28,11 +28,11 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
         cause,
       });
     });
-    if (json) return sayJson(this, view);
+    if (json) return printJson(this, view);
     const paint = paintFor(this.hasColor.stdout);
-    say(this, renderProblems(view, paint));
+    printResult(this, renderProblems(view, paint));
     if (!verbose) return;
-    if (view.stack === undefined) say(this, `\n${renderControllers(view.controllers, this.nowMs(), paint)}`);
-    else note(this, "warning: a token for one stack cannot see the controllers");
+    if (view.stack === undefined) printResult(this, `\n${renderControllers(view.controllers, this.nowMs(), paint)}`);
+    else printInfo(this, "warning: a token for one stack cannot see the controllers");
   },
 });

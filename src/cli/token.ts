@@ -4,16 +4,16 @@ import { buildCommand } from "@stricli/core";
 import type { TokenView } from "../contract/access.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
-import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "./context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { durationMs } from "./durations.ts";
 import { oneRef, tokenNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
-import { ago, shortId } from "./render/units.ts";
+import { formatAge, shortId } from "./render/units.ts";
 
-type Flags = { readonly role: Role; readonly stack?: string; readonly expires: number; readonly json: boolean };
+type CreateFlags = { readonly role: Role; readonly stack?: string; readonly expires: number; readonly json: boolean };
 
 /** davit token create: creates a token for a user. It is printed once and cannot be shown again. */
-const tokenCreate = buildCommand<Flags, [string], CliContext>({
+const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
   docs: {
     brief: "create a token; it is shown only once",
     fullDescription:
@@ -32,7 +32,7 @@ const tokenCreate = buildCommand<Flags, [string], CliContext>({
       },
       expires: {
         kind: "parsed",
-        parse: parseLifeSeconds,
+        parse: parseLifetimeSeconds,
         brief: "how long it is valid",
         default: "90d",
         placeholder: "TIME",
@@ -51,17 +51,17 @@ const tokenCreate = buildCommand<Flags, [string], CliContext>({
         ...(stack === undefined ? {} : { stack }),
       },
     });
-    if (flags.json) return sayJson(this, created);
-    note(
+    if (flags.json) return printJson(this, created);
+    printInfo(
       this,
       `created token ${created.name} (${created.role}), valid until ${created.expiresAt}; store it now, it is not shown again`,
     );
-    say(this, created.token);
+    printResult(this, created.token);
   },
 });
 
 /** Parses a time such as "12h" or "90d" to seconds. Throws `invalid_input`. */
-function parseLifeSeconds(text: string): number {
+function parseLifetimeSeconds(text: string): number {
   const ms = durationMs(text);
   if (ms === undefined || ms < 1_000)
     throw new DavitError("invalid_input", `'${text}' is not a duration: write 12h or 90d`);
@@ -75,9 +75,10 @@ const tokenLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const tokens = await client("GET /v1/tokens");
-    if (json) return sayJson(this, tokens);
-    if (tokens.length === 0) return say(this, "there are no tokens yet; create one with davit token create NAME");
-    say(this, renderTokens(tokens, this.nowMs()));
+    if (json) return printJson(this, tokens);
+    if (tokens.length === 0)
+      return printResult(this, "there are no tokens yet; create one with davit token create NAME");
+    printResult(this, renderTokens(tokens, this.nowMs()));
   },
 });
 
@@ -87,7 +88,7 @@ export function renderTokens(tokens: readonly TokenView[], nowMs: number): strin
     token.name,
     token.role + (token.stack === undefined ? "" : ` of ${token.stack}`),
     token.revokedAt === undefined ? token.expiresAt : `revoked ${token.revokedAt}`,
-    token.lastUsedAt === undefined ? "-" : `${ago(token.lastUsedAt, nowMs)} ago`,
+    token.lastUsedAt === undefined ? "-" : `${formatAge(token.lastUsedAt, nowMs)} ago`,
   ]);
   return renderTable(["ID", "NAME", "ROLE", "UNTIL", "LAST USED"], rows);
 }
@@ -99,7 +100,7 @@ const tokenRevoke = buildCommand<Record<never, never>, [string], CliContext>({
   async func(_flags, ref) {
     const client = await this.client();
     const token = await client("DELETE /v1/tokens/{ref}", { ref });
-    say(this, `${token.name} is revoked`);
+    printResult(this, `${token.name} is revoked`);
   },
 });
 

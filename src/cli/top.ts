@@ -5,12 +5,12 @@ import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../client/types.ts";
 import type { UsageView } from "../contract/usage.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, JSON_FLAG, note, pause, say, sayJson } from "./context.ts";
+import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "./context.ts";
 import { serviceNames } from "./refs.ts";
 import { LiveLines } from "./render/live.ts";
-import { missingLines, USAGE_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
+import { missingNodeWarnings, USAGE_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
 
-const UPDATE_MS = 2_000;
+const REFRESH_INTERVAL_MS = 2_000;
 
 type TopFlags = UsageLayout & { readonly once: boolean; readonly json: boolean };
 
@@ -47,19 +47,19 @@ REQ/S    requests through ingress routes; 5XX/S: those that failed
   },
   async func({ tasks, sort, once, json }, ref) {
     const client = await this.client();
-    const only = ref === undefined ? undefined : (await client("GET /v1/services/{ref}", { ref })).id;
-    const layout = { sort, tasks: tasks || only !== undefined };
-    const usage = await measure(client, only);
-    if (json) return sayJson(this, usage);
+    const onlyServiceId = ref === undefined ? undefined : (await client("GET /v1/services/{ref}", { ref })).id;
+    const layout = { sort, tasks: tasks || onlyServiceId !== undefined };
+    const usage = await fetchUsage(client, onlyServiceId);
+    if (json) return printJson(this, usage);
     if (!once && this.terminal.isInteractive)
-      return await keepShowing(this, usage, () => measure(client, only), layout);
-    for (const line of missingLines(usage)) note(this, line);
-    say(this, usageLines(usage, layout).join("\n"));
+      return await showLiveUsage(this, usage, () => fetchUsage(client, onlyServiceId), layout);
+    for (const line of missingNodeWarnings(usage)) printInfo(this, line);
+    printResult(this, usageLines(usage, layout).join("\n"));
   },
 });
 
 /** Fetches the usage. With `onlyServiceId`, other services and their tasks are left out. */
-async function measure(client: DavitClient, only: string | undefined): Promise<UsageView> {
+async function fetchUsage(client: DavitClient, onlyServiceId: string | undefined): Promise<UsageView> {
   const usage = await client("GET /v1/usage").catch((cause: unknown) => {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", "cannot show the usage: the coordinator is too old to measure it", {
@@ -67,41 +67,44 @@ async function measure(client: DavitClient, only: string | undefined): Promise<U
       cause,
     });
   });
-  if (only === undefined) return usage;
-  const services = usage.services.filter(({ id }) => id === only);
-  return { ...usage, services, tasks: usage.tasks.filter(({ serviceId }) => serviceId === only) };
+  if (onlyServiceId === undefined) return usage;
+  const services = usage.services.filter(({ id }) => id === onlyServiceId);
+  return { ...usage, services, tasks: usage.tasks.filter(({ serviceId }) => serviceId === onlyServiceId) };
 }
 
 /** Refreshes the tables until Ctrl-C, and keeps running while the coordinator restarts. */
-async function keepShowing(
+async function showLiveUsage(
   context: CliContext,
-  first: UsageView,
-  next: () => Promise<UsageView>,
+  initialUsage: UsageView,
+  fetchNext: () => Promise<UsageView>,
   layout: UsageLayout,
 ): Promise<void> {
   const { terminal } = context;
-  const live = new LiveLines({
+  const liveLines = new LiveLines({
     write: (text) => terminal.write("stdout", Buffer.from(text)),
     size: () => terminal.size(),
   });
-  const linesOf = (usage: UsageView): readonly string[] => [...missingLines(usage), ...usageLines(usage, layout)];
+  const linesOf = (usage: UsageView): readonly string[] => [
+    ...missingNodeWarnings(usage),
+    ...usageLines(usage, layout),
+  ];
   const abort = new AbortController();
   const interrupted = Promise.withResolvers<undefined>();
-  const release = context.onInterrupt(() => (abort.abort(), interrupted.resolve(undefined)));
+  const removeInterruptListener = context.onInterrupt(() => (abort.abort(), interrupted.resolve(undefined)));
   try {
-    let lines: readonly string[] | undefined = linesOf(first);
+    let lines: readonly string[] | undefined = linesOf(initialUsage);
     while (lines !== undefined) {
-      live.show(lines);
-      await pause(context, UPDATE_MS, abort.signal);
+      liveLines.show(lines);
+      await delay(context, REFRESH_INTERVAL_MS, abort.signal);
       if (abort.signal.aborted) return;
-      lines = await Promise.race([next().then(linesOf, waitingLines), interrupted.promise]);
+      lines = await Promise.race([fetchNext().then(linesOf, outageLines), interrupted.promise]);
     }
   } finally {
-    release();
+    removeInterruptListener();
   }
 }
 
-function waitingLines(error: unknown): readonly string[] {
+function outageLines(error: unknown): readonly string[] {
   if (!(error instanceof DavitError) || (error.code !== "unavailable" && error.code !== "timeout")) throw error;
   return ["waiting for the coordinator; press Ctrl-C to stop", error.message];
 }

@@ -4,20 +4,20 @@
 import { buildCommand } from "@stricli/core";
 import type { VolumeBackupView } from "../contract/backups.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, isConfirmed, JSON_FLAG, note, say, sayJson } from "./context.ts";
+import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
 import { waitForChange } from "./poll.ts";
 import { nodeNames, oneRef, volumeNames } from "./refs.ts";
-import { cut, renderTable } from "./render/table.ts";
-import { ago } from "./render/units.ts";
-import { sayOutcome, untilArrived } from "./volume-data.ts";
+import { truncate, renderTable } from "./render/table.ts";
+import { formatAge } from "./render/units.ts";
+import { printOutcome, waitForTransfer } from "./volume-data.ts";
 import { WAIT_FLAGS } from "./wait.ts";
 
 /** The maximum width of a failure message in a table. */
-const MAX_MESSAGE = 60;
+const MAX_MESSAGE_COLUMNS = 60;
 
-const VOLUME = oneRef("VOLUME", "name, ID or start of the ID", volumeNames);
-const WAITING_FLAGS = {
+const VOLUME_ARGUMENT = oneRef("VOLUME", "name, ID or start of the ID", volumeNames);
+const BACKUP_WAIT_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
 } as const;
@@ -29,8 +29,8 @@ const NODE_FLAG = {
   proposeCompletions: nodeNames,
 } as const;
 
-type Waiting = { readonly detach: boolean; readonly timeout: number };
-type BackupFlags = Waiting & { readonly to?: string; readonly verify: boolean };
+type BackupWaitFlags = { readonly detach: boolean; readonly timeout: number };
+type BackupFlags = BackupWaitFlags & { readonly to?: string; readonly verify: boolean };
 
 /** davit volume backup VOLUME */
 export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
@@ -40,7 +40,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       "Services keep running. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can name the place, a schedule, and commands to run before and after: see docs/volume-backups.md.",
   },
   parameters: {
-    positional: VOLUME,
+    positional: VOLUME_ARGUMENT,
     flags: {
       to: {
         kind: "parsed",
@@ -55,20 +55,20 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
         brief: "make no backup: restore the newest one beside the volume, compare them, and delete the copy",
         default: false,
       },
-      ...WAITING_FLAGS,
+      ...BACKUP_WAIT_FLAGS,
     },
   },
   async func({ to, verify, ...flags }, ref) {
     const client = await this.client();
-    const asked = verify
+    const requested = verify
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
       : await client("POST /v1/volumes/{ref}/backup", { ref, body: to === undefined ? {} : { repository: to } });
-    if (await hasEnded(this, ref, asked, flags))
-      await sayOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id);
+    if (await waitForRun(this, ref, requested, flags))
+      await printOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id);
   },
 });
 
-type RestoreFlags = Waiting & { readonly snapshot?: string; readonly node?: string; readonly yes: boolean };
+type RestoreFlags = BackupWaitFlags & { readonly snapshot?: string; readonly node?: string; readonly yes: boolean };
 
 /** davit volume restore VOLUME */
 export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
@@ -78,7 +78,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another one, with the backup.",
   },
   parameters: {
-    positional: VOLUME,
+    positional: VOLUME_ARGUMENT,
     flags: {
       snapshot: {
         kind: "parsed",
@@ -89,25 +89,25 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       },
       node: { ...NODE_FLAG, brief: "node to restore it to (default: the one that has the volume)" },
       yes: { kind: "boolean", brief: "do not ask", default: false },
-      ...WAITING_FLAGS,
+      ...BACKUP_WAIT_FLAGS,
     },
     aliases: { y: "yes" },
   },
   async func({ snapshot, node, yes, ...flags }, ref) {
     if (
       !yes &&
-      !(await isConfirmed(
+      !(await askConfirmation(
         this,
         `Replace the present data of ${ref} with a backup?`,
         "run the command again with --yes",
       ))
     )
-      return note(this, "nothing was changed");
+      return printInfo(this, "nothing was changed");
     const client = await this.client();
     const body = { ...(snapshot === undefined ? {} : { snapshot }), ...(node === undefined ? {} : { node }) };
-    const asked = await client("POST /v1/volumes/{ref}/restore", { ref, body });
-    if (await hasEnded(this, ref, asked, flags))
-      await untilArrived(this, await client("GET /v1/volumes/{ref}", { ref }), flags);
+    const requested = await client("POST /v1/volumes/{ref}/restore", { ref, body });
+    if (await waitForRun(this, ref, requested, flags))
+      await waitForTransfer(this, await client("GET /v1/volumes/{ref}", { ref }), flags);
   },
 });
 
@@ -117,7 +117,7 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
   parameters: {
     positional: {
       kind: "tuple",
-      parameters: [{ ...VOLUME.parameters[0], optional: true }],
+      parameters: [{ ...VOLUME_ARGUMENT.parameters[0], optional: true }],
     },
     flags: { json: JSON_FLAG },
   },
@@ -127,20 +127,21 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
       ref === undefined
         ? (await client("GET /v1/volumes")).filter(({ backup }) => backup?.lastAt !== undefined)
         : [await client("GET /v1/volumes/{ref}", { ref })];
-    const rows = [];
+    const snapshots = [];
     for (const { id, name } of volumes)
       for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id }))
-        rows.push({ volume: name, ...snapshot });
-    if (json) return sayJson(this, rows);
-    if (rows.length === 0) return say(this, "there are no backups yet: make one with davit volume backup VOLUME");
-    const now = this.nowMs();
-    const shown = rows.map(({ volume, id, at, isIncomplete }) => [
+        snapshots.push({ volume: name, ...snapshot });
+    if (json) return printJson(this, snapshots);
+    if (snapshots.length === 0)
+      return printResult(this, "there are no backups yet: make one with davit volume backup VOLUME");
+    const nowMs = this.nowMs();
+    const tableRows = snapshots.map(({ volume, id, at, isIncomplete }) => [
       volume,
       id,
       at.replace(/\.\d+Z$/, "Z"),
-      `${ago(at, now)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
+      `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
     ]);
-    say(this, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], shown));
+    printResult(this, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], tableRows));
   },
 });
 
@@ -148,27 +149,32 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
  * Waits until the requested backup, verification or restore has ended, and throws if it failed. Returns false if it
  * continues in the background (--detach or Ctrl-C).
  */
-async function hasEnded(context: CliContext, ref: string, asked: VolumeBackupView, flags: Waiting): Promise<boolean> {
+async function waitForRun(
+  context: CliContext,
+  ref: string,
+  requested: VolumeBackupView,
+  flags: BackupWaitFlags,
+): Promise<boolean> {
   if (flags.detach) {
-    say(context, `this continues in the background; davit volume inspect ${ref} shows the progress`);
+    printResult(context, `this continues in the background; davit volume inspect ${ref} shows the progress`);
     return false;
   }
   const client = await context.client();
-  const isOver = ({ run }: VolumeBackupView): boolean => run === undefined || run.id !== asked.run?.id;
+  const hasRunEnded = ({ run }: VolumeBackupView): boolean => run === undefined || run.id !== requested.run?.id;
   const backup = await waitForChange<VolumeBackupView>(context, {
     read: async () => (await client("GET /v1/volumes/{ref}", { ref })).backup ?? {},
-    isDone: isOver,
+    isDone: hasRunEnded,
     describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
     timeoutMs: flags.timeout,
-    what: "this",
+    operation: "this",
     progressCommand: `davit volume inspect ${ref}`,
   });
   if (backup === undefined) return false;
-  if (!isOver(backup))
+  if (!hasRunEnded(backup))
     throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it is not over yet`, {
       wayOut: `it continues in the background: davit volume inspect ${ref}`,
     });
-  const failure = backup.failures?.find(({ kind, at }) => kind === asked.run?.kind && at >= asked.run.since);
+  const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
   if (failure !== undefined) throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`);
   return true;
 }
@@ -176,7 +182,9 @@ async function hasEnded(context: CliContext, ref: string, asked: VolumeBackupVie
 /** Formats a table cell with the age of the last backup and any problem. */
 export function renderBackup({ lastAt, failures = [], run }: VolumeBackupView, nowMs: number): string {
   const [failure] = failures;
-  const age = lastAt === undefined ? "never" : `${ago(lastAt, nowMs)} ago`;
+  const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next one waits"}`;
-  return failure === undefined ? age : `${age}, ${failure.kind} failed: ${cut(failure.message, MAX_MESSAGE)}`;
+  return failure === undefined
+    ? age
+    : `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;
 }

@@ -4,14 +4,14 @@
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { type CliContext, note, say } from "./context.ts";
+import { type CliContext, printInfo, printResult } from "./context.ts";
 import { isDetached, waitForChange } from "./poll.ts";
 import { nodeNames, oneRef, volumeNames } from "./refs.ts";
 import { WAIT_FLAGS, waitUnlessDetached } from "./wait.ts";
 
 const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
-const FROM_NODE = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
-const TO_NODE = {
+const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
+const TARGET_NODE_FLAG = {
   ...NODE_FLAG,
   brief: "node to write the data to; needed unless exactly one node has data of this volume",
 };
@@ -25,7 +25,10 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     fullDescription:
       "Example: davit volume export shop_data > data.tar. Services keep running. If all files must be from the same moment, stop the services that write to the volume, or use the database's own dump.",
   },
-  parameters: { positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames), flags: { node: FROM_NODE } },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: { node: SOURCE_NODE_FLAG },
+  },
   async func(flags, ref) {
     const { pipeOut } = this;
     if (pipeOut === undefined)
@@ -35,11 +38,11 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     const client = await this.client();
     const startedMs = this.nowMs();
     try {
-      for await (const piece of client.exportVolume(ref, flags)) await pipeOut(piece);
+      for await (const chunk of client.exportVolume(ref, flags)) await pipeOut(chunk);
     } catch (error) {
       // The reader closed the pipe early, which is not an error.
       if (error instanceof Error && "code" in error && error.code === "EPIPE") return;
-      throw (await exportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
+      throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
   },
 });
@@ -48,7 +51,7 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
  * Finds out why an export failed. Once the response has started, the coordinator can only abort it, so it reports the
  * reason in an event.
  */
-async function exportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
+async function findExportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
   const client = await context.client();
   const { id } = await client("GET /v1/volumes/{ref}", { ref });
   let message: string | undefined;
@@ -60,15 +63,15 @@ async function exportFailure(context: CliContext, ref: string, sinceMs: number):
   });
 }
 
-type WaitingFlags = { readonly detach: boolean; readonly timeout: number };
-const WAITING_FLAGS = {
+type TransferWaitFlags = { readonly detach: boolean; readonly timeout: number };
+const TRANSFER_WAIT_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: { ...WAIT_FLAGS.timeout, brief: "how long to wait until the services are healthy again" },
 } as const;
 
 /** davit volume import VOLUME < FILE */
 export const volumeImport = buildCommand<
-  NodeFlags & WaitingFlags & { readonly allowEmpty: boolean },
+  NodeFlags & TransferWaitFlags & { readonly allowEmpty: boolean },
   [string],
   CliContext
 >({
@@ -80,16 +83,16 @@ export const volumeImport = buildCommand<
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
     flags: {
-      node: TO_NODE,
+      node: TARGET_NODE_FLAG,
       allowEmpty: {
         kind: "boolean",
         default: false,
         brief: "accept an archive without files, which empties the volume",
       },
-      ...WAITING_FLAGS,
+      ...TRANSFER_WAIT_FLAGS,
     },
   },
-  async func({ node, allowEmpty, ...waiting }, ref) {
+  async func({ node, allowEmpty, ...waitFlags }, ref) {
     const { pipeIn } = this;
     if (pipeIn === undefined)
       throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
@@ -99,25 +102,28 @@ export const volumeImport = buildCommand<
     const { decompressed } = await import("../images/streams.ts");
     const query = { allowEmpty, ...(node === undefined ? {} : { node }) };
     const volume = await client.importVolume(ref, query, decompressed(pipeIn()));
-    describeImport(this, volume);
-    await untilArrived(this, volume, waiting);
+    printImportSummary(this, volume);
+    await waitForTransfer(this, volume, waitFlags);
   },
 });
 
-function describeImport(context: CliContext, { name, imported }: VolumeView): void {
+function printImportSummary(context: CliContext, { name, imported }: VolumeView): void {
   if (imported === undefined) return;
   const { files, replacedFiles, leadingFolder } = imported;
-  const counted = (count: number): string => `${count} ${count === 1 ? "file" : "files"}`;
-  note(context, `${name}: replacing ${counted(replacedFiles)} with ${counted(files)} from the archive`);
+  const formatFileCount = (count: number): string => `${count} ${count === 1 ? "file" : "files"}`;
+  printInfo(
+    context,
+    `${name}: replacing ${formatFileCount(replacedFiles)} with ${formatFileCount(files)} from the archive`,
+  );
   if (leadingFolder === undefined) return;
-  note(
+  printInfo(
     context,
     `warning: all files of the archive are in the folder ${leadingFolder}, so they will be in ${leadingFolder}/ inside the volume\n  to put them at the top of the volume, import the output of: tar -c -C FOLDER .`,
   );
 }
 
 /** davit volume move VOLUME [NODE] */
-export const volumeMove = buildCommand<WaitingFlags, [string, string?], CliContext>({
+export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], CliContext>({
   docs: {
     brief: "move a volume and its services to another node",
     fullDescription:
@@ -131,13 +137,13 @@ export const volumeMove = buildCommand<WaitingFlags, [string, string?], CliConte
         { ...oneRef("NODE", "the new node; default: the best one", nodeNames).parameters[0], optional: true },
       ],
     },
-    flags: WAITING_FLAGS,
+    flags: TRANSFER_WAIT_FLAGS,
   },
-  async func(waiting, ref, node) {
+  async func(waitFlags, ref, node) {
     const client = await this.client();
     const volume = await client("POST /v1/volumes/{ref}/move", { ref, body: node === undefined ? {} : { node } });
-    if (volume.transfer === undefined) return say(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
-    await untilArrived(this, volume, waiting);
+    if (volume.transfer === undefined) return printResult(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
+    await waitForTransfer(this, volume, waitFlags);
   },
 });
 
@@ -145,50 +151,50 @@ export const volumeMove = buildCommand<WaitingFlags, [string, string?], CliConte
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
  * --detach or after Ctrl-C, which stops only the waiting.
  */
-export async function untilArrived(
+export async function waitForTransfer(
   context: CliContext,
   { id, name }: VolumeView,
-  flags: WaitingFlags,
+  flags: TransferWaitFlags,
 ): Promise<boolean> {
   if (flags.detach) {
-    say(context, `${name}: this continues in the background; davit volume inspect ${name} shows the progress`);
+    printResult(context, `${name}: this continues in the background; davit volume inspect ${name} shows the progress`);
     return false;
   }
   const client = await context.client();
-  const arrived = await waitForChange(context, {
+  const transferred = await waitForChange(context, {
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
     isDone: ({ transfer }) => transfer === undefined,
-    describe,
+    describe: describeTransfer,
     // The transfer has no timeout; --timeout applies only to the services.
     timeoutMs: Infinity,
-    what: "this",
+    operation: "this",
     progressCommand: `davit volume inspect ${name}`,
   });
-  if (arrived === undefined) return false;
-  await sayOutcome(context, id);
+  if (transferred === undefined) return false;
+  await printOutcome(context, id);
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
-  const users = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
-  await waitUnlessDetached(context, users, { ...flags, waitMonitor: false });
+  const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
+  await waitUnlessDetached(context, usingServices, { ...flags, waitMonitor: false });
   return !isDetached(context);
 }
 
-function describe({ name, services = [], transfer }: VolumeView): string {
-  const users = services.join(", ") || "nothing";
-  const where = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
-  const what =
+function describeTransfer({ name, services = [], transfer }: VolumeView): string {
+  const serviceList = services.join(", ") || "nothing";
+  const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
+  const status =
     transfer?.isHeld === true
-      ? `${name}: ${users} stopped until the data is in place ${where}`
-      : `${name}: copying ${where} while ${users} runs`;
-  return transfer?.message === undefined ? what : `${what}; the last try failed: ${transfer.message}`;
+      ? `${name}: ${serviceList} stopped until the data is in place ${route}`
+      : `${name}: copying ${route} while ${serviceList} runs`;
+  return transfer?.message === undefined ? status : `${status}; the last try failed: ${transfer.message}`;
 }
 
 /** Prints the outcome from the volume's last event. Throws `conflict` if the transfer ended without completing. */
-export async function sayOutcome(context: CliContext, id: string): Promise<void> {
+export async function printOutcome(context: CliContext, id: string): Promise<void> {
   const client = await context.client();
-  let last: { readonly type: string; readonly message: string } | undefined;
+  let lastEvent: { readonly type: string; readonly message: string } | undefined;
   for await (const event of client.events({ past: true, type: "volume." }))
-    if (event.subject.id === id && event.type !== "volume.export_failed") last = event;
-  if (last?.type === "volume.transfer_ended")
-    throw new DavitError("conflict", last.message, { wayOut: "its services continue with the previous data" });
-  say(context, last?.message ?? "done");
+    if (event.subject.id === id && event.type !== "volume.export_failed") lastEvent = event;
+  if (lastEvent?.type === "volume.transfer_ended")
+    throw new DavitError("conflict", lastEvent.message, { wayOut: "its services continue with the previous data" });
+  printResult(context, lastEvent?.message ?? "done");
 }

@@ -2,23 +2,23 @@
 // that is still waiting for deletion.
 
 import { buildCommand } from "@stricli/core";
-import { listIfKnown } from "../client/client.ts";
+import { listIfSupported } from "../client/client.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../contract/volumes.ts";
 import {
-  agrees,
+  askYesNo,
   ALWAYS_JSON_FLAG,
   type CliContext,
   type Commands,
-  isConfirmed,
+  askConfirmation,
   JSON_FLAG,
-  note,
-  say,
-  sayJson,
+  printInfo,
+  printResult,
+  printJson,
 } from "./context.ts";
 import { waitForChange } from "./poll.ts";
 import { manyRefs, oneRef, volumeNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
-import { ago, bytes } from "./render/units.ts";
+import { formatAge, formatBytes } from "./render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./volume-backup.ts";
 import { volumeExport, volumeImport, volumeMove } from "./volume-data.ts";
 import { WAIT_FLAGS } from "./wait.ts";
@@ -30,39 +30,40 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const volumes = await client("GET /v1/volumes");
-    const sizes = volumes.length === 0 ? [] : await listIfKnown(client("GET /v1/volume-sizes"));
+    const sizes = volumes.length === 0 ? [] : await listIfSupported(client("GET /v1/volume-sizes"));
     if (json)
-      return sayJson(
+      return printJson(
         this,
         volumes.map((volume) => withSizes(volume, sizes)),
       );
     if (volumes.length === 0)
-      say(this, "there are no volumes yet: davit creates them for the services of Compose files");
-    else say(this, renderVolumes(volumes, sizes, this.nowMs()));
+      printResult(this, "there are no volumes yet: davit creates them for the services of Compose files");
+    else printResult(this, renderVolumes(volumes, sizes, this.nowMs()));
     for (const { name, copy } of volumes)
       if (copy?.message !== undefined)
-        note(this, `the copy of ${name} on ${copy.node} is not renewed: ${copy.message}`);
-    for (const line of renderDeletions(await listIfKnown(client("GET /v1/volume-deletions")))) note(this, line);
+        printInfo(this, `the copy of ${name} on ${copy.node} is not renewed: ${copy.message}`);
+    for (const line of renderDeletions(await listIfSupported(client("GET /v1/volume-deletions"))))
+      printInfo(this, line);
   },
 });
 
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
   const rows = volumes.map(
     ({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup, replaced }) => {
-      const copied = copy === undefined ? [] : [copy.node];
-      const places = [
+      const replicaNodes = copy === undefined ? [] : [copy.node];
+      const locations = [
         ...nodes,
         ...removedNodes.map((node) => `${node} (removed)`),
-        ...copied.map((node) => `${node} (${renderAge(copy, nowMs)})`),
+        ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
         ...oldOn.map((node) => `${node} (old copy)`),
       ];
-      const counted = [...nodes, ...copied, ...oldOn].map((node) => renderSize(sizes, name, node));
+      const sizeCells = [...nodes, ...replicaNodes, ...oldOn].map((node) => renderSize(sizes, name, node));
       return [
         name,
         driver,
-        places.join(", ") || "-",
-        counted.join(", ") || "-",
-        services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${ago(replaced.at, nowMs)} ago)`),
+        locations.join(", ") || "-",
+        sizeCells.join(", ") || "-",
+        services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${formatAge(replaced.at, nowMs)} ago)`),
         backup === undefined ? "" : renderBackup(backup, nowMs),
       ];
     },
@@ -70,19 +71,19 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
 }
 
-function renderAge(copy: VolumeView["copy"], nowMs: number): string {
-  return copy?.at === undefined ? "first copy under way" : `copy, ${ago(copy.at, nowMs)} old`;
+function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {
+  return replica?.at === undefined ? "first copy under way" : `copy, ${formatAge(replica.at, nowMs)} old`;
 }
 
 function renderSize(sizes: readonly VolumeSizeView[], volume: string, node: string): string {
-  const size = sizes.find((one) => one.volume === volume && one.node === node)?.bytes;
-  return size === undefined ? "?" : bytes(size);
+  const size = sizes.find((entry) => entry.volume === volume && entry.node === node)?.bytes;
+  return size === undefined ? "?" : formatBytes(size);
 }
 
 /** Adds the size of the data on each node to the API's view of a volume. */
 function withSizes(volume: VolumeView, sizes: readonly VolumeSizeView[]): VolumeView & { readonly sizes: object } {
-  const own = sizes.filter((size) => size.volume === volume.name);
-  return { ...volume, sizes: own.map(({ volume: _volume, ...size }) => size) };
+  const volumeSizes = sizes.filter((size) => size.volume === volume.name);
+  return { ...volume, sizes: volumeSizes.map(({ volume: _volume, ...size }) => size) };
 }
 
 /** davit volume inspect VOLUME */
@@ -95,7 +96,7 @@ const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliCont
   async func(_flags, ref) {
     const client = await this.client();
     const volume = await client("GET /v1/volumes/{ref}", { ref });
-    sayJson(this, withSizes(volume, await listIfKnown(client("GET /v1/volume-sizes", { volume: volume.id }))));
+    printJson(this, withSizes(volume, await listIfSupported(client("GET /v1/volume-sizes", { volume: volume.id }))));
   },
 });
 
@@ -125,12 +126,12 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
     const removed = new Set<string>();
     for (const ref of refs) {
       const { id, name, external } = await client("GET /v1/volumes/{ref}", { ref });
-      const isKept = keepData || external;
-      await client("DELETE /v1/volumes/{ref}", { ref: id, data: !isKept });
-      say(this, `removed volume ${name}${isKept ? "; its data stays" : ""}`);
+      const keepsData = keepData || external;
+      await client("DELETE /v1/volumes/{ref}", { ref: id, data: !keepsData });
+      printResult(this, `removed volume ${name}${keepsData ? "; its data stays" : ""}`);
       removed.add(name);
     }
-    if (!keepData && !detach) await awaitDeletions(this, ({ volume }) => removed.has(volume), timeout);
+    if (!keepData && !detach) await waitForDeletions(this, ({ volume }) => removed.has(volume), timeout);
   },
 });
 
@@ -158,24 +159,24 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     const unused = volumes.filter(
       ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
     );
-    const copied = volumes.filter((volume) => volume.oldOn !== undefined && !unused.includes(volume));
-    if (unused.length + copied.length === 0) return say(this, "there is nothing to delete");
-    const sizes = await listIfKnown(client("GET /v1/volume-sizes"));
-    for (const { name, oldOn = [] } of copied)
-      for (const node of oldOn) say(this, `old copy of ${name} on ${node}: ${renderSize(sizes, name, node)}`);
+    const withStaleData = volumes.filter((volume) => volume.oldOn !== undefined && !unused.includes(volume));
+    if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
+    const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
+    for (const { name, oldOn = [] } of withStaleData)
+      for (const node of oldOn) printResult(this, `old copy of ${name} on ${node}: ${renderSize(sizes, name, node)}`);
     for (const { name, nodes } of unused) {
-      const places = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
-      say(this, `volume ${name}: ${places.join(", ") || "no data"}`);
+      const locations = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
+      printResult(this, `volume ${name}: ${locations.join(", ") || "no data"}`);
     }
     if (
       !yes &&
-      !(await isConfirmed(this, "Delete this data?", "review the list, then run the command again with --yes"))
+      !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
     )
-      return note(this, "nothing was changed");
-    for (const { id } of copied) await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id });
+      return printInfo(this, "nothing was changed");
+    for (const { id } of withStaleData) await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id });
     for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
-    const names = new Set([...copied, ...unused].map(({ name }) => name));
-    if (!detach) await awaitDeletions(this, ({ volume }) => names.has(volume), timeout);
+    const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
+    if (!detach) await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
   },
 });
 
@@ -204,7 +205,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
   async func({ node }, ref) {
     const client = await this.client();
     const { name } = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
-    say(
+    printResult(
       this,
       node === undefined
         ? `the services of ${name} start with an empty volume; the old data stays on its node`
@@ -217,9 +218,9 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
   return deletions.flatMap(({ volume, isKept, nodes }) =>
     nodes.map(({ node, message }) => {
-      const what =
+      const description =
         isKept === true ? `an old copy of volume ${volume} is still` : `removed volume ${volume} still has data`;
-      return `${what} on ${node}: ${message === "" ? "it is being deleted" : message}`;
+      return `${description} on ${node}: ${message === "" ? "it is being deleted" : message}`;
     }),
   );
 }
@@ -228,20 +229,20 @@ function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly str
  * Waits until the matching data is deleted on all nodes where that is possible now, and prints the deletions that
  * remain.
  */
-export async function awaitDeletions(
+export async function waitForDeletions(
   context: CliContext,
-  isMeant: (deletion: VolumeDeletionView) => boolean,
+  matches: (deletion: VolumeDeletionView) => boolean,
   timeoutMs: number,
 ): Promise<void> {
   const client = await context.client();
-  const left = await waitForChange<readonly VolumeDeletionView[]>(context, {
-    read: async () => (await listIfKnown(client("GET /v1/volume-deletions"))).filter(isMeant),
+  const remaining = await waitForChange<readonly VolumeDeletionView[]>(context, {
+    read: async () => (await listIfSupported(client("GET /v1/volume-deletions"))).filter(matches),
     isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
     timeoutMs,
-    what: "the deletion",
+    operation: "the deletion",
     progressCommand: "davit volume ls",
   });
-  for (const line of renderDeletions(left ?? [])) note(context, line);
+  for (const line of renderDeletions(remaining ?? [])) printInfo(context, line);
 }
 
 /** davit volume promote VOLUME: starts the volume's services from its volume replica. */
@@ -260,15 +261,16 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
     const client = await this.client();
     const { id, name, copy, nodes } = await client("GET /v1/volumes/{ref}", { ref });
     if (copy?.at !== undefined) {
-      const age = ago(copy.at, this.nowMs());
-      note(
+      const age = formatAge(copy.at, this.nowMs());
+      printInfo(
         this,
         `the copy of ${name} on ${copy.node} is ${age} old: what was written later is only on ${nodes.join()}`,
       );
-      if (!yes && this.canAsk && !(await agrees(this, "Use the copy?"))) return note(this, "nothing was changed");
+      if (!yes && this.canAsk && !(await askYesNo(this, "Use the copy?")))
+        return printInfo(this, "nothing was changed");
     }
     const volume = await client("POST /v1/volumes/{ref}/promote", { ref: id });
-    say(this, `${name} is used on ${volume.nodes.join()} from now on`);
+    printResult(this, `${name} is used on ${volume.nodes.join()} from now on`);
   },
 });
 

@@ -1,27 +1,27 @@
 // Implements the client of the coordinator's API for the CLI and tests. JSON endpoints are called by route; streams
 // have their own methods. It imports only types from the contract, so that commands load no schemas.
 
-import type { Answer } from "../contract/api.ts";
+import type { ResponseOf } from "../contract/api.ts";
 import type { JoinProgress, JoinResult, NodeView } from "../contract/nodes.ts";
 import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { wholeArchive } from "../core/protocol/whole-archive.ts";
+import { validateTarStream } from "../core/protocol/whole-archive.ts";
 import { openExec } from "./exec.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {
-  type Call,
+  type ApiRequest,
   type ClientOptions,
   type ClientTarget,
   createTransport,
   problemError,
   type Transport,
 } from "./transport.ts";
-import type { Ask, DavitClient, LogQuery } from "./types.ts";
+import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */
-const RECONNECT_MS: readonly number[] = [200, 1_000, 2_000, 5_000];
+const RECONNECT_DELAYS_MS: readonly number[] = [200, 1_000, 2_000, 5_000];
 
 /**
  * The coordinator packs the database before it sends the first byte. That takes seconds, or a minute on a slow machine.
@@ -39,21 +39,21 @@ type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 /** Creates a client for the coordinator at `target`. It opens no connection before the first call. */
 export function createClient(target: ClientTarget, options: ClientOptions = {}): DavitClient {
   const transport = createTransport(target, options);
-  const ask: Ask = (route, ...[input = {}, { ifMatch } = {}]) => {
+  const callRoute: CallRoute = (route, ...[input = {}, { ifMatch } = {}]) => {
     const { body, ...rest } = input as Readonly<Record<string, unknown>> & Query;
     const [method = "", pattern = ""] = route.split(" ");
     const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
-    const late = route === "GET /v1/volumes/{ref}/snapshots" ? { timeoutMs: SNAPSHOTS_TIMEOUT_MS } : {};
-    const call = { method: method as Call["method"], path: pathOf(pattern, rest), headers, ...late };
-    return transport.json(body === undefined ? call : { ...call, body }) as Promise<Answer<typeof route>>;
+    const timeout = route === "GET /v1/volumes/{ref}/snapshots" ? { timeoutMs: SNAPSHOTS_TIMEOUT_MS } : {};
+    const call = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
+    return transport.json(body === undefined ? call : { ...call, body }) as Promise<ResponseOf<typeof route>>;
   };
-  return Object.assign(ask, { ...streams(transport), ...hostCalls(transport) });
+  return Object.assign(callRoute, { ...streamMethods(transport), ...hostMethods(transport) });
 }
 
 /** Returns the list, or an empty list on `not_found`. Coordinators of the first release lack some list endpoints. */
-export async function listIfKnown<View>(asked: Promise<readonly View[]>): Promise<readonly View[]> {
+export async function listIfSupported<View>(request: Promise<readonly View[]>): Promise<readonly View[]> {
   try {
-    return await asked;
+    return await request;
   } catch (error) {
     if (error instanceof DavitError && error.code === "not_found") return [];
     throw error;
@@ -77,22 +77,22 @@ function pathOf(pattern: string, values: Query = {}): string {
 }
 
 /** Builds the methods for long-running operations on hosts, which report progress step by step. */
-function hostCalls(transport: Transport) {
+function hostMethods(transport: Transport) {
   return {
     join: (request, onProgress, signal) =>
-      steps(transport, { method: "POST", path: "/v1/nodes", body: request, signal }, onProgress),
+      runHostOperation(transport, { method: "POST", path: "/v1/nodes", body: request, signal }, onProgress),
     upgradeNode: (ref, request, onProgress, signal) => {
       const path = pathOf("/v1/nodes/{ref}/upgrade", { ref });
-      return steps(transport, { method: "POST", path, body: request, signal }, onProgress);
+      return runHostOperation(transport, { method: "POST", path, body: request, signal }, onProgress);
     },
     removeNode: async (ref, options, onProgress, signal) => {
       const path = pathOf("/v1/nodes/{ref}", { ref, ...options });
-      await steps(transport, { method: "DELETE", path, signal }, onProgress);
+      await runHostOperation(transport, { method: "DELETE", path, signal }, onProgress);
     },
   } satisfies Partial<DavitClient>;
 }
 
-function streams(transport: Transport) {
+function streamMethods(transport: Transport) {
   const logsOf =
     (pattern: string) =>
     (ref: string, query: LogQuery = {}, signal?: AbortSignal): AsyncGenerator<LogMessage> =>
@@ -100,7 +100,8 @@ function streams(transport: Transport) {
   return {
     openapi: () => transport.json({ method: "GET", path: "/v1/openapi.json" }) as Promise<Record<string, unknown>>,
     backup: () => transport.bytes({ method: "GET", path: "/v1/backup", timeoutMs: BACKUP_TIMEOUT_MS }),
-    exportVolume: (ref, query) => exported(transport, ref, pathOf("/v1/volumes/{ref}/data", { ref, ...query })),
+    exportVolume: (ref, query) =>
+      streamVolumeExport(transport, ref, pathOf("/v1/volumes/{ref}/data", { ref, ...query })),
     importVolume: (ref, query, archive) => {
       const path = pathOf("/v1/volumes/{ref}/data", { ref, ...query });
       return transport.json({ method: "PUT", path, archive }) as Promise<VolumeView>;
@@ -114,7 +115,7 @@ function streams(transport: Transport) {
     accessLog: logsOf("/v1/services/{ref}/access-log"),
     taskLogs: logsOf("/v1/tasks/{ref}/logs"),
     follow: (route, input, signal) =>
-      listen(transport, { method: "GET", path: pathOf(route.slice("GET ".length), input), signal }),
+      openEventStream(transport, { method: "GET", path: pathOf(route.slice("GET ".length), input), signal }),
     exec: (ref, query) => openExec(transport, ref, query),
     progress: (serviceIds, options = {}, signal) =>
       progress(transport, serviceIds, options.waitMonitor ?? false, signal),
@@ -122,18 +123,18 @@ function streams(transport: Transport) {
   } satisfies Partial<DavitClient>;
 }
 
-async function* exported(transport: Transport, ref: string, path: string): AsyncGenerator<Uint8Array> {
+async function* streamVolumeExport(transport: Transport, ref: string, path: string): AsyncGenerator<Uint8Array> {
   const message = await transport.stream({ method: "GET", path, timeoutMs: EXPORT_TIMEOUT_MS });
-  yield* wholeArchive(`export ${ref}`, message as AsyncIterable<Uint8Array>);
+  yield* validateTarStream(`export ${ref}`, message as AsyncIterable<Uint8Array>);
 }
 
-async function* listen(transport: Transport, call: Call): AsyncGenerator<ServerEvent> {
+async function* openEventStream(transport: Transport, call: ApiRequest): AsyncGenerator<ServerEvent> {
   const message = await transport.stream({ ...call, headers: { accept: "text/event-stream", ...call.headers } });
   yield* readEvents(message, call.signal);
 }
 
 async function* logs(transport: Transport, path: string, signal: AbortSignal | undefined): AsyncGenerator<LogMessage> {
-  for await (const { event, data } of listen(transport, { method: "GET", path, signal })) {
+  for await (const { event, data } of openEventStream(transport, { method: "GET", path, signal })) {
     if (event === "log") yield { kind: "line", ...(data as LogLine) };
     else if (event === "note") yield { kind: "note", ...(data as LogNote) };
   }
@@ -148,7 +149,7 @@ async function* progress(
   if (ids.length === 0) return;
   const query = new URLSearchParams(ids.map((id): [string, string] => ["service", id]));
   if (waitMonitor) query.set("waitMonitor", "1");
-  for await (const { event, data } of listen(transport, {
+  for await (const { event, data } of openEventStream(transport, {
     method: "GET",
     path: `/v1/progress?${query.toString()}`,
     signal,
@@ -173,7 +174,7 @@ async function* events(
   let { since } = options;
   for (let failures = 0; !isAborted(signal); failures++) {
     try {
-      for await (const { event, data } of listen(transport, {
+      for await (const { event, data } of openEventStream(transport, {
         method: "GET",
         path: pathOf("/v1/events", { since, past, type }),
         signal,
@@ -186,10 +187,10 @@ async function* events(
       }
       if (!reconnect) return;
     } catch (error) {
-      const isPassing = error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
-      if (!reconnect || !isPassing) throw error;
+      const isTransient = error instanceof DavitError && (error.code === "unavailable" || error.code === "timeout");
+      if (!reconnect || !isTransient) throw error;
     }
-    await pause(RECONNECT_MS[Math.min(failures, RECONNECT_MS.length - 1)] ?? 0, signal);
+    await pause(RECONNECT_DELAYS_MS[Math.min(failures, RECONNECT_DELAYS_MS.length - 1)] ?? 0, signal);
   }
 }
 
@@ -197,9 +198,9 @@ function isAborted(signal: AbortSignal | undefined): boolean {
   return signal?.aborted === true;
 }
 
-function pause(forMs: number, signal: AbortSignal | undefined): Promise<void> {
+function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
-    const timer = setTimeout(resolve, forMs);
+    const timer = setTimeout(resolve, delayMs);
     signal?.addEventListener("abort", () => (clearTimeout(timer), resolve()), { once: true });
   });
 }
@@ -207,12 +208,12 @@ function pause(forMs: number, signal: AbortSignal | undefined): Promise<void> {
 /**
  * Runs a long operation on a host and reports its progress. Returns the resulting node, or throws the reported problem.
  */
-async function steps(
+async function runHostOperation(
   transport: Transport,
-  call: Call,
+  call: ApiRequest,
   onProgress: (progress: JoinProgress) => void,
 ): Promise<NodeView> {
-  for await (const { event, data } of listen(transport, call)) {
+  for await (const { event, data } of openEventStream(transport, call)) {
     if (event === "progress") onProgress(data as JoinProgress);
     if (event !== "result") continue;
     const result = data as JoinResult;

@@ -49,18 +49,18 @@ export async function openExec(transport: Transport, ref: string, query: ExecQue
   );
   const path = `/v1/tasks/${encodeURIComponent(ref)}/exec?${parameters.toString()}`;
   const { socket, head } = await transport.upgrade({ method: "GET", path, headers: upgradeHeaders() });
-  const output = new Output();
+  const output = new ExecOutput();
   const decoder = new ExecFrameDecoder();
   const websocket = openWebSocket(socket, head, {
     onMessage: (bytes) => {
       for (const frame of decoder.push(bytes)) output.receive(frame.type, frame.payload);
     },
-    onClose: (reason) => output.closed(reason),
+    onClose: (reason) => output.handleClose(reason),
   });
   return {
     write: (bytes) => {
-      for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-        websocket.send(encodeExecFrame(EXEC_FRAME.stdin, bytes.subarray(at, at + CHUNK_BYTES)));
+      for (let offset = 0; offset < bytes.length; offset += CHUNK_BYTES)
+        websocket.send(encodeExecFrame(EXEC_FRAME.stdin, bytes.subarray(offset, offset + CHUNK_BYTES)));
     },
     end: () => websocket.send(encodeExecFrame(EXEC_FRAME.stdin, new Uint8Array())),
     resize: (columns, lines) =>
@@ -75,39 +75,39 @@ function encodeJson(value: unknown): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(value));
 }
 
-type Receive = (stream: "stdout" | "stderr", bytes: Uint8Array) => void;
+type OutputListener = (stream: "stdout" | "stderr", bytes: Uint8Array) => void;
 
 /** Handles incoming frames: buffers output until a listener is set, and settles `exited`. */
-class Output {
+class ExecOutput {
   readonly exited: Promise<number>;
-  #exit: (code: number) => void = () => undefined;
-  #fail: (error: DavitError) => void = () => undefined;
-  #receive: Receive | undefined;
-  #early: Parameters<Receive>[] = [];
+  #resolveExit: (code: number) => void = () => undefined;
+  #rejectExit: (error: DavitError) => void = () => undefined;
+  #listener: OutputListener | undefined;
+  #buffered: Parameters<OutputListener>[] = [];
 
   constructor() {
     this.exited = new Promise<number>((resolve, reject) => {
-      this.#exit = resolve;
-      this.#fail = reject;
+      this.#resolveExit = resolve;
+      this.#rejectExit = reject;
     });
     // avoid an unhandled rejection if the caller never awaits `exited`
     this.exited.catch(() => undefined);
   }
 
-  onOutput(receive: Receive): void {
-    this.#receive = receive;
-    for (const [stream, bytes] of this.#early.splice(0)) receive(stream, bytes);
+  onOutput(receive: OutputListener): void {
+    this.#listener = receive;
+    for (const [stream, bytes] of this.#buffered.splice(0)) receive(stream, bytes);
   }
 
   receive(type: number, payload: Uint8Array): void {
     if (type === EXEC_FRAME.stdout || type === EXEC_FRAME.stderr) {
       const stream = type === EXEC_FRAME.stdout ? "stdout" : "stderr";
-      if (this.#receive === undefined) this.#early.push([stream, payload]);
-      else this.#receive(stream, payload);
+      if (this.#listener === undefined) this.#buffered.push([stream, payload]);
+      else this.#listener(stream, payload);
     } else if (type === EXEC_FRAME.exit) {
-      this.#exit((JSON.parse(new TextDecoder().decode(payload)) as { readonly exitCode: number }).exitCode);
+      this.#resolveExit((JSON.parse(new TextDecoder().decode(payload)) as { readonly exitCode: number }).exitCode);
     } else if (type === EXEC_FRAME.error) {
-      this.#fail(
+      this.#rejectExit(
         new DavitError(
           "engine_failed",
           `exec: ${(JSON.parse(new TextDecoder().decode(payload)) as { readonly message: string }).message}`,
@@ -117,8 +117,8 @@ class Output {
   }
 
   /** Rejects `exited`, unless an exit or error frame has already settled it. */
-  closed(reason: string): void {
-    this.#fail(
+  handleClose(reason: string): void {
+    this.#rejectExit(
       new DavitError("unavailable", `the connection ended before the command${reason === "" ? "" : `: ${reason}`}`, {
         wayOut: "the command may still run in the container",
       }),

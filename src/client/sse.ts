@@ -9,20 +9,20 @@ import { problemError } from "./transport.ts";
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };
 
 /** A stream counts as dead after three keep-alive intervals without data. */
-const SILENCE_MS = 45_000;
+const IDLE_TIMEOUT_MS = 45_000;
 /** Size limit for one event, which may hold the progress of a thousand tasks. */
 const MAX_EVENT_CHARS = 32 * 1024 * 1024;
 
 /** Buffers text and returns complete events. Does no I/O. */
 export class EventParser {
-  #rest = "";
+  #buffer = "";
 
   push(text: string): ServerEvent[] {
-    this.#rest += text;
-    if (this.#rest.length > MAX_EVENT_CHARS)
+    this.#buffer += text;
+    if (this.#buffer.length > MAX_EVENT_CHARS)
       throw new DavitError("too_large", "cannot read the events: one of them is too large");
-    const blocks = this.#rest.split("\n\n");
-    this.#rest = blocks.pop() ?? "";
+    const blocks = this.#buffer.split("\n\n");
+    this.#buffer = blocks.pop() ?? "";
     return blocks.flatMap(parseBlock);
   }
 }
@@ -50,11 +50,11 @@ export async function* readEvents(
 ): AsyncGenerator<ServerEvent> {
   const parser = new EventParser();
   message.setEncoding("utf8");
-  let silence = watch(message);
+  let idleTimer = startIdleTimer(message);
   try {
     for await (const chunk of message) {
-      clearTimeout(silence);
-      silence = watch(message);
+      clearTimeout(idleTimer);
+      idleTimer = startIdleTimer(message);
       for (const event of parser.push(String(chunk))) {
         if (event.event === "problem") throw problemError(event.data as Problem);
         yield event;
@@ -68,11 +68,11 @@ export async function* readEvents(
       cause: error,
     });
   } finally {
-    clearTimeout(silence);
+    clearTimeout(idleTimer);
     message.destroy();
   }
 }
 
-function watch(message: IncomingMessage): ReturnType<typeof setTimeout> {
-  return setTimeout(() => message.destroy(new Error(`silent for ${SILENCE_MS / 1_000} s`)), SILENCE_MS);
+function startIdleTimer(message: IncomingMessage): ReturnType<typeof setTimeout> {
+  return setTimeout(() => message.destroy(new Error(`silent for ${IDLE_TIMEOUT_MS / 1_000} s`)), IDLE_TIMEOUT_MS);
 }

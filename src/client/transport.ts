@@ -35,11 +35,11 @@ export type ClientOptions = {
 
 const CONNECT_TIMEOUT_MS = 10_000;
 /** Size limit for a buffered response. A list of thousands of tasks is a few MiB. */
-const MAX_ANSWER_BYTES = 64 * 1024 * 1024;
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 /** Size limit for a download, which is held in memory to be checked before it is written. */
 const MAX_DOWNLOAD_BYTES = 1024 * 1024 * 1024;
 
-export type Call = {
+export type ApiRequest = {
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   readonly path: string;
   readonly body?: unknown;
@@ -53,71 +53,71 @@ export type Call = {
 
 export type Transport = {
   /** Returns the parsed JSON response, or undefined for status 204. Rejects with DavitError. */
-  json(call: Call): Promise<unknown>;
+  json(call: ApiRequest): Promise<unknown>;
   /** Returns the whole response body. Rejects with DavitError. */
-  bytes(call: Call): Promise<Uint8Array>;
+  bytes(call: ApiRequest): Promise<Uint8Array>;
   /** Returns the response body as a stream. Rejects with DavitError unless the status is 2xx. */
-  stream(call: Call): Promise<IncomingMessage>;
+  stream(call: ApiRequest): Promise<IncomingMessage>;
   /** Upgrades the connection. Returns the socket and any bytes that arrived together with the headers. */
-  upgrade(call: Call): Promise<{ readonly socket: Duplex; readonly head: Uint8Array }>;
+  upgrade(call: ApiRequest): Promise<{ readonly socket: Duplex; readonly head: Uint8Array }>;
 };
 
 export function createTransport(target: ClientTarget, options: ClientOptions): Transport {
   const timeoutMs = options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS;
-  const send = async (call: Call): Promise<Answer> => {
-    checkNames(call.path);
+  const send = async (call: ApiRequest): Promise<RawResponse> => {
+    checkPathSegments(call.path);
     const payload = payloadOf(call);
     const dialled = target.kind === "dial" ? await dial(target, timeoutMs) : undefined;
-    return await exchange({ target, options, call, payload, timeoutMs: call.timeoutMs ?? timeoutMs, dialled });
+    return await sendRequest({ target, options, call, payload, timeoutMs: call.timeoutMs ?? timeoutMs, dialled });
   };
-  const response = async (call: Call): Promise<IncomingMessage> => {
-    const answer = await send(call);
-    if (answer.kind === "upgraded") {
-      answer.socket.destroy();
+  const fetchResponse = async (call: ApiRequest): Promise<IncomingMessage> => {
+    const result = await send(call);
+    if (result.kind === "upgraded") {
+      result.socket.destroy();
       throw new DavitError("internal", "the coordinator answered with an upgrade that was not asked for");
     }
-    const { statusCode = 0 } = answer.message;
-    if (statusCode >= 200 && statusCode < 300) return answer.message;
-    throw errorOf(statusCode, await readText(answer.message));
+    const { statusCode = 0 } = result.message;
+    if (statusCode >= 200 && statusCode < 300) return result.message;
+    throw errorOf(statusCode, await readText(result.message));
   };
   return {
     json: async (call) => {
-      const message = await response(call);
+      const message = await fetchResponse(call);
       const text = await readText(message);
       return message.statusCode === 204 || text === "" ? undefined : (JSON.parse(text) as unknown);
     },
-    bytes: async (call) => await readBytes(await response(call), MAX_DOWNLOAD_BYTES),
-    stream: response,
+    bytes: async (call) => await readBytes(await fetchResponse(call), MAX_DOWNLOAD_BYTES),
+    stream: fetchResponse,
     upgrade: async (call) => {
-      const answer = await send(call);
-      if (answer.kind === "upgraded") return answer;
-      throw errorOf(answer.message.statusCode ?? 0, await readText(answer.message));
+      const result = await send(call);
+      if (result.kind === "upgraded") return result;
+      throw errorOf(result.message.statusCode ?? 0, await readText(result.message));
     },
   };
 }
 
-type Answer =
+type RawResponse =
   | { readonly kind: "response"; readonly message: IncomingMessage }
   | { readonly kind: "upgraded"; readonly socket: Duplex; readonly head: Uint8Array };
 
-type Exchange = {
+type RequestContext = {
   readonly target: ClientTarget;
   readonly options: ClientOptions;
-  readonly call: Call;
+  readonly call: ApiRequest;
   readonly payload: Buffer | undefined;
   readonly timeoutMs: number;
   readonly dialled: Duplex | undefined;
 };
 
 /** Rejects path segments that are empty, "." or "..", because the server would resolve them to a different path. */
-function checkNames(path: string): void {
-  const [, , noun = "", ...names] = (path.split("?")[0] ?? "").split("/");
-  const name = names.find((one) => one === "" || one === "." || one === "..");
-  if (name !== undefined) throw new DavitError("not_found", `'${name}' is not a name of one of the ${noun}`);
+function checkPathSegments(path: string): void {
+  const [, , resource = "", ...names] = (path.split("?")[0] ?? "").split("/");
+  const name = names.find((segment) => segment === "" || segment === "." || segment === "..");
+  if (name !== undefined) throw new DavitError("not_found", `'${name}' is not a name of one of the ${resource}`);
 }
 
 /** Serialises the body and checks its size here: a server that stops reading in mid-request cannot return its error. */
-function payloadOf(call: Call): Buffer | undefined {
+function payloadOf(call: ApiRequest): Buffer | undefined {
   if (call.body === undefined) return undefined;
   const payload = Buffer.from(JSON.stringify(call.body));
   if (payload.length <= MAX_BODY_BYTES) return payload;
@@ -127,9 +127,9 @@ function payloadOf(call: Call): Buffer | undefined {
   );
 }
 
-function exchange({ target, options, call, payload, timeoutMs, dialled }: Exchange): Promise<Answer> {
-  return new Promise<Answer>((resolve, reject) => {
-    const sent = open(
+function sendRequest({ target, options, call, payload, timeoutMs, dialled }: RequestContext): Promise<RawResponse> {
+  return new Promise<RawResponse>((resolve, reject) => {
+    const request = open(
       target,
       { method: call.method, path: call.path, headers: headersOf(target, options, call, payload) },
       dialled,
@@ -139,34 +139,34 @@ function exchange({ target, options, call, payload, timeoutMs, dialled }: Exchan
       if (isDone) return;
       isDone = true;
       clearTimeout(timer);
-      sent.destroy();
+      request.destroy();
       dialled?.destroy();
       reject(error);
     };
-    const late = (): void => fail(unreachable(target, `no answer within ${timeoutMs / 1_000} s`, "timeout"));
+    const onTimeout = (): void => fail(unreachableError(target, `no answer within ${timeoutMs / 1_000} s`, "timeout"));
     // no timeout for archives: an upload may take hours
-    const timer = call.archive === undefined ? setTimeout(late, timeoutMs) : undefined;
-    const succeed = (answer: Answer): void => {
+    const timer = call.archive === undefined ? setTimeout(onTimeout, timeoutMs) : undefined;
+    const succeed = (result: RawResponse): void => {
       isDone = true;
       clearTimeout(timer);
-      resolve(answer);
+      resolve(result);
     };
-    call.signal?.addEventListener("abort", () => sent.destroy(), { once: true });
-    sent.on("response", (message) => {
+    call.signal?.addEventListener("abort", () => request.destroy(), { once: true });
+    request.on("response", (message) => {
       // later connection errors are reported to the reader of the body
       message.on("close", () => dialled?.destroy());
       succeed({ kind: "response", message });
     });
-    sent.on("upgrade", (_message, socket, head) => succeed({ kind: "upgraded", socket, head }));
-    sent.on("error", (error) =>
+    request.on("upgrade", (_message, socket, head) => succeed({ kind: "upgraded", socket, head }));
+    request.on("error", (error) =>
       fail(
         call.signal?.aborted === true
           ? new DavitError("unavailable", "stopped by the caller")
-          : unreachable(target, reasonOf(error), "unavailable"),
+          : unreachableError(target, reasonOf(error), "unavailable"),
       ),
     );
-    if (call.archive === undefined) return void sent.end(payload);
-    sendArchive(sent, call.archive, () => isDone).catch((error: unknown) =>
+    if (call.archive === undefined) return void request.end(payload);
+    sendArchive(request, call.archive, () => isDone).catch((error: unknown) =>
       fail(
         error instanceof DavitError
           ? error
@@ -178,24 +178,24 @@ function exchange({ target, options, call, payload, timeoutMs, dialled }: Exchan
 
 /** Streams the archive. Stops early if the response has already arrived, because that response contains the error. */
 async function sendArchive(
-  sent: ClientRequest,
+  request: ClientRequest,
   archive: AsyncIterable<Uint8Array>,
-  isAnswered: () => boolean,
+  hasResponse: () => boolean,
 ): Promise<void> {
-  for await (const piece of archive) {
-    if (isAnswered()) return;
-    if (!sent.write(piece)) await drained(sent);
+  for await (const chunk of archive) {
+    if (hasResponse()) return;
+    if (!request.write(chunk)) await waitForDrain(request);
   }
-  sent.end();
+  request.end();
 }
 
-function drained(sent: ClientRequest): Promise<void> {
+function waitForDrain(request: ClientRequest): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
-      for (const event of ["drain", "close", "response"]) sent.off(event, done);
+      for (const event of ["drain", "close", "response"]) request.off(event, done);
       resolve();
     };
-    for (const event of ["drain", "close", "response"]) sent.on(event, done);
+    for (const event of ["drain", "close", "response"]) request.on(event, done);
   });
 }
 
@@ -227,21 +227,21 @@ function open(target: ClientTarget, options: RequestOptions, dialled: Duplex | u
 
 async function dial(target: ClientTarget & { readonly kind: "dial" }, timeoutMs: number): Promise<Duplex> {
   let timer: ReturnType<typeof setTimeout> | undefined;
-  let isLate = false;
-  const late = new Promise<never>((_resolve, reject) => {
+  let hasTimedOut = false;
+  const timeout = new Promise<never>((_resolve, reject) => {
     timer = setTimeout(() => {
-      isLate = true;
-      reject(unreachable(target, `no connection within ${timeoutMs / 1_000} s`, "timeout"));
+      hasTimedOut = true;
+      reject(unreachableError(target, `no connection within ${timeoutMs / 1_000} s`, "timeout"));
     }, timeoutMs);
   });
   const dialled = target.dial();
   // close a stream that opens after the timeout
-  dialled.then((stream) => (isLate ? stream.destroy() : undefined)).catch(() => undefined);
+  dialled.then((stream) => (hasTimedOut ? stream.destroy() : undefined)).catch(() => undefined);
   try {
-    return await Promise.race([dialled, late]);
+    return await Promise.race([dialled, timeout]);
   } catch (error) {
     if (error instanceof DavitError) throw error;
-    throw unreachable(target, reasonOf(error), "unavailable");
+    throw unreachableError(target, reasonOf(error), "unavailable");
   } finally {
     clearTimeout(timer);
   }
@@ -250,7 +250,7 @@ async function dial(target: ClientTarget & { readonly kind: "dial" }, timeoutMs:
 function headersOf(
   target: ClientTarget,
   options: ClientOptions,
-  call: Call,
+  call: ApiRequest,
   payload: Buffer | undefined,
 ): Record<string, string> {
   const headers: Record<string, string> = {
@@ -271,7 +271,7 @@ function headersOf(
 }
 
 /** Returns the coordinator's address for error messages. */
-function placeOf(target: ClientTarget): string {
+function addressOf(target: ClientTarget): string {
   switch (target.kind) {
     case "socket":
       return target.socketPath;
@@ -282,19 +282,19 @@ function placeOf(target: ClientTarget): string {
   }
 }
 
-function unreachable(target: ClientTarget, reason: string, code: "unavailable" | "timeout"): DavitError {
-  const [, why = reason, wayOut] = REASONS.find(([text]) => reason.includes(text)) ?? [];
-  const usual =
+function unreachableError(target: ClientTarget, reason: string, code: "unavailable" | "timeout"): DavitError {
+  const [, explanation = reason, wayOut] = KNOWN_ERRORS.find(([text]) => reason.includes(text)) ?? [];
+  const defaultHint =
     target.kind === "url"
       ? "check the address, and that the coordinator runs there (davit up --listen)"
       : "start the coordinator: davit up, or systemctl start davit where it is a service; if it runs on another machine, set DAVIT_HOST";
-  return new DavitError(code, `the coordinator does not answer at ${placeOf(target)}: ${why}`, {
-    wayOut: wayOut ?? usual,
+  return new DavitError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
+    wayOut: wayOut ?? defaultHint,
   });
 }
 
 /** Known system errors: the text to match, a plain explanation, and an optional specific hint. */
-const REASONS: readonly (readonly [said: string, meaning: string, wayOut?: string])[] = [
+const KNOWN_ERRORS: readonly (readonly [said: string, meaning: string, wayOut?: string])[] = [
   ["ENOENT", "there is no socket"],
   ["ECONNREFUSED", "connection refused"],
   ["ENOTFOUND", "there is no host of this name"],
@@ -327,7 +327,7 @@ export function problemError(problem: Problem): DavitError {
 }
 
 async function readText(message: IncomingMessage): Promise<string> {
-  return (await readBytes(message, MAX_ANSWER_BYTES)).toString("utf8");
+  return (await readBytes(message, MAX_RESPONSE_BYTES)).toString("utf8");
 }
 
 async function readBytes(message: IncomingMessage, maxBytes: number): Promise<Buffer> {

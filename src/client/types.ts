@@ -1,6 +1,6 @@
 // Defines the interface of the API client. Types only.
 
-import type { Answer, Api, Input, JsonRoute } from "../contract/api.ts";
+import type { ResponseOf, Api, RouteInput, JsonRoute } from "../contract/api.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest, NodeView } from "../contract/nodes.ts";
 import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogMessage } from "../contract/tasks.ts";
@@ -18,19 +18,19 @@ export type IfMatch = { readonly ifMatch?: number };
 
 /** `input` is optional if the route has no required input. */
 type Arguments<R extends JsonRoute> =
-  Readonly<Record<never, never>> extends Input<R>
-    ? [input?: Input<R>, options?: IfMatch]
-    : [input: Input<R>, options?: IfMatch];
+  Readonly<Record<never, never>> extends RouteInput<R>
+    ? [input?: RouteInput<R>, options?: IfMatch]
+    : [input: RouteInput<R>, options?: IfMatch];
 
 /**
  * Calls an endpoint by its route: `client("GET /v1/services/{ref}", { ref: "shop_web" })`. A failed call rejects with
  * DavitError: the server's error, or `unavailable` or `timeout` if the server does not respond. `ref` may be a name, an
  * id or a unique id prefix.
  */
-export type Ask = <R extends JsonRoute>(route: R, ...rest: Arguments<R>) => Promise<Answer<R>>;
+export type CallRoute = <R extends JsonRoute>(route: R, ...rest: Arguments<R>) => Promise<ResponseOf<R>>;
 
 /** The API client. Endpoints that do not return a single JSON response have their own methods. */
-export interface DavitClient extends Ask {
+export interface DavitClient extends CallRoute {
   openapi(): Promise<Readonly<Record<string, unknown>>>;
   /** Downloads a tar.gz archive with all files that a coordinator needs to start. */
   backup(): Promise<Uint8Array>;
@@ -71,7 +71,7 @@ export interface DavitClient extends Ask {
   /** Yields the raw events of any streaming endpoint, so that the caller can forward them. */
   follow<R extends keyof Api & `GET ${string}`>(
     route: R,
-    input: Input<R>,
+    input: RouteInput<R>,
     signal?: AbortSignal,
   ): AsyncIterable<ServerEvent>;
   exec(ref: string, query: ExecQuery): Promise<ExecStream>;

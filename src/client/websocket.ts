@@ -72,22 +72,23 @@ export function openWebSocket(socket: Duplex, head: Uint8Array, events: WebSocke
 
 function encodeFrame(opcode: number, payload: Uint8Array): Uint8Array {
   const { length } = payload;
-  const extra = length < 126 ? 0 : length < 65_536 ? 2 : 8;
-  const bytes = new Uint8Array(2 + extra + 4 + length);
+  const extraLengthBytes = length < 126 ? 0 : length < 65_536 ? 2 : 8;
+  const bytes = new Uint8Array(2 + extraLengthBytes + 4 + length);
   const view = new DataView(bytes.buffer);
   bytes[0] = 0x80 | opcode;
-  bytes[1] = 0x80 | (extra === 0 ? length : extra === 2 ? 126 : 127);
-  if (extra === 2) view.setUint16(2, length);
-  if (extra === 8) view.setBigUint64(2, BigInt(length));
+  bytes[1] = 0x80 | (extraLengthBytes === 0 ? length : extraLengthBytes === 2 ? 126 : 127);
+  if (extraLengthBytes === 2) view.setUint16(2, length);
+  if (extraLengthBytes === 8) view.setBigUint64(2, BigInt(length));
   const mask = randomBytes(4);
-  bytes.set(mask, 2 + extra);
-  for (let at = 0; at < length; at++) bytes[6 + extra + at] = (payload[at] ?? 0) ^ (mask[at & 3] ?? 0);
+  bytes.set(mask, 2 + extraLengthBytes);
+  for (let index = 0; index < length; index++)
+    bytes[6 + extraLengthBytes + index] = (payload[index] ?? 0) ^ (mask[index & 3] ?? 0);
   return bytes;
 }
 
 class FrameDecoder {
   #pending: Uint8Array = new Uint8Array();
-  #message: Uint8Array[] = [];
+  #fragments: Uint8Array[] = [];
   readonly #receive: (opcode: number, payload: Uint8Array) => void;
 
   constructor(receive: (opcode: number, payload: Uint8Array) => void) {
@@ -96,25 +97,26 @@ class FrameDecoder {
 
   push(chunk: Uint8Array): void {
     this.#pending = Buffer.concat([this.#pending, chunk]);
-    while (this.#take()) {
+    while (this.#decodeFrame()) {
       // decode until no complete frame is left
     }
   }
 
-  #take(): boolean {
+  #decodeFrame(): boolean {
     const bytes = this.#pending;
     if (bytes.length < 2) return false;
     const [first = 0, second = 0] = bytes;
-    const short = second & 0x7f;
-    const extra = short === 126 ? 2 : short === 127 ? 8 : 0;
-    if (bytes.length < 2 + extra) return false;
+    const shortLength = second & 0x7f;
+    const extraLengthBytes = shortLength === 126 ? 2 : shortLength === 127 ? 8 : 0;
+    if (bytes.length < 2 + extraLengthBytes) return false;
     const view = new DataView(bytes.buffer, bytes.byteOffset);
-    const length = extra === 0 ? short : extra === 2 ? view.getUint16(2) : Number(view.getBigUint64(2));
+    const length =
+      extraLengthBytes === 0 ? shortLength : extraLengthBytes === 2 ? view.getUint16(2) : Number(view.getBigUint64(2));
     if (length > MAX_MESSAGE_BYTES) throw new Error(`a message of ${length} bytes is too large`);
-    const from = 2 + extra;
-    if (bytes.length < from + length) return false;
-    const payload = bytes.slice(from, from + length);
-    this.#pending = bytes.subarray(from + length);
+    const payloadStart = 2 + extraLengthBytes;
+    if (bytes.length < payloadStart + length) return false;
+    const payload = bytes.slice(payloadStart, payloadStart + length);
+    this.#pending = bytes.subarray(payloadStart + length);
     this.#deliver((first & 0x80) !== 0, first & 0x0f, payload);
     return true;
   }
@@ -125,10 +127,10 @@ class FrameDecoder {
       this.#receive(opcode, payload);
       return;
     }
-    this.#message.push(payload);
+    this.#fragments.push(payload);
     if (!isFinal) return;
-    const whole = this.#message.length === 1 ? payload : Buffer.concat(this.#message);
-    this.#message = [];
-    this.#receive(OPCODE.binary, whole);
+    const message = this.#fragments.length === 1 ? payload : Buffer.concat(this.#fragments);
+    this.#fragments = [];
+    this.#receive(OPCODE.binary, message);
   }
 }

@@ -2,7 +2,7 @@
 // shared YAML anchor once, and names the unset variables behind a bad value. Pure.
 
 import type { VariableTrail } from "./tree/interpolate.ts";
-import { placeKey, type Problem, renderProblem, sortProblems } from "./tree/node.ts";
+import { locationKey, type Problem, renderProblem, sortProblems } from "./tree/node.ts";
 
 /** The maximum number of problems (or warnings) that are listed individually. */
 const MAX_PROBLEMS = 500;
@@ -10,14 +10,14 @@ const MAX_PROBLEMS = 500;
 /** Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. */
 export function reportedProblems(problems: readonly Problem[], trail: VariableTrail): readonly Problem[] {
   const reported = problems
-    .filter((problem) => !isConsequence(problem, trail))
-    .map((problem) => withSpace(withUnset(problem, trail), trail));
+    .filter((problem) => !isFollowUpError(problem, trail))
+    .map((problem) => withUnicodeSpace(withUnsetVariables(problem, trail), trail));
   return reportedWarnings(reported);
 }
 
 /** Returns the warnings to display: sorted and limited to MAX_PROBLEMS. */
 export function reportedWarnings(warnings: readonly Problem[]): readonly Problem[] {
-  return bounded(sortProblems(shared(warnings)));
+  return truncate(sortProblems(mergeAnchorDuplicates(warnings)));
 }
 
 /** Formats warnings as lines. Warnings with the same message become one line, which shows the first location. */
@@ -25,17 +25,17 @@ export function renderWarnings(warnings: readonly Problem[]): readonly string[] 
   return [...Map.groupBy(warnings, ({ message }) => message).values()].flatMap((group) => {
     const [first] = group;
     if (first === undefined) return [];
-    const others = group.length - 1;
-    return `${renderProblem(first)}${others === 0 ? "" : ` (and ${others} more of the same)`}`;
+    const otherCount = group.length - 1;
+    return `${renderProblem(first)}${otherCount === 0 ? "" : ` (and ${otherCount} more of the same)`}`;
   });
 }
 
 /** A value whose interpolation failed becomes empty. Further problems with that value are only follow-up errors. */
-function isConsequence(problem: Problem, { unfilled }: VariableTrail): boolean {
+function isFollowUpError(problem: Problem, { unfilled }: VariableTrail): boolean {
   if (unfilled.size === 0 || unfilled.has(problem)) return false;
-  const place = placeKey(problem.at);
+  const location = locationKey(problem.at);
   for (const { at, path } of unfilled)
-    if (placeKey(at) === place || path === problem.path || parentOf(path) === problem.path) return true;
+    if (locationKey(at) === location || path === problem.path || parentOf(path) === problem.path) return true;
   return false;
 }
 
@@ -43,14 +43,14 @@ function parentOf(path: string): string {
   return path.replace(/(\.[^.[]*|\[\d+\])$/, "");
 }
 
-function withUnset(problem: Problem, { unset, unfilled }: VariableTrail): Problem {
-  const names = unset.get(placeKey(problem.at));
+function withUnsetVariables(problem: Problem, { unset, unfilled }: VariableTrail): Problem {
+  const names = unset.get(locationKey(problem.at));
   if (names === undefined || unfilled.has(problem)) return problem;
   return { ...problem, message: `${problem.message} (${names.join(", ")} ${names.length > 1 ? "are" : "is"} not set)` };
 }
 
 /** If the line contains a Unicode space that looks like a normal one, names that space. It is the usual cause. */
-function withSpace(problem: Problem, { spaces }: VariableTrail): Problem {
+function withUnicodeSpace(problem: Problem, { spaces }: VariableTrail): Problem {
   const cause = spaces.get(problem.at.file)?.get(problem.at.line);
   return cause === undefined ? problem : { ...problem, message: `${cause} (${problem.message})` };
 }
@@ -59,21 +59,21 @@ function withSpace(problem: Problem, { spaces }: VariableTrail): Problem {
  * Merges equal problems from several uses of one YAML anchor. Prefers the path of a use to the path of the x- field
  * that defines the anchor.
  */
-function shared(problems: readonly Problem[]): readonly Problem[] {
-  const groups = Map.groupBy(problems, ({ at, message }) => `${placeKey(at)} ${message}`);
+function mergeAnchorDuplicates(problems: readonly Problem[]): readonly Problem[] {
+  const groups = Map.groupBy(problems, ({ at, message }) => `${locationKey(at)} ${message}`);
   return [...groups.values()].flatMap((group) => {
-    const used = group.filter(({ path }) => !path.startsWith("x-"));
-    const [first] = sortProblems(used.length > 0 ? used : group);
-    const others = new Set(used.map(({ path }) => path)).size - 1;
-    if (first === undefined || others < 1) return first ?? [];
-    return { ...first, message: `${first.message} (and at ${others} more, through an anchor)` };
+    const uses = group.filter(({ path }) => !path.startsWith("x-"));
+    const [first] = sortProblems(uses.length > 0 ? uses : group);
+    const otherCount = new Set(uses.map(({ path }) => path)).size - 1;
+    if (first === undefined || otherCount < 1) return first ?? [];
+    return { ...first, message: `${first.message} (and at ${otherCount} more, through an anchor)` };
   });
 }
 
 /** Cuts the list at MAX_PROBLEMS, because a broken file can have thousands of problems. */
-function bounded(problems: readonly Problem[]): readonly Problem[] {
-  const next = problems[MAX_PROBLEMS];
-  if (next === undefined) return problems;
+function truncate(problems: readonly Problem[]): readonly Problem[] {
+  const firstOmitted = problems[MAX_PROBLEMS];
+  if (firstOmitted === undefined) return problems;
   const message = `and ${problems.length - MAX_PROBLEMS} more, from here on`;
-  return [...problems.slice(0, MAX_PROBLEMS), { at: next.at, path: "", message }];
+  return [...problems.slice(0, MAX_PROBLEMS), { at: firstOmitted.at, path: "", message }];
 }

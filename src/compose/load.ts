@@ -3,7 +3,7 @@
 
 import { posix } from "node:path";
 import { MAX_SERVICES } from "../core/commands/check-spec.ts";
-import type { NextTick } from "../core/model/job.ts";
+import type { NextRunTime } from "../core/model/job.ts";
 import type { NetworkSpec, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import { KNOWN_KEYS } from "./keys/table.ts";
@@ -17,16 +17,16 @@ import { readDependencies, withDependencies } from "./spec/dependencies.ts";
 import { MAX_ENV_CHARS } from "./spec/env-files.ts";
 import { writableSources } from "./spec/mounts.ts";
 import { readNetworks } from "./spec/networks.ts";
-import { warnOfOneShots } from "./spec/one-shot.ts";
-import { named, Reader } from "./spec/reader.ts";
+import { warnAboutOneShots } from "./spec/one-shot.ts";
+import { namedEntries, Reader } from "./spec/reader.ts";
 import { readService, type ServiceContext } from "./spec/service.ts";
 import { UnnamedVolumes } from "./spec/unnamed-volumes.ts";
 import { readVolumes } from "./spec/volumes.ts";
 import { Assembler, type Project, type SourceFile } from "./tree/assemble.ts";
 import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
-import { Growth, interpolateText, type Variables, type VariableTrail } from "./tree/interpolate.ts";
-import { type ComposeNode, get, type MapNode, type Place, type Problem, written } from "./tree/node.ts";
+import { SizeBudget, interpolateText, type Variables, type VariableTrail } from "./tree/interpolate.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, type Problem, written } from "./tree/node.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
@@ -43,7 +43,7 @@ export type LoadInput = {
   readonly read: ReadFile;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
   /**
    * Checks whether a local folder, given relative to the project directory, already has a volume. If absent, no folder
    * has one.
@@ -53,7 +53,7 @@ export type LoadInput = {
   readonly bundle?: FindBundle;
 };
 
-export type Loaded = {
+export type LoadResult = {
   /** Absent when there are problems. */
   readonly stack?: StackSpec;
   /** The images to build. Absent when there are problems. */
@@ -67,36 +67,36 @@ export type Loaded = {
 };
 
 /** Never throws because of file contents: errors are returned as problems. */
-export function loadStack(input: LoadInput): Loaded {
+export function loadStack(input: LoadInput): LoadResult {
   const reader = new Reader(KNOWN_KEYS);
   const trail: VariableTrail = { unset: new Map(), unfilled: new Set(), spaces: new Map() };
-  const assembler = assemblerOf(reader, input, trail);
+  const assembler = createAssembler(reader, input, trail);
   const name = readName(reader, input, assembler);
   const project = projectOf(input, name);
   const merged = assembler.assemble(input.files, project);
   if (merged === undefined && reader.problems.length === 0)
-    reader.problem(startOf(input), "", "the file is empty: it needs services:");
+    reader.problem(firstFileStart(input), "", "the file is empty: it needs services:");
   if (merged === undefined || reader.problems.some((problem) => !trail.unfilled.has(problem)))
-    return finish(reader, trail, merged, undefined);
+    return toResult(reader, trail, merged, undefined);
   if (merged.entries.has("apiVersion") && merged.entries.has("kind") && !merged.entries.has("services")) {
     reader.problem(merged.at, "", "is a Kubernetes manifest: davit deploys Compose files, which have services:");
-    return finish(reader, trail, merged, undefined);
+    return toResult(reader, trail, merged, undefined);
   }
-  if (isFirstVersion(merged)) {
+  if (isVersion1Format(merged)) {
     reader.problem(
       merged.at,
       "",
       "is in the format of Compose version 1: add services: as the first line, and indent the rest below it",
     );
-    return finish(reader, trail, merged, undefined);
+    return toResult(reader, trail, merged, undefined);
   }
-  const chosen = chosenServices(reader, input, merged);
+  const active = activeServices(reader, input, merged);
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, read: input.read }, merged, name);
-  const stack = readStack(reader, input, project, merged, name, chosen, secrets);
-  const builds = chosen.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
+  const stack = readStack(reader, input, project, merged, name, active, secrets);
+  const builds = active.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
   return {
-    ...finish(reader, trail, merged, stack),
+    ...toResult(reader, trail, merged, stack),
     ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.used }),
   };
 }
@@ -107,16 +107,16 @@ function readStack(
   project: Project,
   merged: MapNode,
   name: string,
-  chosen: readonly (readonly [string, MapNode])[],
+  active: readonly (readonly [string, MapNode])[],
   secrets: Secrets,
 ): StackSpec {
-  reader.keys(merged, "", "");
+  reader.checkKeys(merged, "", "");
   reader.section(get(merged, "x-davit"), "x-davit", "x-davit");
   const environment = project.variables.values;
   const { read, hash, directory, hasVolume } = input;
-  const volumes = readVolumes({ reader, nextTick: input.nextTick }, merged, name);
+  const volumes = readVolumes({ reader, nextRunTime: input.nextRunTime }, merged, name);
   const declared = [...volumes.values()];
-  const networks = readNetworks(reader, merged, name, chosen);
+  const networks = readNetworks(reader, merged, name, active);
   const files = { reader, read, hash, directory, environment };
   const configs = new Configs(files, merged);
   const names = new Set(declared.map(({ spec }) => spec.name));
@@ -124,7 +124,7 @@ function readStack(
   const localInput = { ...files, home: environment["HOME"], stack: name, configs, names, hasVolume };
   const localMounts = new LocalMounts(localInput, writable);
   const unnamedVolumes = new UnnamedVolumes({ reader, stack: name, hash, names });
-  const all = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
+  const allServices = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
   const envChars = { left: MAX_ENV_CHARS };
   const context: ServiceContext = {
     ...files,
@@ -135,21 +135,21 @@ function readStack(
     localMounts,
     unnamedVolumes,
     envChars,
-    nextTick: input.nextTick,
+    nextRunTime: input.nextRunTime,
     volumes,
     networkName: (network) => networks.get(network)?.name,
     networkKeys: () => networks.keys(),
-    serviceName: (service) => (all.has(service) ? `${name}_${service}` : service),
+    serviceName: (service) => (allServices.has(service) ? `${name}_${service}` : service),
   };
-  const specs = chosen.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
-  const links = readLinks(reader, chosen, all);
-  const services = withDependencies(specs, chosen, readDependencies(reader, chosen, all, links), links);
-  if (reader.problems.length === 0) warnOfOneShots(reader, chosen, services);
-  const others = declared.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
+  const specs = active.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
+  const links = readLinks(reader, active, allServices);
+  const services = withDependencies(specs, active, readDependencies(reader, active, allServices, links), links);
+  if (reader.problems.length === 0) warnAboutOneShots(reader, active, services);
+  const nonFolderVolumes = declared.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   return {
     name,
-    services: withFunctions({ ...context, bundle: input.bundle }, services, chosen),
-    volumes: [...others, ...localMounts.volumes, ...unnamedVolumes.volumes],
+    services: withFunctions({ ...context, bundle: input.bundle }, services, active),
+    volumes: [...nonFolderVolumes, ...localMounts.volumes, ...unnamedVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.used.length === 0 ? {} : { configs: configs.used }),
   };
@@ -166,19 +166,19 @@ function neededNetworks(
 }
 
 /** Detects Compose file format 1, which has the services at the top level. */
-function isFirstVersion(merged: MapNode): boolean {
-  const entries = named(merged).map(([, { node }]) => node);
+function isVersion1Format(merged: MapNode): boolean {
+  const entries = namedEntries(merged).map(([, { node }]) => node);
   const isService = (node: ComposeNode): boolean =>
     node.kind === "map" && (node.entries.has("image") || node.entries.has("build"));
   return entries.length > 0 && !merged.entries.has("services") && entries.every(isService);
 }
 
-function finish(
+function toResult(
   reader: Reader,
   trail: VariableTrail,
   merged: MapNode | undefined,
   stack: StackSpec | undefined,
-): Loaded {
+): LoadResult {
   return {
     problems: reportedProblems(reader.problems, trail),
     warnings: reportedWarnings(reader.warnings),
@@ -198,14 +198,14 @@ function projectOf({ directory, variables }: LoadInput, name: string): Project {
   };
 }
 
-function assemblerOf(reader: Reader, { files, directory, read }: LoadInput, trail: VariableTrail): Assembler {
-  const shown = posix.dirname(files[0]?.name ?? "");
-  const nameOf = (path: string): string => posix.join(shown, posix.relative(directory, path));
-  const to = { problems: reader.problems, warnings: reader.warnings, growth: new Growth(), trail };
-  return new Assembler(KNOWN_KEYS, read, nameOf, to);
+function createAssembler(reader: Reader, { files, directory, read }: LoadInput, trail: VariableTrail): Assembler {
+  const displayDirectory = posix.dirname(files[0]?.name ?? "");
+  const nameOf = (path: string): string => posix.join(displayDirectory, posix.relative(directory, path));
+  const diagnostics = { problems: reader.problems, warnings: reader.warnings, growth: new SizeBudget(), trail };
+  return new Assembler(KNOWN_KEYS, read, nameOf, diagnostics);
 }
 
-function startOf({ files }: LoadInput): Place {
+function firstFileStart({ files }: LoadInput): SourceLocation {
   return { file: files[0]?.name ?? "compose.yaml", line: 1, column: 1 };
 }
 
@@ -214,30 +214,31 @@ function startOf({ files }: LoadInput): Place {
  * file, the directory name.
  */
 function readName(reader: Reader, input: LoadInput, assembler: Assembler): string {
-  const { name: given, files, directory, variables } = input;
-  const chosen = given ?? variables.values["COMPOSE_PROJECT_NAME"] ?? "";
+  const { name: flagName, files, directory, variables } = input;
+  const explicitName = flagName ?? variables.values["COMPOSE_PROJECT_NAME"] ?? "";
   const nodes = files.map((file) => written(get(assembler.parsed(file), "name")));
-  const node = chosen === "" ? nodes.findLast((found) => found?.kind === "scalar") : undefined;
+  const node = explicitName === "" ? nodes.findLast((candidate) => candidate?.kind === "scalar") : undefined;
   // Like Docker Compose, sanitize a directory name but not an explicit name.
   const fallback = posix
     .basename(directory)
     .toLowerCase()
     .replaceAll(/[^a-z0-9_-]/g, "")
     .replace(/^[_-]+/, "");
-  const name = chosen === "" ? (filledName(node, variables) ?? fallback) : chosen;
+  const name = explicitName === "" ? (interpolatedName(node, variables) ?? fallback) : explicitName;
   if (isStackName(name)) return name;
-  const from = given !== undefined ? " of --name" : chosen !== "" ? " of COMPOSE_PROJECT_NAME" : "";
-  const where = node === undefined && chosen === "" ? `, from the directory ${posix.basename(directory)},` : from;
+  const source = flagName !== undefined ? " of --name" : explicitName !== "" ? " of COMPOSE_PROJECT_NAME" : "";
+  const sourceText =
+    node === undefined && explicitName === "" ? `, from the directory ${posix.basename(directory)},` : source;
   reader.problem(
-    node?.at ?? startOf(input),
+    node?.at ?? firstFileStart(input),
     node === undefined ? "" : "name",
-    `'${name}'${where} is not a valid stack name: ${STACK_NAME_RULE}, and set it with --name`,
+    `'${name}'${sourceText} is not a valid stack name: ${STACK_NAME_RULE}, and set it with --name`,
   );
   return "stack";
 }
 
 /** Returns undefined if interpolation fails. That error is reported later, with the other problems of the file. */
-function filledName(node: ComposeNode | undefined, { values }: Variables): string | undefined {
+function interpolatedName(node: ComposeNode | undefined, { values }: Variables): string | undefined {
   if (node?.kind !== "scalar") return undefined;
   try {
     return interpolateText(node.text, values).text;
@@ -248,13 +249,17 @@ function filledName(node: ComposeNode | undefined, { values }: Variables): strin
 
 /** Warns about a profile that no service has. It is probably a typo, so the intended services would be missing. */
 function checkProfiles(reader: Reader, input: LoadInput, services: MapNode): void {
-  const known = new Set([...services.entries.values()].flatMap(({ node }) => profilesOf(node)));
+  const knownProfiles = new Set([...services.entries.values()].flatMap(({ node }) => profilesOf(node)));
   for (const profile of input.profiles)
-    if (profile !== "*" && !known.has(profile))
-      reader.warning(startOf(input), "", `no service has the profile '${profile}'${reader.near(profile, known)}`);
+    if (profile !== "*" && !knownProfiles.has(profile))
+      reader.warning(
+        firstFileStart(input),
+        "",
+        `no service has the profile '${profile}'${reader.near(profile, knownProfiles)}`,
+      );
 }
 
-function chosenServices(reader: Reader, input: LoadInput, merged: MapNode): readonly (readonly [string, MapNode])[] {
+function activeServices(reader: Reader, input: LoadInput, merged: MapNode): readonly (readonly [string, MapNode])[] {
   const services = reader.map(get(merged, "services"), "services");
   if (services === undefined || services.entries.size === 0) {
     reader.problem(merged.at, "services", "there are no services");
@@ -265,7 +270,7 @@ function chosenServices(reader: Reader, input: LoadInput, merged: MapNode): read
     return [];
   }
   checkProfiles(reader, input, services);
-  return named(services).flatMap(([key, { keyAt, node }]) => {
+  return namedEntries(services).flatMap(([key, { keyAt, node }]) => {
     const path = `services.${key}`;
     if (!/^[a-zA-Z0-9][a-zA-Z0-9._-]*$/.test(key))
       return reader.problem(keyAt, path, "is not a valid service name: use letters, digits, dots, - and _") ?? [];
@@ -273,10 +278,10 @@ function chosenServices(reader: Reader, input: LoadInput, merged: MapNode): read
     if (map === undefined)
       return written(node) === undefined ? (reader.problem(keyAt, path, "is empty: it needs an image") ?? []) : [];
     const profiles = reader.texts(get(map, "profiles"), `${path}.profiles`);
-    const isChosen =
+    const isActive =
       profiles.length === 0 ||
       profiles.some((profile) => input.profiles.includes(profile)) ||
       input.profiles.includes("*");
-    return isChosen ? [[key, map] as const] : [];
+    return isActive ? [[key, map] as const] : [];
   });
 }

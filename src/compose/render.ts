@@ -7,34 +7,34 @@ import {
   get,
   type MapNode,
   type Origin,
-  type Place,
+  type SourceLocation,
   textNode,
   withEntry,
   written,
 } from "./tree/node.ts";
 
-const MAX_WRITTEN = 60;
+const MAX_SOURCE_CHARS = 60;
 /** Quotes strings that YAML 1.1 parsers would read as a date, a number or a boolean: 2024-01-01, 22:22, off. */
-const COMPATIBLE = { compat: "yaml-1.1" } as const;
+const YAML_1_1_COMPAT = { compat: "yaml-1.1" } as const;
 
 /** Renders a merged file as YAML. The stack name `name` is added if the file has none. */
 export function renderCompose(merged: MapNode, name: string): string {
-  const settings = { ...COMPATIBLE, lineWidth: 0, aliasDuplicateObjects: false };
-  return printable(stringify(plain(withName(merged, name)), settings));
+  const settings = { ...YAML_1_1_COMPAT, lineWidth: 0, aliasDuplicateObjects: false };
+  return escapeControlCharacters(stringify(toPlainValue(withName(merged, name)), settings));
 }
 
 /** Like `renderCompose`, with a comment after each value: "compose.yaml:4 ${TAG:-v1} (TAG from .env)". */
 export function renderExplained(merged: MapNode, name: string): string {
-  const document = new Document(undefined, COMPATIBLE);
-  document.contents = commented(withName(merged, name)) as typeof document.contents;
-  return printable(document.toString({ lineWidth: 0 }));
+  const document = new Document(undefined, YAML_1_1_COMPAT);
+  document.contents = toCommentedNode(withName(merged, name)) as typeof document.contents;
+  return escapeControlCharacters(document.toString({ lineWidth: 0 }));
 }
 
 /**
  * Escapes control characters, which a terminal could interpret. They only occur in double-quoted strings, where \u
  * escapes are valid.
  */
-function printable(yaml: string): string {
+function escapeControlCharacters(yaml: string): string {
   return yaml.replaceAll(
     /[\u007f-\u009f]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
@@ -45,14 +45,14 @@ function withName(merged: MapNode, name: string): MapNode {
   return written(get(merged, "name")) === undefined ? withEntry(merged, "name", textNode(name, merged.at)) : merged;
 }
 
-function plain(node: ComposeNode): unknown {
+function toPlainValue(node: ComposeNode): unknown {
   switch (node.kind) {
     case "scalar":
-      return valueOf(node.value, node.text);
+      return toYamlScalar(node.value, node.text);
     case "list":
-      return node.items.map(plain);
+      return node.items.map(toPlainValue);
     case "map":
-      return Object.fromEntries([...node.entries].map(([key, { node: value }]) => [key, plain(value)]));
+      return Object.fromEntries([...node.entries].map(([key, { node: value }]) => [key, toPlainValue(value)]));
   }
 }
 
@@ -60,40 +60,40 @@ function plain(node: ComposeNode): unknown {
  * Doubles each dollar sign so that reloading does not interpolate it. Numbers such as 1.10 and 012 become strings to
  * keep their spelling.
  */
-function valueOf(value: string | number | boolean | null, text: string): string | number | boolean | null {
+function toYamlScalar(value: string | number | boolean | null, text: string): string | number | boolean | null {
   if (typeof value === "string") return value.replaceAll("$", "$$$$");
   return value === null || String(value) === text ? value : text;
 }
 
-function commented(node: ComposeNode): Node {
+function toCommentedNode(node: ComposeNode): Node {
   switch (node.kind) {
     case "scalar": {
-      const scalar = new Scalar(valueOf(node.value, node.text));
-      scalar.comment = ` ${explain(node.at, node.origin)}`;
+      const scalar = new Scalar(toYamlScalar(node.value, node.text));
+      scalar.comment = ` ${describeOrigin(node.at, node.origin)}`;
       return scalar;
     }
     case "list": {
       const list = new YAMLSeq();
-      list.items = node.items.map(commented);
-      if (list.items.length === 0) list.comment = ` ${explain(node.at)}`;
+      list.items = node.items.map(toCommentedNode);
+      if (list.items.length === 0) list.comment = ` ${describeOrigin(node.at)}`;
       return list;
     }
     case "map": {
       const map = new YAMLMap();
-      for (const [key, entry] of node.entries) map.items.push(new Pair(new Scalar(key), commented(entry.node)));
-      if (map.items.length === 0) map.comment = ` ${explain(node.at)}`;
+      for (const [key, entry] of node.entries) map.items.push(new Pair(new Scalar(key), toCommentedNode(entry.node)));
+      if (map.items.length === 0) map.comment = ` ${describeOrigin(node.at)}`;
       return map;
     }
   }
 }
 
-function explain(at: Place, origin?: Origin): string {
-  const place = `${at.file}:${at.line}`;
-  if (origin === undefined) return place;
+function describeOrigin(at: SourceLocation, origin?: Origin): string {
+  const location = `${at.file}:${at.line}`;
+  if (origin === undefined) return location;
   const text = origin.written.replaceAll(/\s+/g, " ");
-  const shown = text.length > MAX_WRITTEN ? `${text.slice(0, MAX_WRITTEN)}…` : text;
+  const truncated = text.length > MAX_SOURCE_CHARS ? `${text.slice(0, MAX_SOURCE_CHARS)}…` : text;
   const variables = Object.entries(origin.variables).map(
     ([name, from]) => `${name} ${from === "not set" ? from : `from ${from}`}`,
   );
-  return `${place} ${shown}${variables.length === 0 ? "" : ` (${variables.join(", ")})`}`;
+  return `${location} ${truncated}${variables.length === 0 ? "" : ` (${variables.join(", ")})`}`;
 }

@@ -1,28 +1,28 @@
 // Defines the API schemas and endpoints for user tokens and registry logins.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
 import { endpoint } from "./endpoint.ts";
-import { short } from "./fields.ts";
-import type { Of } from "./of.ts";
+import { shortText } from "./fields.ts";
+import type { Infer } from "./of.ts";
 
 const tokenFields = {
   id: text,
   name: text,
   role: z.enum(["admin", "deployer", "viewer"]),
   stack: optional(text),
-  createdAt: time,
-  expiresAt: time,
-  revokedAt: optional(time),
-  lastUsedAt: optional(time),
-  index: whole,
+  createdAt: timestamp,
+  expiresAt: timestamp,
+  revokedAt: optional(timestamp),
+  lastUsedAt: optional(timestamp),
+  index: integer,
 };
 
 const tokenSchema = z.object(tokenFields).openapi("Token");
-export type TokenView = Of<typeof tokenSchema>;
+export type TokenView = Infer<typeof tokenSchema>;
 
 const tokenCreatedSchema = z.object({ ...tokenFields, token: text }).openapi("TokenCreated");
-export type TokenCreated = Of<typeof tokenCreatedSchema>;
+export type TokenCreated = Infer<typeof tokenCreatedSchema>;
 
 const tokenRequestSchema = z
   .strictObject({
@@ -34,15 +34,15 @@ const tokenRequestSchema = z
     expiresInSeconds: optional(z.number()),
   })
   .openapi("TokenRequest");
-export type TokenRequest = Of<typeof tokenRequestSchema>;
+export type TokenRequest = Infer<typeof tokenRequestSchema>;
 
-const registrySchema = z.object({ host: text, username: text, index: whole }).openapi("Registry");
-export type RegistryView = Of<typeof registrySchema>;
+const registrySchema = z.object({ host: text, username: text, index: integer }).openapi("Registry");
+export type RegistryView = Infer<typeof registrySchema>;
 
 const registryRequestSchema = z
-  .strictObject({ username: short, password: z.string().min(1).max(65_536) })
+  .strictObject({ username: shortText, password: z.string().min(1).max(65_536) })
   .openapi("RegistryRequest");
-export type RegistryRequest = Of<typeof registryRequestSchema>;
+export type RegistryRequest = Infer<typeof registryRequestSchema>;
 
 export const listTokens = endpoint("GET /v1/tokens", {
   summary: "Lists the tokens, with their last use",

@@ -4,7 +4,7 @@
 import { z } from "@hono/zod-openapi";
 
 export const text = z.string();
-export const whole = z.int();
+export const integer = z.int();
 /** ISO 8601, in UTC. */
-export const time = z.iso.datetime();
+export const timestamp = z.iso.datetime();
 export const optional = z.exactOptional;

@@ -8,7 +8,7 @@ import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
 import * as nodes from "./nodes.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 import * as rollouts from "./rollouts.ts";
 import * as secrets from "./secrets.ts";
 import * as services from "./services.ts";
@@ -54,7 +54,7 @@ export type Api = {
 /** The routes that respond with JSON. */
 export type JsonRoute = { [R in keyof Api]: Api[R]["sends"] extends undefined ? R : never }[keyof Api];
 /** The input of a route: its path and query parameters in one object, and its body. */
-export type Input<R extends keyof Api> = ParamsOf<R> & QueryOf<Of<Api[R]["query"]>> & BodyOf<Api[R]["body"]>;
+export type RouteInput<R extends keyof Api> = ParamsOf<R> & QueryOf<Infer<Api[R]["query"]>> & BodyOf<Api[R]["body"]>;
 type QueryOf<Query> = string extends keyof Query ? unknown : Query;
-type BodyOf<Body> = Body extends z.ZodType ? { readonly body: Of<Body> } : unknown;
-export type Answer<R extends keyof Api> = Of<Api[R]["answer"]>;
+type BodyOf<Body> = Body extends z.ZodType ? { readonly body: Infer<Body> } : unknown;
+export type ResponseOf<R extends keyof Api> = Infer<Api[R]["answer"]>;

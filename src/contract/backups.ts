@@ -1,10 +1,10 @@
 // Defines the API schemas and endpoints for volume backups.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
 import { endpoint } from "./endpoint.ts";
-import { short } from "./fields.ts";
-import type { Of } from "./of.ts";
+import { shortText } from "./fields.ts";
+import type { Infer } from "./of.ts";
 
 export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 
@@ -13,19 +13,19 @@ export const volumeBackupSchema = z
     /** The repository that stores the backups. Absent if none is set yet. */
     repository: optional(text),
     /** The last backup: its time, its id (`snapshot`) and its size (`bytes`). Absent if there is none. */
-    lastAt: optional(time),
+    lastAt: optional(timestamp),
     snapshot: optional(text),
-    bytes: optional(whole),
+    bytes: optional(integer),
     /** When the next backup is due. Absent without a schedule. */
-    nextAt: optional(time),
+    nextAt: optional(timestamp),
     /** When a test restore last succeeded. Absent if none has. */
-    verifiedAt: optional(time),
+    verifiedAt: optional(timestamp),
     /** The operation that is running or waiting, if any. */
     run: optional(
       z.object({
         id: text,
         kind: backupOperationSchema,
-        since: time,
+        since: timestamp,
         /** Set if the operation has been waiting for more than an hour. */
         isOverdue: optional(z.literal(true)),
         /** Why the operation last had to wait, or why its last attempt failed. */
@@ -33,29 +33,31 @@ export const volumeBackupSchema = z
       }),
     ),
     /** The kinds of operation whose last run failed. Absent if there are none. */
-    failures: optional(z.array(z.object({ kind: backupOperationSchema, at: time, message: text }))),
+    failures: optional(z.array(z.object({ kind: backupOperationSchema, at: timestamp, message: text }))),
   })
   .openapi("VolumeBackup");
 /** The backup status of a volume in API responses. */
-export type VolumeBackupView = Of<typeof volumeBackupSchema>;
+export type VolumeBackupView = Infer<typeof volumeBackupSchema>;
 
 const snapshotSchema = z
   .object({
     id: text,
-    at: time,
+    at: timestamp,
     /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
   })
   .openapi("VolumeSnapshot");
-export type SnapshotView = Of<typeof snapshotSchema>;
+export type SnapshotView = Infer<typeof snapshotSchema>;
 
-const onNode = z.exactOptional(short.openapi({ description: "the node that reads them; default: the volume's own" }));
+const readerNodeParameter = z.exactOptional(
+  shortText.openapi({ description: "the node that reads them; default: the volume's own" }),
+);
 
 export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
   summary: "Backs up a volume now. The answer comes at once; the volume shows how it ends",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ repository: optional(short), node: optional(short) }).openapi("BackUpVolumeRequest"),
+  body: z.strictObject({ repository: optional(shortText), node: optional(shortText) }).openapi("BackUpVolumeRequest"),
   answer: volumeBackupSchema,
 });
 
@@ -70,13 +72,13 @@ export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
   summary: "Replaces the data of a volume by a backup. Its services stop once all of it has arrived",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ snapshot: optional(short), node: optional(short) }).openapi("RestoreVolumeRequest"),
+  body: z.strictObject({ snapshot: optional(shortText), node: optional(shortText) }).openapi("RestoreVolumeRequest"),
   answer: volumeBackupSchema,
 });
 
 export const listSnapshots = endpoint("GET /v1/volumes/{ref}/snapshots", {
   summary: "The backups of a volume, oldest first, as its repository has them now",
   access: "read",
-  query: z.strictObject({ node: onNode }),
+  query: z.strictObject({ node: readerNodeParameter }),
   answer: z.array(snapshotSchema),
 });

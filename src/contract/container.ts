@@ -3,7 +3,7 @@
 
 import { z } from "@hono/zod-openapi";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 import { MAX_CONFIG_BYTES, MAX_SECRET_BYTES, PROBES } from "./words.ts";
 
 const volumeMountSchema = z.strictObject({
@@ -18,7 +18,7 @@ const volumeMountSchema = z.strictObject({
   /** Gives each replica its own volume: `<volume>.1`, `<volume>.2`. If absent, all replicas use the same volume. */
   perReplica: optional(z.literal(true)),
 });
-export type VolumeMount = Of<typeof volumeMountSchema>;
+export type VolumeMount = Infer<typeof volumeMountSchema>;
 
 const bindMountSchema = z.strictObject({
   kind: z.literal("bind"),
@@ -30,7 +30,7 @@ const bindMountSchema = z.strictObject({
   createSource: optional(z.boolean()),
   propagation: optional(text),
 });
-export type BindMount = Of<typeof bindMountSchema>;
+export type BindMount = Infer<typeof bindMountSchema>;
 
 /** A file whose content is deployed with the stack and mounted read-only. */
 const configMountSchema = z.strictObject({
@@ -45,7 +45,7 @@ const configMountSchema = z.strictObject({
   uid: optional(count),
   gid: optional(count),
 });
-export type ConfigMount = Of<typeof configMountSchema>;
+export type ConfigMount = Infer<typeof configMountSchema>;
 
 /** A folder whose files are deployed with the stack and mounted read-only. */
 const folderMountSchema = z.strictObject({
@@ -58,7 +58,7 @@ const folderMountSchema = z.strictObject({
    */
   parts: texts,
 });
-export type FolderMount = Of<typeof folderMountSchema>;
+export type FolderMount = Infer<typeof folderMountSchema>;
 
 /** A secret that is mounted as a read-only file. On the node, the mounted file is held in memory. */
 const secretMountSchema = z.strictObject({
@@ -73,7 +73,7 @@ const secretMountSchema = z.strictObject({
   uid: optional(count),
   gid: optional(count),
 });
-export type SecretMount = Of<typeof secretMountSchema>;
+export type SecretMount = Infer<typeof secretMountSchema>;
 
 /** A secret that is passed as an environment variable. */
 const secretVariableSchema = z.strictObject({ variable: text, secret: text, value: optional(text) });
@@ -86,7 +86,7 @@ const tmpfsMountSchema = z.strictObject({
   /** Additional mount options in the engine's syntax, such as `exec` or `uid=1000`. */
   options: optional(texts),
 });
-export type TmpfsMount = Of<typeof tmpfsMountSchema>;
+export type TmpfsMount = Infer<typeof tmpfsMountSchema>;
 
 const mountSchema = z.discriminatedUnion("kind", [
   volumeMountSchema,
@@ -96,7 +96,7 @@ const mountSchema = z.discriminatedUnion("kind", [
   secretMountSchema,
   tmpfsMountSchema,
 ]);
-export type Mount = Of<typeof mountSchema>;
+export type Mount = Infer<typeof mountSchema>;
 
 /** The content of a config. It is stored once, however often it is mounted. */
 export const configFileSchema = z.strictObject({
@@ -105,10 +105,10 @@ export const configFileSchema = z.strictObject({
   /** The content in base64. At most MAX_CONFIG_BYTES before encoding. */
   data: z.string().max(Math.ceil(MAX_CONFIG_BYTES / 3) * 4),
 });
-export type ConfigFile = Of<typeof configFileSchema>;
+export type ConfigFile = Infer<typeof configFileSchema>;
 
 /** A secret whose value is sent with the stack. */
-export const givenSecretSchema = z.strictObject({
+export const secretInputSchema = z.strictObject({
   /** Full name: `<stack>_<secret>`, unless the Compose file sets another name. */
   name: text,
   labels: optional(textMap),
@@ -130,7 +130,7 @@ const hookSchema = z.strictObject({
   privileged: optional(z.boolean()),
   env: textMap,
 });
-export type Hook = Of<typeof hookSchema>;
+export type Hook = Infer<typeof hookSchema>;
 
 /** A request for devices that an engine driver provides, mainly GPUs. */
 const deviceRequestSchema = z.strictObject({
@@ -143,11 +143,11 @@ const deviceRequestSchema = z.strictObject({
   capabilities: z.array(texts).max(MAX_ITEMS),
   options: textMap,
 });
-export type DeviceRequest = Of<typeof deviceRequestSchema>;
+export type DeviceRequest = Infer<typeof deviceRequestSchema>;
 
 const weight = z.int().min(10).max(1_000);
 const rateSchema = z.strictObject({ path: text, rate: count });
-export type DeviceRate = Of<typeof rateSchema>;
+export type DeviceRate = Infer<typeof rateSchema>;
 const rates = z.array(rateSchema).max(MAX_ITEMS);
 
 /** Block I/O limits. Rates are in bytes or operations per second, for each device. */
@@ -159,7 +159,7 @@ const blkioSchema = z.strictObject({
   readOperations: optional(rates),
   writeOperations: optional(rates),
 });
-export type BlockIoLimits = Of<typeof blkioSchema>;
+export type BlockIoLimits = Infer<typeof blkioSchema>;
 
 /** Options that are passed to the engine unchanged. */
 const runtimeSchema = z.strictObject({
@@ -201,7 +201,7 @@ const runtimeSchema = z.strictObject({
   memorySwapBytes: optional(z.int().min(-1)),
   memorySwappiness: optional(count.max(100)),
 });
-export type RuntimeOptions = Of<typeof runtimeSchema>;
+export type RuntimeOptions = Infer<typeof runtimeSchema>;
 
 export const containerSchema = z.strictObject({
   image: text,
@@ -241,7 +241,7 @@ export const containerSchema = z.strictObject({
   preStop: optional(z.array(hookSchema).max(MAX_ITEMS)),
   runtime: runtimeSchema,
 });
-export type ContainerSpec = Of<typeof containerSchema>;
+export type ContainerSpec = Infer<typeof containerSchema>;
 export type PullPolicy = ContainerSpec["pullPolicy"];
 
 const PROBE_FIELDS = { text, texts, count };
@@ -260,7 +260,7 @@ const probeSchema = z.discriminatedUnion("kind", probes as [(typeof probes)[0]])
     [Kind in ProbeKind]: { kind: Kind } & { [Name in keyof ProbeFields<Kind>]: ProbeField<ProbeFields<Kind>[Name]> };
   }[ProbeKind]
 >;
-export type Probe = Of<typeof probeSchema>;
+export type Probe = Infer<typeof probeSchema>;
 
 export const healthSchema = z.strictObject({
   probe: probeSchema,
@@ -273,4 +273,4 @@ export const healthSchema = z.strictObject({
   /** The interval between checks until the first success. */
   startIntervalMs: durationMs,
 });
-export type HealthSpec = Of<typeof healthSchema>;
+export type HealthSpec = Infer<typeof healthSchema>;

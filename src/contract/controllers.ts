@@ -1,17 +1,17 @@
 // Defines the status schema of the coordinator's controllers, which do its background work.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import type { Of } from "./of.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import type { Infer } from "./of.ts";
 
 export const controllerStatusSchema = z
   .object({
     name: text,
     state: z.enum(["idle", "running", "stopped"]),
     /** Absent if the controller has not run yet. While one of its jobs waits for a retry, this is the failure of that job. */
-    lastRun: optional(z.object({ at: time, ok: z.boolean(), error: optional(text) })),
+    lastRun: optional(z.object({ at: timestamp, ok: z.boolean(), error: optional(text) })),
     /** Number of consecutive failures. Failures that are reported on a volume, a node or an image do not count. */
-    failures: whole,
+    failures: integer,
   })
   .openapi("ControllerStatus");
-export type ControllerStatus = Of<typeof controllerStatusSchema>;
+export type ControllerStatus = Infer<typeof controllerStatusSchema>;

@@ -16,9 +16,9 @@ export type ParamsOf<Path extends string> = Path extends `${string}{${infer Name
  * The formats of non-JSON responses: server-sent events, plain text, a gzipped archive, a tar archive of any size, or a
  * WebSocket.
  */
-export type Sending = "events" | "text" | "archive" | "tar" | "socket";
+export type ResponseFormat = "events" | "text" | "archive" | "tar" | "socket";
 
-type Said<Params, Query, Body, Answer, Sends> = {
+type EndpointOptions<Params, Query, Body, Answer, Sends> = {
   readonly summary: string;
   readonly access: Access;
   readonly params?: z.ZodType<Params>;
@@ -60,12 +60,12 @@ export type Endpoint<R extends Route, Query, Body, Answer, Sends> = {
   readonly isCached: boolean;
   readonly etag: boolean;
 };
-export type AnyEndpoint = Endpoint<Route, z.ZodType, z.ZodType | undefined, z.ZodType, Sending | undefined>;
+export type AnyEndpoint = Endpoint<Route, z.ZodType, z.ZodType | undefined, z.ZodType, ResponseFormat | undefined>;
 
-const nothing = z.strictObject({});
+const emptySchema = z.strictObject({});
 const name = z.string().min(1).max(260);
 /** The schemas of the known path parameters. */
-const PARAMS: Readonly<Record<string, z.ZodType>> = {
+const PATH_PARAM_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   ref: z
     .string()
     .min(1)
@@ -78,37 +78,43 @@ const PARAMS: Readonly<Record<string, z.ZodType>> = {
 /** Defines an endpoint. An omitted query, body or response is empty. */
 export function endpoint<
   const R extends Route,
-  Query extends z.ZodType = typeof nothing,
+  Query extends z.ZodType = typeof emptySchema,
   Body extends z.ZodType | undefined = undefined,
   Answer extends z.ZodType = z.ZodUndefined,
-  Sends extends Sending | undefined = undefined,
->(route: R, said: Said<ParamsOf<R>, Query, Body, Answer, Sends>): Endpoint<R, Query, Body, Answer, Sends> {
-  const { summary, access, answer, sends } = said;
+  Sends extends ResponseFormat | undefined = undefined,
+>(
+  route: R,
+  options: EndpointOptions<ParamsOf<R>, Query, Body, Answer, Sends>,
+): Endpoint<R, Query, Body, Answer, Sends> {
+  const { summary, access, answer, sends } = options;
   const [method = "", path = ""] = route.split(" ");
-  const names = [...path.matchAll(/\{(\w+)\}/g)].map(([, found = ""]) => found);
-  const params = names.length === 0 ? nothing : z.object(Object.fromEntries(names.map((one) => [one, PARAMS[one]])));
-  const plain = sends === undefined ? z.undefined() : z.string();
+  const paramNames = [...path.matchAll(/\{(\w+)\}/g)].map(([, paramName = ""]) => paramName);
+  const params =
+    paramNames.length === 0
+      ? emptySchema
+      : z.object(Object.fromEntries(paramNames.map((paramName) => [paramName, PATH_PARAM_SCHEMAS[paramName]])));
+  const defaultResponseSchema = sends === undefined ? z.undefined() : z.string();
   return {
     route,
     method: method as Method,
     path,
     summary,
     access,
-    params: said.params ?? (params as unknown as z.ZodType<ParamsOf<R>>),
-    query: said.query ?? (nothing as unknown as Query),
-    body: said.body as Body,
-    takes: said.takes,
-    answer: answer ?? (plain as unknown as Answer),
-    status: answer === undefined && sends === undefined ? 204 : (said.status ?? 200),
+    params: options.params ?? (params as unknown as z.ZodType<ParamsOf<R>>),
+    query: options.query ?? (emptySchema as unknown as Query),
+    body: options.body as Body,
+    takes: options.takes,
+    answer: answer ?? (defaultResponseSchema as unknown as Answer),
+    status: answer === undefined && sends === undefined ? 204 : (options.status ?? 200),
     sends: sends as Sends,
-    ifMatch: said.ifMatch ?? false,
-    isCached: said.isCached ?? false,
-    etag: said.etag ?? false,
+    ifMatch: options.ifMatch ?? false,
+    isCached: options.isCached ?? false,
+    etag: options.etag ?? false,
   };
 }
 
 /** Returns the schema of an optional boolean query parameter: 1, 0, true or false. */
-export function flag(description: string) {
+export function booleanParam(description: string) {
   return z.exactOptional(
     z
       .stringbool({ truthy: ["1", "true"], falsy: ["0", "false"] })
@@ -117,6 +123,6 @@ export function flag(description: string) {
 }
 
 /** Returns the schema of an optional query parameter that is a non-negative integer. */
-export function number(description: string) {
+export function integerParam(description: string) {
   return z.exactOptional(z.coerce.number().pipe(z.int().min(0)).openapi({ type: "integer", description }));
 }

@@ -2,9 +2,9 @@
 // blobs are missing, upload them, and register the image under a name.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { endpoint, number } from "./endpoint.ts";
-import type { Of } from "./of.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { endpoint, integerParam } from "./endpoint.ts";
+import type { Infer } from "./of.ts";
 
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 const stack = optional(z.string().min(1).max(255));
@@ -20,17 +20,17 @@ const imageSchema = z
     digest: text,
     platform: text,
     /** The uncompressed size, including layers that are shared with other images. */
-    sizeBytes: whole,
+    sizeBytes: integer,
     /** False once the name refers to another image or was removed. */
     isCurrent: z.boolean(),
     /** False if the coordinator lacks layers, for example after a restore. Nodes then get the image from each other. */
     isComplete: z.boolean(),
-    pushedAt: time,
+    pushedAt: timestamp,
     /** Names of the services that use the image in one of their stored versions. */
     services: z.array(text),
   })
   .openapi("Image");
-export type ImageView = Of<typeof imageSchema>;
+export type ImageView = Infer<typeof imageSchema>;
 
 export const listImages = endpoint("GET /v1/images", {
   summary: "Lists the images that the cluster stores, by name, the newest first",
@@ -42,7 +42,7 @@ export const findMissingBlobs = endpoint("POST /v1/image-uploads", {
   summary: "Tells which layers and configurations a push must send, and from which byte on",
   access: "deploy",
   body: z.strictObject({ digests: z.array(digest).max(1_000), stack }).openapi("ImageUploadRequest"),
-  answer: z.array(z.object({ digest: text, offset: whole }).openapi("MissingBlob")),
+  answer: z.array(z.object({ digest: text, offset: integer }).openapi("MissingBlob")),
 });
 
 export const putBlob = endpoint("PUT /v1/image-uploads/{digest}", {
@@ -50,8 +50,8 @@ export const putBlob = endpoint("PUT /v1/image-uploads/{digest}", {
   access: "deploy",
   params: z.object({ digest }),
   query: z.strictObject({
-    size: number("bytes of the whole, uncompressed").unwrap(),
-    offset: number("bytes that were sent before, uncompressed"),
+    size: integerParam("bytes of the whole, uncompressed").unwrap(),
+    offset: integerParam("bytes that were sent before, uncompressed"),
   }),
   takes: "tar",
 });

@@ -4,7 +4,7 @@
 
 import { z } from "@hono/zod-openapi";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
 export const ingressSpecSchema = z.strictObject({
   /** In lower case. In `*.example.com`, the wildcard matches exactly one label. */
@@ -52,7 +52,7 @@ export const ingressSpecSchema = z.strictObject({
   /** Log each request to the node's journal. */
   accessLog: optional(z.boolean()),
 });
-export type IngressSpec = Of<typeof ingressSpecSchema>;
+export type IngressSpec = Infer<typeof ingressSpecSchema>;
 export type IngressTls = IngressSpec["tls"];
 /** The options that need route-specific proxy configuration. Changing one of them requires a reload of the proxy. */
 export type IngressOptions = Omit<IngressSpec, "host" | "path" | "port" | "tls" | "plainHttp">;

@@ -1,14 +1,14 @@
 // Defines the API schemas and endpoints for ingress routes, their traffic statistics, and certificates.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time } from "./answer-fields.ts";
+import { optional, text, timestamp } from "./answer-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { count } from "./fields.ts";
 import { serviceSchema } from "./services.ts";
 import { logQuery } from "./tasks.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
-const state = z.enum(["valid", "waiting", "failing"]);
+const certificateStateSchema = z.enum(["valid", "waiting", "failing"]);
 
 const ingressRouteSchema = z
   .object({
@@ -20,7 +20,7 @@ const ingressRouteSchema = z
     /** `auto`, `internal`, `off`, or `certificate NAME`. */
     tls: text,
     /** The state of the route's certificate. Absent without TLS. */
-    certificate: optional(state),
+    certificate: optional(certificateStateSchema),
     /** Why the certificate could not be issued or renewed. */
     trouble: optional(text),
     /** Names of the options that are set on the route. */
@@ -28,9 +28,9 @@ const ingressRouteSchema = z
     maintenance: z.boolean(),
   })
   .openapi("IngressRoute");
-export type IngressRouteView = Of<typeof ingressRouteSchema>;
+export type IngressRouteView = Infer<typeof ingressRouteSchema>;
 
-const figuresSchema = z
+const trafficStatsSchema = z
   .object({
     /**
      * Response counts by the first digit of the status code, including responses that the proxy generated. Connections
@@ -57,7 +57,7 @@ const figuresSchema = z
     tookMs: count,
   })
   .openapi("IngressFigures");
-export type IngressFigures = Of<typeof figuresSchema>;
+export type TrafficStats = Infer<typeof trafficStatsSchema>;
 
 const ingressStatsSchema = z
   .object({
@@ -66,9 +66,9 @@ const ingressStatsSchema = z
       z.object({
         /** Full name of the service. */
         service: text,
-        total: figuresSchema,
+        total: trafficStatsSchema,
         /** The nodes that answered, sorted by name. */
-        nodes: z.array(z.object({ node: text, figures: figuresSchema })),
+        nodes: z.array(z.object({ node: text, figures: trafficStatsSchema })),
       }),
     ),
     /** The nodes whose statistics could not be collected. */
@@ -76,7 +76,7 @@ const ingressStatsSchema = z
   })
   .openapi("IngressStats");
 /** The traffic statistics of the ingress proxies of all nodes. */
-export type IngressStatsView = Of<typeof ingressStatsSchema>;
+export type IngressStatsView = Infer<typeof ingressStatsSchema>;
 
 const certificateSchema = z
   .object({
@@ -84,26 +84,26 @@ const certificateSchema = z
     source: z.enum(["acme", "internal", "own"]),
     hosts: z.array(text),
     /** `valid`: a certificate exists. `waiting`: it has been requested. `failing`: it could not be issued. */
-    state,
+    state: certificateStateSchema,
     issuer: optional(text),
-    notBefore: optional(time),
-    notAfter: optional(time),
-    renewsAt: optional(time),
+    notBefore: optional(timestamp),
+    notAfter: optional(timestamp),
+    renewsAt: optional(timestamp),
     trouble: optional(text),
-    nextTryAt: optional(time),
+    nextTryAt: optional(timestamp),
     index: z.int(),
   })
   .openapi("Certificate");
-export type CertificateView = Of<typeof certificateSchema>;
+export type CertificateView = Infer<typeof certificateSchema>;
 
-const authoritySchema = z.object({ certificatePem: text, notAfter: time }).openapi("Authority");
-export type AuthorityView = Of<typeof authoritySchema>;
+const authoritySchema = z.object({ certificatePem: text, notAfter: timestamp }).openapi("Authority");
+export type AuthorityView = Infer<typeof authoritySchema>;
 
 const certificateRequestSchema = z
   .strictObject({ certificatePem: z.string().max(131_072), keyPem: z.string().max(32_768) })
   .openapi("CertificateRequest");
 /** A certificate and its private key, in PEM format. */
-export type CertificateRequest = Of<typeof certificateRequestSchema>;
+export type CertificateRequest = Infer<typeof certificateRequestSchema>;
 
 const maintenanceRequestSchema = z.strictObject({ on: z.boolean() }).openapi("Maintenance");
 

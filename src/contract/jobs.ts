@@ -1,38 +1,38 @@
 // Defines the API schemas and endpoints for jobs and their runs.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { endpoint, number } from "./endpoint.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { endpoint, integerParam } from "./endpoint.ts";
 import { jobSpecSchema, modeSchema } from "./service-spec.ts";
 import { logQuery } from "./tasks.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
 const runSchema = z
   .object({
-    number: whole,
-    version: whole,
+    number: integer,
+    version: integer,
     cause: z.enum(["deployed", "scheduled", "requested", "after"]),
     state: z.enum(["running", "succeeded", "failed", "cancelled", "skipped"]),
-    createdAt: time,
-    endedAt: optional(time),
+    createdAt: timestamp,
+    endedAt: optional(timestamp),
     /**
      * The run's scheduled time. `missed` is the number of earlier scheduled runs that were missed and that this run
      * replaces.
      */
-    tickAt: optional(time),
-    missed: optional(whole),
+    tickAt: optional(timestamp),
+    missed: optional(integer),
     message: text,
     /** The number of completed tasks. `wanted` is the number that must complete. */
-    completed: whole,
-    wanted: whole,
+    completed: integer,
+    wanted: integer,
   })
   .openapi("Run");
-export type RunView = Of<typeof runSchema>;
+export type RunView = Infer<typeof runSchema>;
 
 /** The fields that the list view and the detail view of a job share. */
 const jobFields = {
   id: text,
-  index: whole,
+  index: integer,
   name: text,
   stack: optional(text),
   image: text,
@@ -41,15 +41,15 @@ const jobFields = {
   /** Full names of the jobs that this job runs after. */
   after: z.array(text),
   suspended: z.boolean(),
-  nextRunAt: optional(time),
+  nextRunAt: optional(timestamp),
   lastRun: optional(runSchema),
   /** The numbers of the runs in progress. */
-  active: z.array(whole),
+  active: z.array(integer),
 } as const;
 
 const jobSchema = z.object(jobFields).openapi("Job");
 /** A job (a service that runs to completion) and the state of its runs. */
-export type JobView = Of<typeof jobSchema>;
+export type JobView = Infer<typeof jobSchema>;
 
 const jobDetailSchema = z
   .object({
@@ -59,7 +59,7 @@ const jobDetailSchema = z
     spec: jobSpecSchema,
   })
   .openapi("JobDetail");
-export type JobDetailView = Of<typeof jobDetailSchema>;
+export type JobDetailView = Infer<typeof jobDetailSchema>;
 
 export const listJobs = endpoint("GET /v1/jobs", {
   summary: "Lists the jobs, with their last and next run",
@@ -104,6 +104,6 @@ export const resumeJob = endpoint("POST /v1/jobs/{ref}/resume", {
 export const getJobLogs = endpoint("GET /v1/jobs/{ref}/logs", {
   summary: "Logs of one run, by default the latest: events `log` and `note`",
   access: "read",
-  query: logQuery.extend({ run: number("of this run") }),
+  query: logQuery.extend({ run: integerParam("of this run") }),
   sends: "events",
 });

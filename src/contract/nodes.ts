@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for nodes: listing, joining, updating and removing them.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { endpoint, flag } from "./endpoint.ts";
-import { patchMap, short } from "./fields.ts";
-import { amountsSchema, labelsSchema } from "./service-spec.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { endpoint, booleanParam } from "./endpoint.ts";
+import { patchMap, shortText } from "./fields.ts";
+import { resourceAmountsSchema, labelsSchema } from "./service-spec.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 import type { Problem } from "./problem.ts";
 
 const availability = z.enum(["active", "pause", "drain"]);
@@ -14,12 +14,12 @@ const availability = z.enum(["active", "pause", "drain"]);
 const nodeSchema = z
   .object({
     id: text,
-    index: whole,
+    index: integer,
     name: text,
     address: text,
     availability,
     /** For a draining node: the deadline at which its remaining tasks are stopped. */
-    drainUntil: optional(time),
+    drainUntil: optional(timestamp),
     presence: z.enum(["ready", "silent", "lost", "joining", "confirmed dead"]),
     /**
      * Describes the node's problem, if any. For a disconnected node: the connection attempts and their errors.
@@ -46,7 +46,7 @@ const nodeSchema = z
      * waits for that.
      */
     routesStale: z.boolean(),
-    unseenSince: optional(time),
+    unseenSince: optional(timestamp),
     labels: labelsSchema,
     engineLabels: labelsSchema,
     platform: z.object({ os: text, arch: text }),
@@ -54,7 +54,7 @@ const nodeSchema = z
     engineVersion: text,
     agentVersion: text,
     /** The protocol version of the node's agent, as in VersionView. Absent means 1. */
-    protocol: optional(whole),
+    protocol: optional(integer),
     bootId: text,
     subnet: text,
     /** The node's address inside the mesh. */
@@ -63,10 +63,10 @@ const nodeSchema = z
     meshEndpoint: text,
     hostKeyFingerprint: text,
     agentKey: text,
-    resources: amountsSchema,
+    resources: resourceAmountsSchema,
     /** The IDs of generic resources, if a user configured them by ID. */
     genericIds: optional(z.record(z.string(), z.array(z.string()))),
-    reservedByTasks: amountsSchema,
+    reservedByTasks: resourceAmountsSchema,
     measured: optional(
       z.object({
         cpuFraction: z.number(),
@@ -75,11 +75,11 @@ const nodeSchema = z
         diskTotalBytes: z.number(),
       }),
     ),
-    tasks: whole,
-    joinedAt: time,
+    tasks: integer,
+    joinedAt: timestamp,
   })
   .openapi("Node");
-export type NodeView = Of<typeof nodeSchema>;
+export type NodeView = Infer<typeof nodeSchema>;
 
 const peerCheckSchema = z
   .object({
@@ -96,14 +96,14 @@ const peerCheckSchema = z
     /** The fraction of small packets that got no reply, from 0 to 1. */
     loss: z.number(),
     /** The size in bytes of the largest packets. `carriesFullPackets` says whether they arrive. */
-    mtu: whole,
+    mtu: integer,
     carriesFullPackets: z.boolean(),
     /** The one-way throughput of a single connection. Absent unless it was requested and the measurement succeeded. */
     bitsPerSecond: optional(z.number()),
   })
   .openapi("PeerCheck");
 /** The result of measuring the mesh connection from one node to another. */
-export type PeerCheckView = Of<typeof peerCheckSchema>;
+export type PeerCheckView = Infer<typeof peerCheckSchema>;
 
 const removedNodeSchema = z
   .object({
@@ -120,24 +120,24 @@ const removedNodeSchema = z
   })
   .openapi("RemovedNode");
 /** A removed node of which davit still keeps a record. */
-export type RemovedNodeView = Of<typeof removedNodeSchema>;
+export type RemovedNodeView = Infer<typeof removedNodeSchema>;
 
 const joiningHostSchema = z
   .object({
     address: text,
     /** The node name, if the user chose one. */
     name: optional(text),
-    startedAt: time,
+    startedAt: timestamp,
     /** The steps in progress. Several can run at once. */
     steps: z.array(z.object({ step: text, message: text })),
   })
   .openapi("JoiningHost");
 /** A host that is about to become a node. */
-export type JoiningHostView = Of<typeof joiningHostSchema>;
+export type JoiningHostView = Infer<typeof joiningHostSchema>;
 
 const port = z.int().min(1).max(65_535);
 
-const meshEndpoint = z.strictObject({ host: short, port: optional(port) });
+const meshEndpoint = z.strictObject({ host: shortText, port: optional(port) });
 
 /** A private key in PEM format. Even a key of 16,384 bits takes only 13 KB. */
 const pem = z.string().max(32_768);
@@ -145,10 +145,10 @@ const pem = z.string().max(32_768);
 const joinRequestSchema = z
   .strictObject({
     /** The SSH login. The client has already resolved it with ~/.ssh/config. */
-    user: short,
-    host: short,
+    user: shortText,
+    host: shortText,
     port,
-    name: optional(short),
+    name: optional(shortText),
     labels: optional(z.record(z.string(), z.string())),
     /** The address at which other nodes connect to this node's mesh interface. Default: the node's SSH host. */
     meshEndpoint: optional(meshEndpoint),
@@ -157,7 +157,7 @@ const joinRequestSchema = z
     /** Path of an ssh-agent's socket on the coordinator's machine. */
     agentSocket: optional(z.string().max(255)),
     identitiesOnly: optional(z.boolean()),
-    jump: z.array(z.strictObject({ user: short, host: short, port })).max(8),
+    jump: z.array(z.strictObject({ user: shortText, host: shortText, port })).max(8),
     /** OpenSSH known_hosts lines that the client already trusts, for the host and its jump hosts. */
     knownHosts: z.array(z.string().max(32_768)).max(10_000),
     /** Accept an unknown host key, which is then shown and pinned. A changed key is always refused. */
@@ -170,14 +170,14 @@ const joinRequestSchema = z
     takeOver: optional(z.boolean()),
   })
   .openapi("JoinRequest");
-export type JoinRequest = Of<typeof joinRequestSchema>;
+export type JoinRequest = Infer<typeof joinRequestSchema>;
 
 const nodeUpgradeSchema = z
   .strictObject({
     /** An SSH login for agents that cannot upgrade themselves. If absent, the cluster's own key is used. */
     login: optional(
       z.strictObject({
-        user: short,
+        user: shortText,
         identities: z.array(pem).max(20),
         agentSocket: optional(z.string().max(255)),
         identitiesOnly: optional(z.boolean()),
@@ -191,7 +191,7 @@ const nodeUpgradeSchema = z
     previous: optional(z.boolean()),
   })
   .openapi("NodeUpgradeRequest");
-export type NodeUpgradeRequest = Of<typeof nodeUpgradeSchema>;
+export type NodeUpgradeRequest = Infer<typeof nodeUpgradeSchema>;
 
 /**
  * A user's SSH credentials for a node. They are never stored. The node's address and host key are known from the join.
@@ -227,7 +227,7 @@ const nodePatchSchema = z
       ),
     ),
     labels: optional(patchMap),
-    address: optional(z.strictObject({ host: short, port })),
+    address: optional(z.strictObject({ host: shortText, port })),
     /**
      * The address at which other nodes connect to this node's mesh interface. Null resets it to the node's SSH host.
      */
@@ -235,7 +235,7 @@ const nodePatchSchema = z
   })
   .openapi("NodePatch");
 /** The changes to apply to a node. A label with the value null is removed. */
-export type NodePatch = Of<typeof nodePatchSchema>;
+export type NodePatch = Infer<typeof nodePatchSchema>;
 
 export const listNodes = endpoint("GET /v1/nodes", {
   summary: "All nodes, by name",
@@ -288,8 +288,8 @@ export const removeNode = endpoint("DELETE /v1/nodes/{ref}", {
   access: "admin",
   ifMatch: true,
   query: z.strictObject({
-    force: flag("remove the node though it cannot be reached"),
-    volumes: flag("delete its volumes and their data too"),
+    force: booleanParam("remove the node though it cannot be reached"),
+    volumes: booleanParam("delete its volumes and their data too"),
   }),
   sends: "events",
 });
@@ -325,7 +325,7 @@ export const checkNode = endpoint("POST /v1/nodes/{ref}/check", {
   access: "admin",
   query: z.strictObject({
     peer: z.string().min(1).max(63).openapi({ description: "the other node: name, id or the beginning of an id" }),
-    throughput: flag("send for a second as much as the line bears"),
+    throughput: booleanParam("send for a second as much as the line bears"),
   }),
   answer: peerCheckSchema,
 });

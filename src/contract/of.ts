@@ -3,12 +3,12 @@
 import type { z } from "@hono/zod-openapi";
 
 /** The deeply readonly output type of a schema. */
-export type Of<Schema extends z.ZodType> = Frozen<z.output<Schema>>;
+export type Infer<Schema extends z.ZodType> = DeepReadonly<z.output<Schema>>;
 
-type Frozen<T> = unknown extends T
+type DeepReadonly<T> = unknown extends T
   ? T
   : T extends string | number | boolean | null | undefined
     ? T
     : T extends readonly (infer Item)[]
-      ? readonly Frozen<Item>[]
-      : { readonly [Key in keyof T]: Frozen<T[Key]> };
+      ? readonly DeepReadonly<Item>[]
+      : { readonly [Key in keyof T]: DeepReadonly<T[Key]> };

@@ -2,8 +2,8 @@
 // of `hint` and is still sent for clients that read it.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, whole } from "./answer-fields.ts";
-import type { Of } from "./of.ts";
+import { optional, text, integer } from "./answer-fields.ts";
+import type { Infer } from "./of.ts";
 import type { ErrorCode, ErrorKind } from "./words.ts";
 
 const kind = optional(z.string() as unknown as z.ZodType<ErrorKind>);
@@ -12,7 +12,7 @@ export const problemSchema = z
   .object({
     type: text,
     title: text,
-    status: whole,
+    status: integer,
     // A plain string in the OpenAPI document, so that existing clients accept codes that are added later.
     code: z.string() as unknown as z.ZodType<ErrorCode>,
     /** The specific cause, for errors that a client can react to. */
@@ -35,4 +35,4 @@ export const problemSchema = z
     ),
   })
   .openapi("Problem");
-export type Problem = Of<typeof problemSchema>;
+export type Problem = Infer<typeof problemSchema>;

@@ -1,56 +1,56 @@
 // Defines the API schemas and endpoints for rollouts and for a service's version history.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { serviceSchema } from "./services.ts";
 import { ROLLOUT_STATES } from "./words.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
-const state = z.enum(ROLLOUT_STATES);
+const rolloutStateSchema = z.enum(ROLLOUT_STATES);
 
 const rolloutSchema = z
   .object({
     service: text,
     serviceId: text,
     stack: optional(text),
-    fromVersion: whole,
-    toVersion: whole,
+    fromVersion: integer,
+    toVersion: integer,
     strategy: z.enum(["rolling", "canary", "blue-green", "rollback"]),
-    state,
+    state: rolloutStateSchema,
     /** The same as `state`, except that a paused rollout shows the state in which it was paused. */
-    phase: state,
+    phase: rolloutStateSchema,
     isUnderWay: z.boolean(),
     /** True if the rollout continues only when a user promotes it. */
     waitsForPromotion: z.boolean(),
     message: text,
-    progress: optional(z.object({ done: whole, of: whole })),
-    startedAt: time,
-    completedAt: optional(time),
+    progress: optional(z.object({ done: integer, of: integer })),
+    startedAt: timestamp,
+    completedAt: optional(timestamp),
     /** When the rollout is promoted automatically, provided that its new tasks stay healthy. */
-    promotesAt: optional(time),
+    promotesAt: optional(timestamp),
     /** The time until which the old tasks are kept for a rollback. */
-    keptUntil: optional(time),
+    keptUntil: optional(timestamp),
   })
   .openapi("Rollout");
 /** The latest rollout of a service. A first deploy does not count. */
-export type RolloutView = Of<typeof rolloutSchema>;
+export type RolloutView = Infer<typeof rolloutSchema>;
 
 const versionSchema = z.object({
-  version: whole,
+  version: integer,
   isCurrent: z.boolean(),
   stable: z.boolean(),
   image: text,
   by: optional(text),
   reason: optional(text),
-  createdAt: time,
-  outcome: optional(z.object({ state, message: text, at: time })),
+  createdAt: timestamp,
+  outcome: optional(z.object({ state: rolloutStateSchema, message: text, at: timestamp })),
   /** The previous stored version. `changes` lists the differences from it. */
-  comparedTo: optional(whole),
+  comparedTo: optional(integer),
   changes: z.array(text),
 });
 /** A stored version of a service: who created it and why, and the outcome of its rollout. */
-export type VersionHistoryView = Of<typeof versionSchema>;
+export type VersionHistoryView = Infer<typeof versionSchema>;
 
 const rolloutDetailSchema = z
   .object({
@@ -61,7 +61,7 @@ const rolloutDetailSchema = z
     versions: z.array(versionSchema),
   })
   .openapi("RolloutDetail");
-export type RolloutDetailView = Of<typeof rolloutDetailSchema>;
+export type RolloutDetailView = Infer<typeof rolloutDetailSchema>;
 
 export const listRollouts = endpoint("GET /v1/rollouts", {
   summary: "Lists the latest rollout of each service, those in progress first",

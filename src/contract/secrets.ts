@@ -2,10 +2,10 @@
 // never a value.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { givenSecretSchema } from "./container.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { secretInputSchema } from "./container.ts";
 import { endpoint } from "./endpoint.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
 const secretSchema = z
   .object({
@@ -14,20 +14,20 @@ const secretSchema = z
     /** The stack whose Compose file declares the secret. Absent for a secret that stacks share. */
     stack: optional(text),
     labels: optional(z.record(text, text)),
-    createdAt: time,
+    createdAt: timestamp,
     /** When the value last changed. */
-    updatedAt: time,
+    updatedAt: timestamp,
     /** Names of the services that use the secret. */
     services: z.array(text),
-    index: whole,
+    index: integer,
   })
   .openapi("Secret");
-export type SecretView = Of<typeof secretSchema>;
+export type SecretView = Infer<typeof secretSchema>;
 
 const secretRequestSchema = z
   .strictObject({
     /** The value in base64, less than 500 KB. */
-    data: givenSecretSchema.shape.data,
+    data: secretInputSchema.shape.data,
     /** Replace the value if the secret already exists. */
     replace: optional(z.boolean()),
   })

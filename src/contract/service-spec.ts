@@ -3,15 +3,15 @@
 // after that, a specification is trusted.
 
 import { z } from "@hono/zod-openapi";
-import { configFileSchema, containerSchema, givenSecretSchema, healthSchema } from "./container.ts";
+import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
 import { ingressSpecSchema } from "./ingress-spec.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 import { policySchema } from "./update-policy.ts";
-import { CONSTRAINT_OPERATORS, DEPENDENCY_CONDITIONS, HEALTH_TIMES, PLACEMENT_STRATEGIES } from "./words.ts";
+import { CONSTRAINT_OPERATORS, DEPENDENCY_CONDITIONS, HEALTH_TIMING_FIELDS, PLACEMENT_STRATEGIES } from "./words.ts";
 
 export const labelsSchema = textMap;
-export type Labels = Of<typeof labelsSchema>;
+export type Labels = Infer<typeof labelsSchema>;
 
 export const modeSchema = z
   .discriminatedUnion("kind", [
@@ -21,10 +21,10 @@ export const modeSchema = z
     z.strictObject({ kind: z.literal("global-job") }),
   ])
   .openapi("ServiceMode");
-export type ServiceMode = Of<typeof modeSchema>;
+export type ServiceMode = Infer<typeof modeSchema>;
 
 const protocol = z.enum(["tcp", "udp"]);
-export type PortProtocol = Of<typeof protocol>;
+export type PortProtocol = Infer<typeof protocol>;
 
 export const portSchema = z.strictObject({
   target: z.int(),
@@ -44,22 +44,22 @@ export const portSchema = z.strictObject({
   /** The port's names in DNS SRV records, in lower case: "http" for `_http._tcp.web`. */
   names: optional(z.array(text).max(MAX_ITEMS)),
 });
-export type PortSpec = Of<typeof portSchema>;
+export type PortSpec = Infer<typeof portSchema>;
 
-export const amountsSchema = z.strictObject({
+export const resourceAmountsSchema = z.strictObject({
   cpus: z.number().min(0),
   memoryBytes: bytes,
   generic: z.record(z.string(), z.number().min(0)),
 });
-export type ResourceAmounts = Of<typeof amountsSchema>;
+export type ResourceAmounts = Infer<typeof resourceAmountsSchema>;
 
 const resourcesSchema = z.strictObject({
   /** 0 means no limit. */
   limits: z.strictObject({ cpus: z.number().min(0), memoryBytes: bytes, pids: count }),
   /** The resources that the scheduler reserves for each task. 0 means no reservation. */
-  reservations: amountsSchema,
+  reservations: resourceAmountsSchema,
 });
-export type ResourceSpec = Of<typeof resourcesSchema>;
+export type ResourceSpec = Infer<typeof resourcesSchema>;
 
 const constraintSchema = z.strictObject({
   /** One of node.id, node.hostname, node.role, node.platform.os, node.platform.arch, node.ip, node.labels.K, engine.labels.K. */
@@ -71,12 +71,12 @@ const constraintSchema = z.strictObject({
    */
   value: text,
 });
-export type Constraint = Of<typeof constraintSchema>;
+export type Constraint = Infer<typeof constraintSchema>;
 export type ConstraintOperator = Constraint["operator"];
 
 /** Selects the nodes that run tasks of a service (full name). If `required` is false, the rule is only a preference. */
 const affinitySchema = z.strictObject({ service: text, required: z.boolean() });
-export type Affinity = Of<typeof affinitySchema>;
+export type Affinity = Infer<typeof affinitySchema>;
 const affinities = z.array(affinitySchema).max(MAX_ITEMS);
 
 const placementSchema = z.strictObject({
@@ -106,7 +106,7 @@ const placementSchema = z.strictObject({
    */
   strategy: optional(z.enum(PLACEMENT_STRATEGIES)),
 });
-export type PlacementSpec = Of<typeof placementSchema>;
+export type PlacementSpec = Infer<typeof placementSchema>;
 export type PlacementStrategy = NonNullable<PlacementSpec["strategy"]>;
 
 const restartSchema = z.strictObject({
@@ -118,10 +118,10 @@ const restartSchema = z.strictObject({
   /** The period in which restarts are counted. 0 means the task's whole lifetime. */
   windowMs: durationMs,
 });
-export type RestartPolicy = Of<typeof restartSchema>;
+export type RestartPolicy = Infer<typeof restartSchema>;
 
 const attachmentSchema = z.strictObject({ network: text, aliases: texts });
-export type NetworkAttachment = Of<typeof attachmentSchema>;
+export type NetworkAttachment = Infer<typeof attachmentSchema>;
 
 /** All settings that a running task depends on. Changing the template replaces tasks; other changes do not. */
 const templateSchema = z.strictObject({
@@ -145,11 +145,11 @@ const templateSchema = z.strictObject({
   /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal. Default: 60 s. */
   leaseMs: optional(durationMs),
 });
-export type TaskTemplate = Of<typeof templateSchema>;
+export type TaskTemplate = Infer<typeof templateSchema>;
 
 /** A cron expression of five fields (or six, with seconds first) and an IANA time zone. */
 const scheduleSchema = z.strictObject({ cron: text, timezone: text });
-export type JobSchedule = Of<typeof scheduleSchema>;
+export type JobSchedule = Infer<typeof scheduleSchema>;
 
 export const jobSpecSchema = z.strictObject({
   schedule: optional(scheduleSchema),
@@ -167,19 +167,19 @@ export const jobSpecSchema = z.strictObject({
   /** How many ended runs are kept, with their containers' logs. */
   keptRuns: count,
 });
-export type JobSpec = Of<typeof jobSpecSchema>;
-export type Overlap = JobSpec["overlap"];
+export type JobSpec = Infer<typeof jobSpecSchema>;
+export type ConcurrencyPolicy = JobSpec["overlap"];
 
 /** A service that may connect, and the container ports that it may use. */
-const callerSchema = z.strictObject({
+const allowedCallerSchema = z.strictObject({
   /** Full name of a service. */
   from: text,
   ports: z.array(z.strictObject({ port: count, protocol })).max(MAX_ITEMS),
 });
-export type AllowedCaller = Of<typeof callerSchema>;
+export type AllowedCaller = Infer<typeof allowedCallerSchema>;
 
 /** How other services reach a service. Absent fields mean the defaults. Changing these settings replaces no task. */
-const reachSchema = z.strictObject({
+const endpointSpecSchema = z.strictObject({
   /** Additional DNS names for the service on its networks. */
   names: optional(texts),
   /** With `dnsrr`, the service has no virtual IP, and its names resolve to the addresses of its tasks. */
@@ -194,9 +194,9 @@ const reachSchema = z.strictObject({
    * Only these services may connect, and only to the listed ports. If absent, all members of the service's networks may
    * connect to any port.
    */
-  policy: optional(z.array(callerSchema).max(MAX_ITEMS)),
+  policy: optional(z.array(allowedCallerSchema).max(MAX_ITEMS)),
 });
-export type ReachSpec = Of<typeof reachSchema>;
+export type EndpointSpec = Infer<typeof endpointSpecSchema>;
 
 const dependencySchema = z.strictObject({
   /** Full name of the service. */
@@ -207,11 +207,11 @@ const dependencySchema = z.strictObject({
   /** Replace this service's tasks whenever the dependency's tasks are replaced. */
   restart: z.boolean(),
 });
-export type Dependency = Of<typeof dependencySchema>;
+export type Dependency = Infer<typeof dependencySchema>;
 
 /** A link: `name` is an alias for `service` (full name). */
 const linkSchema = z.strictObject({ name: text, service: text });
-export type ServiceLink = Of<typeof linkSchema>;
+export type ServiceLink = Infer<typeof linkSchema>;
 
 /** Scale to zero: how a replicated service scales down when it is idle. */
 const scaleSpecSchema = z.strictObject({
@@ -222,7 +222,7 @@ const scaleSpecSchema = z.strictObject({
   /** The TCP container ports on which a connection wakes the service, in ascending order. */
   ports: z.array(count).max(MAX_ITEMS),
 });
-export type ScaleSpec = Of<typeof scaleSpecSchema>;
+export type ScaleSpec = Infer<typeof scaleSpecSchema>;
 
 export const serviceSpecSchema = z
   .strictObject({
@@ -242,13 +242,13 @@ export const serviceSpecSchema = z
     links: optional(z.array(linkSchema).max(MAX_ITEMS)),
     template: templateSchema,
     /** The fields of `template.health` that override the image's own HEALTHCHECK, if that check is used. */
-    imageCheck: optional(z.array(z.enum(HEALTH_TIMES)).max(MAX_ITEMS)),
+    imageCheck: optional(z.array(z.enum(HEALTH_TIMING_FIELDS)).max(MAX_ITEMS)),
     /**
      * The TCP ports from `expose`, used for readiness if nothing else shows when a task is ready. Not part of the
      * template, so a change replaces no task.
      */
     exposed: optional(z.array(count).max(MAX_ITEMS)),
-    reach: optional(reachSchema),
+    reach: optional(endpointSpecSchema),
     update: policySchema,
     rollback: policySchema,
     /** The service's ingress routes, sorted by host, then path. Absent if there are none. */
@@ -264,8 +264,8 @@ export const serviceSpecSchema = z
     rebalance: optional(z.literal(false)),
   })
   .openapi("ServiceSpec");
-export type ServiceSpec = Of<typeof serviceSpecSchema>;
-export type HealthTime = (typeof HEALTH_TIMES)[number];
+export type ServiceSpec = Infer<typeof serviceSpecSchema>;
+export type HealthTimingField = (typeof HEALTH_TIMING_FIELDS)[number];
 
 /** The backup configuration of a volume. */
 const backupSpecSchema = z.strictObject({
@@ -298,7 +298,7 @@ const backupSpecSchema = z.strictObject({
   /** Name of the secret with the private key for an SFTP server. */
   sshKey: optional(text),
 });
-export type BackupSpec = Of<typeof backupSpecSchema>;
+export type BackupSpec = Infer<typeof backupSpecSchema>;
 
 const volumeSpecSchema = z.strictObject({
   /** Full name in the cluster and on the engine: `<stack>_<volume>` unless named or external. */
@@ -342,7 +342,7 @@ const volumeSpecSchema = z.strictObject({
   ),
   backup: optional(backupSpecSchema),
 });
-export type VolumeSpec = Of<typeof volumeSpecSchema>;
+export type VolumeSpec = Infer<typeof volumeSpecSchema>;
 
 const networkSpecSchema = z.strictObject({
   name: text,
@@ -353,7 +353,7 @@ const networkSpecSchema = z.strictObject({
   labels: labelsSchema,
   external: z.boolean(),
 });
-export type NetworkSpec = Of<typeof networkSpecSchema>;
+export type NetworkSpec = Infer<typeof networkSpecSchema>;
 
 /** A stack as the Compose loader produces it and the API accepts it. */
 export const stackSpecSchema = z
@@ -365,7 +365,7 @@ export const stackSpecSchema = z
     /** Contents of every config that the services mount; absent when there are none. */
     configs: optional(z.array(configFileSchema).max(MAX_ITEMS)),
     /** The values of the stack's own secrets. Secrets that are not listed here must already exist. */
-    secrets: optional(z.array(givenSecretSchema).max(MAX_ITEMS)),
+    secrets: optional(z.array(secretInputSchema).max(MAX_ITEMS)),
   })
   .openapi("StackSpec");
-export type StackSpec = Of<typeof stackSpecSchema>;
+export type StackSpec = Infer<typeof stackSpecSchema>;

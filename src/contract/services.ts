@@ -1,14 +1,14 @@
 // Defines the API schemas and endpoints for services.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { endpoint, flag } from "./endpoint.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { endpoint, booleanParam } from "./endpoint.ts";
 import { patchMap } from "./fields.ts";
 import { modeSchema, portSchema, serviceSpecSchema } from "./service-spec.ts";
-import { hostPort, logQuery, taskSchema } from "./tasks.ts";
+import { hostPortSchema, logQuery, taskSchema } from "./tasks.ts";
 import { policyPatchSchema } from "./update-policy.ts";
 import { ROLLOUT_STATES } from "./words.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
 const endpointsSchema = z
   .object({
@@ -16,14 +16,14 @@ const endpointsSchema = z
     /** The service's virtual IP. Absent if its names resolve directly to its tasks. */
     address: optional(text),
     /** The published ports, once nodes accept connections on them. */
-    ports: z.array(hostPort),
+    ports: z.array(hostPortSchema),
     endpoints: z.array(
       z.object({
         task: text,
         taskId: text,
         node: text,
         address: text,
-        weight: whole,
+        weight: integer,
         /**
          * `in`: the task gets new connections. `waiting`: it is not ready. `out`: it is being removed and gets no new
          * connections.
@@ -34,10 +34,10 @@ const endpointsSchema = z
   })
   .openapi("Endpoints");
 /** The endpoints that nodes route to for a service, according to the committed state. */
-export type EndpointsView = Of<typeof endpointsSchema>;
+export type EndpointsView = Infer<typeof endpointsSchema>;
 
 /** A node label that a placement constraint requires. */
-const label = z.object({ name: text, value: text });
+const nodeLabelSchema = z.object({ name: text, value: text });
 
 export const failureCauseSchema = z.enum([
   "node_lost",
@@ -52,7 +52,7 @@ export const failureCauseSchema = z.enum([
   "update_paused",
 ]);
 /** The reason why a service or a job is not running correctly. */
-export type FailureCause = Of<typeof failureCauseSchema>;
+export type FailureCause = Infer<typeof failureCauseSchema>;
 
 const serviceExplainSchema = z
   .object({
@@ -73,45 +73,45 @@ const serviceExplainSchema = z
         /** Why the node is not eligible. Empty if it is. */
         reason: text,
         /** The label that the node lacks, if that is the reason. */
-        missingLabel: optional(label),
+        missingLabel: optional(nodeLabelSchema),
         /** The rank among the eligible nodes, where 1 is the best. */
-        rank: optional(whole),
+        rank: optional(integer),
         /** The scores that rank the eligible nodes, most important first. Lower is better. */
         scores: z.array(z.object({ name: text, value: z.number() })),
         /** The number of the service's tasks that should run on this node. */
-        tasks: whole,
+        tasks: integer,
       }),
     ),
   })
   .openapi("ServiceExplain");
 /** Explains for each node whether a task of the service could be placed there, and why. */
-export type ServiceExplainView = Of<typeof serviceExplainSchema>;
+export type ServiceExplainView = Infer<typeof serviceExplainSchema>;
 export type NodeExplainView = ServiceExplainView["nodes"][number];
 
-const updateStatus = z.object({
+const updateStatusSchema = z.object({
   state: z.enum(["updating", "paused", "completed", "rollback_started", "rollback_paused", "rollback_completed"]),
-  startedAt: time,
-  completedAt: optional(time),
+  startedAt: timestamp,
+  completedAt: optional(timestamp),
   message: text,
 });
-export type UpdateStatusView = Of<typeof updateStatus>;
+export type UpdateStatusView = Infer<typeof updateStatusSchema>;
 
 const serviceFields = {
   id: text,
-  index: whole,
+  index: integer,
   name: text,
   stack: optional(text),
   image: text,
   mode: modeSchema,
-  version: whole,
-  previousVersion: optional(whole),
-  desired: whole,
-  running: whole,
-  healthy: whole,
+  version: integer,
+  previousVersion: optional(integer),
+  desired: integer,
+  running: integer,
+  healthy: integer,
   /** The service's virtual IP. */
   address: optional(text),
   ports: z.array(portSchema),
-  updateStatus: optional(updateStatus),
+  updateStatus: optional(updateStatusSchema),
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
   /** Set if the service is scaled down because it was idle. */
   asleep: optional(z.literal(true)),
@@ -127,37 +127,37 @@ const serviceFields = {
       hint: text,
       taskId: optional(text),
       /** A label that the task needs and no node has. */
-      missingLabel: optional(label),
+      missingLabel: optional(nodeLabelSchema),
     }),
   ),
   /** Set if the service's ingress routes show the maintenance page. */
   maintenance: optional(z.literal(true)),
-  createdAt: time,
-  updatedAt: time,
+  createdAt: timestamp,
+  updatedAt: timestamp,
 };
 
 export const serviceSchema = z.object(serviceFields).openapi("Service");
-export type ServiceView = Of<typeof serviceSchema>;
+export type ServiceView = Infer<typeof serviceSchema>;
 
-const versionOfService = z.object({
-  version: whole,
+const serviceVersionSchema = z.object({
+  version: integer,
   hash: text,
   templateHash: text,
   stable: z.boolean(),
-  createdAt: time,
+  createdAt: timestamp,
   spec: serviceSpecSchema,
 });
-export type ServiceVersionView = Of<typeof versionOfService>;
+export type ServiceVersionView = Infer<typeof serviceVersionSchema>;
 
 const serviceDetailSchema = z
   .object({
     ...serviceFields,
     spec: serviceSpecSchema,
-    versions: z.array(versionOfService),
+    versions: z.array(serviceVersionSchema),
     tasks: z.array(taskSchema),
   })
   .openapi("ServiceDetail");
-export type ServiceDetailView = Of<typeof serviceDetailSchema>;
+export type ServiceDetailView = Infer<typeof serviceDetailSchema>;
 
 const scaleSchema = z.strictObject({ replicas: z.number() }).openapi("Scale");
 
@@ -177,7 +177,7 @@ const servicePatchSchema = z
  * The changes that `service update` can make. An entry of `env` or `labels` with the value null is removed. `force`
  * replaces the tasks even if nothing else changed.
  */
-export type ServicePatch = Of<typeof servicePatchSchema>;
+export type ServicePatch = Infer<typeof servicePatchSchema>;
 
 const rollbackSchema = z.strictObject({ to: optional(z.int().min(1)) }).openapi("Rollback");
 
@@ -254,7 +254,7 @@ export const removeService = endpoint("DELETE /v1/services/{ref}", {
 export const listServiceTasks = endpoint("GET /v1/services/{ref}/tasks", {
   summary: "Lists the tasks of a service",
   access: "read",
-  query: z.strictObject({ all: flag("include ended tasks") }),
+  query: z.strictObject({ all: booleanParam("include ended tasks") }),
   answer: z.array(taskSchema),
   isCached: true,
 });

@@ -1,33 +1,33 @@
 // Defines the API schemas and endpoints for listing, deploying and removing stacks.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, whole } from "./answer-fields.ts";
-import { endpoint, flag } from "./endpoint.ts";
+import { optional, text, integer } from "./answer-fields.ts";
+import { endpoint, booleanParam } from "./endpoint.ts";
 import { stackSpecSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
 const stackSchema = z
   .object({
     name: text,
-    services: whole,
-    desired: whole,
-    healthy: whole,
+    services: integer,
+    desired: integer,
+    healthy: integer,
     state: z.enum(["healthy", "converging", "waiting"]),
   })
   .openapi("Stack");
-export type StackView = Of<typeof stackSchema>;
+export type StackView = Infer<typeof stackSchema>;
 
 const stackDetailSchema = z
-  .object({ stack: stackSchema, services: z.array(serviceSchema), tasks: z.array(taskSchema), index: whole })
+  .object({ stack: stackSchema, services: z.array(serviceSchema), tasks: z.array(taskSchema), index: integer })
   .openapi("StackDetail");
-export type StackDetailView = Of<typeof stackDetailSchema>;
+export type StackDetailView = Infer<typeof stackDetailSchema>;
 
 const deploySchema = z
   .object({
     stack: text,
-    revision: whole,
+    revision: integer,
     dryRun: z.boolean(),
     steps: z.array(
       z.object({
@@ -42,10 +42,10 @@ const deploySchema = z
     ),
     warnings: z.array(text),
     /** The stack's index, for If-Match. Absent if the stack does not exist. A dry run returns the current index. */
-    index: optional(whole),
+    index: optional(integer),
   })
   .openapi("Deploy");
-export type DeployView = Of<typeof deploySchema>;
+export type DeployView = Infer<typeof deploySchema>;
 /** One step of a deploy, as text and as data. A dry run lists exactly the steps that the deploy will emit as events. */
 export type DeployStepView = DeployView["steps"][number];
 
@@ -71,7 +71,7 @@ export const deployStack = endpoint("PUT /v1/stacks/{name}", {
   summary: "Deploys or updates a stack. Unchanged services are not touched",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ dryRun: flag("only show the plan") }),
+  query: z.strictObject({ dryRun: booleanParam("only show the plan") }),
   body: stackSpecSchema,
   answer: deploySchema,
   params,
@@ -82,7 +82,7 @@ export const removeStack = endpoint("DELETE /v1/stacks/{name}", {
   summary: "Removes a stack with its services and networks",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ volumes: flag("also remove its volumes, and delete their data on all nodes") }),
+  query: z.strictObject({ volumes: booleanParam("also remove its volumes, and delete their data on all nodes") }),
   answer: deploySchema,
   params,
 });

@@ -2,11 +2,11 @@
 // These problems are unrelated to `problem.ts`, which defines the body of error responses.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, whole } from "./answer-fields.ts";
+import { optional, text, integer } from "./answer-fields.ts";
 import { backupOperationSchema } from "./backups.ts";
 import { controllerStatusSchema } from "./controllers.ts";
 import { endpoint } from "./endpoint.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 import { failureCauseSchema } from "./services.ts";
 
 const subjectSchema = z
@@ -18,7 +18,7 @@ const subjectSchema = z
   })
   .openapi("ProblemSubject");
 
-function problem<const Kind extends string, Fields extends z.ZodRawShape>(kind: Kind, fields: Fields) {
+function problemVariant<const Kind extends string, Fields extends z.ZodRawShape>(kind: Kind, fields: Fields) {
   return z.object({
     /** Stays the same while the problem lasts, even if its severity or its texts change. */
     id: text,
@@ -36,27 +36,27 @@ function problem<const Kind extends string, Fields extends z.ZodRawShape>(kind: 
 
 const clusterProblemSchema = z
   .discriminatedUnion("kind", [
-    problem("node_down", { presence: z.enum(["silent", "lost", "confirmed dead"]) }),
-    problem("node_needs_upgrade", {}),
-    problem("node_refuses_coordinator", {}),
-    problem("node_engine_down", {}),
-    problem("node_degraded", {}),
-    problem("node_disk_low", {}),
-    problem("service_degraded", { cause: failureCauseSchema, taskId: optional(text) }),
-    problem("job_blocked", { cause: failureCauseSchema, taskId: text }),
-    problem("job_failed", { run: whole }),
-    problem("volume_node_removed", { nodes: z.array(text) }),
-    problem("volume_move_failed", {}),
-    problem("volume_copy_failed", {}),
-    problem("volume_backup_failed", { operation: backupOperationSchema }),
-    problem("volume_backup_overdue", { operation: backupOperationSchema }),
-    problem("certificate_not_issued", {}),
-    problem("certificate_expiring", {}),
-    problem("controller_failing", { failures: whole }),
+    problemVariant("node_down", { presence: z.enum(["silent", "lost", "confirmed dead"]) }),
+    problemVariant("node_needs_upgrade", {}),
+    problemVariant("node_refuses_coordinator", {}),
+    problemVariant("node_engine_down", {}),
+    problemVariant("node_degraded", {}),
+    problemVariant("node_disk_low", {}),
+    problemVariant("service_degraded", { cause: failureCauseSchema, taskId: optional(text) }),
+    problemVariant("job_blocked", { cause: failureCauseSchema, taskId: text }),
+    problemVariant("job_failed", { run: integer }),
+    problemVariant("volume_node_removed", { nodes: z.array(text) }),
+    problemVariant("volume_move_failed", {}),
+    problemVariant("volume_copy_failed", {}),
+    problemVariant("volume_backup_failed", { operation: backupOperationSchema }),
+    problemVariant("volume_backup_overdue", { operation: backupOperationSchema }),
+    problemVariant("certificate_not_issued", {}),
+    problemVariant("certificate_expiring", {}),
+    problemVariant("controller_failing", { failures: integer }),
   ])
   .openapi("ClusterProblem");
 /** A problem of the cluster. Programs should rely on `kind` and its fields; the texts are for people and may change. */
-export type ClusterProblem = Of<typeof clusterProblemSchema>;
+export type ClusterProblem = Infer<typeof clusterProblemSchema>;
 
 export const clusterProblemsSchema = z.array(clusterProblemSchema);
 
@@ -71,7 +71,7 @@ const statusSchema = z
     controllers: z.array(controllerStatusSchema),
   })
   .openapi("Status");
-export type StatusView = Of<typeof statusSchema>;
+export type StatusView = Infer<typeof statusSchema>;
 
 export const getStatus = endpoint("GET /v1/status", {
   summary: "The problems of the cluster, errors first, and each controller with its last result",

@@ -2,68 +2,70 @@
 // the progress stream that CLI commands wait on.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { endpoint, flag, number } from "./endpoint.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
-export const healthSchema = z.object({ status: z.literal("ok"), revision: whole }).openapi("Health");
+export const healthSchema = z.object({ status: z.literal("ok"), revision: integer }).openapi("Health");
 /** The response of the health check, for load balancers and scripts. */
-export type HealthView = Of<typeof healthSchema>;
+export type HealthView = Infer<typeof healthSchema>;
 
 export const versionSchema = z
   .object({
     version: text,
-    protocol: whole,
+    protocol: integer,
     clusterId: text,
-    epoch: whole,
-    revision: whole,
+    epoch: integer,
+    revision: integer,
     addressPool: text,
     /** The caller of this request. The owner of the Unix socket is an admin. */
     caller: optional(z.object({ name: text, role: z.enum(["admin", "deployer", "viewer"]), stack: optional(text) })),
   })
   .openapi("Version");
-export type VersionView = Of<typeof versionSchema>;
+export type VersionView = Infer<typeof versionSchema>;
 
-const subject = z.object({ kind: text, id: text, name: text });
+const eventSubjectSchema = z.object({ kind: text, id: text, name: text });
 
 const recoverySchema = z
   .object({
     key: text,
     /** The state backup on each node. `at` is absent until this coordinator has sent a backup since it started. */
-    copies: z.array(z.object({ node: text, at: optional(time), sizeBytes: optional(whole), problem: optional(text) })),
+    copies: z.array(
+      z.object({ node: text, at: optional(timestamp), sizeBytes: optional(integer), problem: optional(text) }),
+    ),
   })
   .openapi("Recovery");
-export type RecoveryView = Of<typeof recoverySchema>;
+export type RecoveryView = Infer<typeof recoverySchema>;
 
 const eventSchema = z
   .object({
-    seq: whole,
-    revision: whole,
-    at: time,
+    seq: integer,
+    revision: integer,
+    at: timestamp,
     type: text,
-    subject,
+    subject: eventSubjectSchema,
     message: text,
     data: optional(z.record(text, z.union([text, z.number(), z.boolean()]))),
   })
   .openapi("Event");
-export type EventView = Of<typeof eventSchema>;
+export type EventView = Infer<typeof eventSchema>;
 
 const auditSchema = z
   .object({
-    seq: whole,
-    revision: whole,
-    at: time,
+    seq: integer,
+    revision: integer,
+    at: timestamp,
     actor: text,
     action: text,
     subject: text,
     outcome: z.enum(["ok", "refused"]),
     message: text,
-    count: optional(whole),
-    firstAt: optional(time),
+    count: optional(integer),
+    firstAt: optional(timestamp),
   })
   .openapi("AuditEntry");
-export type AuditView = Of<typeof auditSchema>;
+export type AuditView = Infer<typeof auditSchema>;
 
 export const progressSchema = z
   .object({
@@ -86,21 +88,21 @@ export const progressSchema = z
     ok: z.boolean(),
     /** What the service is waiting for, or why it failed. Never empty while `done` is false. */
     message: text,
-    desired: whole,
-    healthy: whole,
-    updated: whole,
+    desired: integer,
+    healthy: integer,
+    updated: integer,
     tasks: z.array(taskSchema),
   })
   .openapi("Progress");
 /** A service's progress towards its desired state. A waiting CLI command ends when `done` is true. */
-export type ProgressView = Of<typeof progressSchema>;
+export type ProgressView = Infer<typeof progressSchema>;
 
 /** A query parameter can be given once (a string) or several times (an array). */
-const ids = z
+const serviceIdsParam = z
   .union([z.string(), z.array(z.string()).max(500)])
   .openapi({ type: "array", items: { type: "string" }, description: "IDs of services" });
 
-const last = optional(
+const lastParam = optional(
   z.coerce.number().pipe(z.int().min(1).max(1_000)).openapi({
     type: "integer",
     description: "begin with the newest N that are stored, at most 1000; not with `since`",
@@ -124,9 +126,9 @@ export const getEvents = endpoint("GET /v1/events", {
     "Follows new events, after `since` or Last-Event-ID; 410 if these are no longer stored. With `past`, only the stored events",
   access: "read",
   query: z.strictObject({
-    since: number("sequence number of the last event seen"),
-    last,
-    past: flag("end the stream after the stored events"),
+    since: integerParam("sequence number of the last event seen"),
+    last: lastParam,
+    past: booleanParam("end the stream after the stored events"),
     type: z.exactOptional(z.string().max(255).openapi({ description: "prefix of the event's type, such as task." })),
   }),
   answer: eventSchema,
@@ -137,9 +139,9 @@ export const getAudit = endpoint("GET /v1/audit", {
   summary: "Who changed what, oldest first",
   access: "admin",
   query: z.strictObject({
-    since: number("start after this sequence number"),
-    last,
-    limit: number("number of entries, at most 1000"),
+    since: integerParam("start after this sequence number"),
+    last: lastParam,
+    limit: integerParam("number of entries, at most 1000"),
   }),
   answer: z.array(auditSchema),
 });
@@ -160,7 +162,7 @@ export const getRecovery = endpoint("GET /v1/recovery", {
 export const getProgress = endpoint("GET /v1/progress", {
   summary: "Follows the progress of services (`progress`) until all are done (`end`)",
   access: "read",
-  query: z.strictObject({ service: ids, waitMonitor: flag("also wait for the monitor period") }),
+  query: z.strictObject({ service: serviceIdsParam, waitMonitor: booleanParam("also wait for the monitor period") }),
   answer: z.array(progressSchema),
   sends: "events",
 });

@@ -2,16 +2,16 @@
 // containers, and rebalancing them.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
-import { endpoint, flag, number } from "./endpoint.ts";
-import { short } from "./fields.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
+import { shortText } from "./fields.ts";
 import { TASK_STATES } from "./words.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
-export const hostPort = z.object({
+export const hostPortSchema = z.object({
   hostIp: optional(text),
-  published: whole,
-  target: whole,
+  published: integer,
+  target: integer,
   protocol: z.enum(["tcp", "udp"]),
 });
 
@@ -23,24 +23,24 @@ export const taskSchema = z
     serviceId: text,
     service: text,
     stack: optional(text),
-    slot: whole,
-    specVersion: whole,
+    slot: integer,
+    specVersion: integer,
     image: text,
     desired: z.enum(["running", "shutdown", "remove"]),
     desiredReason: text,
     state: z.enum(TASK_STATES),
-    stateAt: time,
-    attempt: whole,
+    stateAt: timestamp,
+    attempt: integer,
     /** Why the task is not running normally, for example because it is waiting, has failed, or its node is lost. */
     reason: text,
     healthy: optional(z.boolean()),
-    exitCode: optional(whole),
+    exitCode: optional(integer),
     nodeId: optional(text),
     node: optional(text),
     /** Set if the task's node is not responding: when it was last seen. `state` may then be stale. */
-    unseenSince: optional(time),
+    unseenSince: optional(timestamp),
     address: optional(text),
-    hostPorts: z.array(hostPort),
+    hostPorts: z.array(hostPortSchema),
     /** The IDs of the generic resources that the task holds exclusively on its node. */
     generic: optional(z.record(z.string(), z.array(z.string()))),
     volumes: z.array(text),
@@ -48,10 +48,10 @@ export const taskSchema = z
     containerId: optional(text),
     lastOutput: optional(text),
     probeAnswer: optional(text),
-    createdAt: time,
+    createdAt: timestamp,
   })
   .openapi("Task");
-export type TaskView = Of<typeof taskSchema>;
+export type TaskView = Infer<typeof taskSchema>;
 
 export type LogLine = {
   readonly task: string;
@@ -68,17 +68,22 @@ export type LogMessage = ({ readonly kind: "line" } & LogLine) | ({ readonly kin
 
 /** The query parameters of all log endpoints. */
 export const logQuery = z.strictObject({
-  follow: flag("follow new lines"),
-  tail: number("only the last N lines of each task"),
+  follow: booleanParam("follow new lines"),
+  tail: integerParam("only the last N lines of each task"),
   since: z.exactOptional(z.iso.datetime({ offset: true }).openapi({ description: "only lines after this time" })),
 });
 
-const filter = z.exactOptional(z.string().max(255));
+const filterParam = z.exactOptional(z.string().max(255));
 
 export const listTasks = endpoint("GET /v1/tasks", {
   summary: "Lists the tasks",
   access: "read",
-  query: z.strictObject({ node: filter, service: filter, stack: filter, all: flag("include ended tasks") }),
+  query: z.strictObject({
+    node: filterParam,
+    service: filterParam,
+    stack: filterParam,
+    all: booleanParam("include ended tasks"),
+  }),
   answer: z.array(taskSchema),
   isCached: true,
 });
@@ -103,9 +108,9 @@ export const execInTask = endpoint("GET /v1/tasks/{ref}/exec", {
   access: "deploy",
   query: z.strictObject({
     argv: z.string().max(65_536).openapi({ description: "JSON list of strings" }),
-    tty: flag("allocate a terminal"),
-    cols: number("width of the terminal"),
-    rows: number("height of the terminal"),
+    tty: booleanParam("allocate a terminal"),
+    cols: integerParam("width of the terminal"),
+    rows: integerParam("height of the terminal"),
     user: z.exactOptional(z.string().max(255)),
     workdir: z.exactOptional(z.string().max(4_096)),
   }),
@@ -115,7 +120,7 @@ export const execInTask = endpoint("GET /v1/tasks/{ref}/exec", {
 const rebalanceSchema = z
   .object({
     dryRun: z.boolean(),
-    revision: whole,
+    revision: integer,
     moves: z.array(
       z.object({
         service: text,
@@ -134,7 +139,7 @@ const rebalanceSchema = z
   })
   .openapi("Rebalance");
 /** The tasks that a rebalance moves, and why others are not moved. */
-export type RebalanceView = Of<typeof rebalanceSchema>;
+export type RebalanceView = Infer<typeof rebalanceSchema>;
 export type MoveView = RebalanceView["moves"][number];
 
 /**
@@ -142,13 +147,13 @@ export type MoveView = RebalanceView["moves"][number];
  * current state.
  */
 const rebalanceRequestSchema = z
-  .strictObject({ moves: optional(z.array(z.strictObject({ taskId: short, nodeId: short })).max(10_000)) })
+  .strictObject({ moves: optional(z.array(z.strictObject({ taskId: shortText, nodeId: shortText })).max(10_000)) })
   .openapi("RebalanceRequest");
 
 export const rebalanceNodes = endpoint("POST /v1/rebalance", {
   summary: "Moves tasks to spread them more evenly. Each replacement starts before the old task stops",
   access: "admin",
-  query: z.strictObject({ dryRun: flag("only show the plan") }),
+  query: z.strictObject({ dryRun: booleanParam("only show the plan") }),
   body: rebalanceRequestSchema,
   answer: rebalanceSchema,
 });

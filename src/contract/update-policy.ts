@@ -2,20 +2,20 @@
 
 import { z } from "@hono/zod-openapi";
 import { durationMs, optional } from "./fields.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 
 /**
  * A number of a service's tasks, or a percentage of them. A percentage is rounded down, but gives at least one task.
  */
-const shareSchema = z.union([z.strictObject({ tasks: z.number() }), z.strictObject({ percent: z.number() })]);
-export type Share = Of<typeof shareSchema>;
+const countOrPercentSchema = z.union([z.strictObject({ tasks: z.number() }), z.strictObject({ percent: z.number() })]);
+export type CountOrPercent = Infer<typeof countOrPercentSchema>;
 
 /** The alternatives to a rolling update in batches. */
 const strategySchema = z.discriminatedUnion("kind", [
   /** Canary: a few new tasks start beside the old ones. No old task stops before the promotion. */
   z.strictObject({
     kind: z.literal("canary"),
-    canaries: shareSchema,
+    canaries: countOrPercentSchema,
     /**
      * How long all canaries must be healthy before the automatic promotion. If absent, a user must promote the rollout.
      */
@@ -29,9 +29,9 @@ const strategySchema = z.discriminatedUnion("kind", [
    */
   z.strictObject({ kind: z.literal("blue-green"), holdMs: optional(durationMs), keepMs: durationMs }),
 ]);
-export type UpdateStrategy = Of<typeof strategySchema>;
+export type UpdateStrategy = Infer<typeof strategySchema>;
 
-const fields = {
+const requiredFields = {
   /** The number of tasks that are updated at once. 0 means all. */
   parallelism: z.number(),
   /** The delay between batches. */
@@ -43,7 +43,7 @@ const fields = {
   /** How long after convergence a failure still triggers `failureAction`. This does not delay the rollout. */
   monitorMs: z.number(),
 } as const;
-const extras = {
+const optionalFields = {
   /**
    * Overrides `parallelism` with a percentage of the tasks, from 1 to 100. It is rounded down, but gives at least one
    * task.
@@ -58,16 +58,16 @@ const extras = {
   progressDeadlineMs: optional(z.number()),
 } as const;
 
-export const policySchema = z.strictObject({ ...fields, ...extras }).openapi("UpdatePolicy");
-export type UpdatePolicy = Of<typeof policySchema>;
+export const policySchema = z.strictObject({ ...requiredFields, ...optionalFields }).openapi("UpdatePolicy");
+export type UpdatePolicy = Infer<typeof policySchema>;
 
 /** A partial policy with the fields to change. */
 export const policyPatchSchema = z.strictObject({
-  parallelism: optional(fields.parallelism),
-  delayMs: optional(fields.delayMs),
-  order: optional(fields.order),
-  failureAction: optional(fields.failureAction),
-  maxFailureRatio: optional(fields.maxFailureRatio),
-  monitorMs: optional(fields.monitorMs),
-  ...extras,
+  parallelism: optional(requiredFields.parallelism),
+  delayMs: optional(requiredFields.delayMs),
+  order: optional(requiredFields.order),
+  failureAction: optional(requiredFields.failureAction),
+  maxFailureRatio: optional(requiredFields.maxFailureRatio),
+  monitorMs: optional(requiredFields.monitorMs),
+  ...optionalFields,
 });

@@ -2,61 +2,63 @@
 // current and for the last 24 hours.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, time, whole } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./answer-fields.ts";
 import { endpoint } from "./endpoint.ts";
-import { short } from "./fields.ts";
-import type { Of } from "./of.ts";
+import { shortText } from "./fields.ts";
+import type { Infer } from "./of.ts";
 
 /** A measured value. Absent if it is not measured. */
-const figure = optional(z.number());
-const resources = {
+const metric = optional(z.number());
+const resourceFields = {
   /** 1 means one fully used core. */
-  cpuCores: figure,
+  cpuCores: metric,
   /** Excludes the file cache that the kernel can reclaim. */
-  memoryBytes: figure,
-  receivedBytesPerSecond: figure,
-  sentBytesPerSecond: figure,
+  memoryBytes: metric,
+  receivedBytesPerSecond: metric,
+  sentBytesPerSecond: metric,
 };
-const figuresSchema = z.object({
-  ...resources,
+const usageMetricsSchema = z.object({
+  ...resourceFields,
   /** Requests through the ingress. Absent for a service without ingress routes. */
-  requestsPerSecond: figure,
+  requestsPerSecond: metric,
   /** Responses with a status of 500 or more. */
-  errorsPerSecond: figure,
+  errorsPerSecond: metric,
 });
-export type Figures = Of<typeof figuresSchema>;
+export type UsageMetrics = Infer<typeof usageMetricsSchema>;
 
 const usageSchema = z
   .object({
-    at: time,
+    at: timestamp,
     /** The usage of each whole host, including processes that davit did not start. */
-    nodes: z.array(z.object({ id: text, name: text, ...resources, cpus: z.number(), memoryTotalBytes: z.number() })),
+    nodes: z.array(
+      z.object({ id: text, name: text, ...resourceFields, cpus: z.number(), memoryTotalBytes: z.number() }),
+    ),
     /** Sums over the nodes that answered. */
-    services: z.array(z.object({ id: text, name: text, stack: optional(text), ...figuresSchema.shape })),
-    tasks: z.array(z.object({ id: text, name: text, serviceId: text, nodeId: text, ...resources })),
+    services: z.array(z.object({ id: text, name: text, stack: optional(text), ...usageMetricsSchema.shape })),
+    tasks: z.array(z.object({ id: text, name: text, serviceId: text, nodeId: text, ...resourceFields })),
     /** The nodes whose usage could not be collected. */
     missing: z.array(z.object({ node: text, reason: text })),
   })
   .openapi("Usage");
-export type UsageView = Of<typeof usageSchema>;
+export type UsageView = Infer<typeof usageSchema>;
 
 /** One value for each time step, oldest first. Null if nothing was measured in that step. */
-const values = z.array(z.number().nullable());
+const timeSeries = z.array(z.number().nullable());
 
 const usageHistorySchema = z
   .object({
     /** The start of the first time step. */
-    start: time,
-    stepSeconds: whole,
-    cpuCores: values,
-    memoryBytes: values,
-    receivedBytesPerSecond: values,
-    sentBytesPerSecond: values,
-    requestsPerSecond: values,
-    errorsPerSecond: values,
+    start: timestamp,
+    stepSeconds: integer,
+    cpuCores: timeSeries,
+    memoryBytes: timeSeries,
+    receivedBytesPerSecond: timeSeries,
+    sentBytesPerSecond: timeSeries,
+    requestsPerSecond: timeSeries,
+    errorsPerSecond: timeSeries,
   })
   .openapi("UsageHistory");
-export type UsageHistoryView = Of<typeof usageHistorySchema>;
+export type UsageHistoryView = Infer<typeof usageHistorySchema>;
 
 export const getUsage = endpoint("GET /v1/usage", {
   summary: "What nodes, services and tasks use now: CPU, memory, network, requests",
@@ -68,8 +70,8 @@ export const getUsageHistory = endpoint("GET /v1/usage/history", {
   summary: "Past usage of a service, of a node, or of the whole cluster, for up to 24 hours",
   access: "read",
   query: z.strictObject({
-    service: optional(short.openapi({ description: "name or ID" })),
-    node: optional(short.openapi({ description: "name or ID" })),
+    service: optional(shortText.openapi({ description: "name or ID" })),
+    node: optional(shortText.openapi({ description: "name or ID" })),
     seconds: optional(
       z.coerce
         .number()

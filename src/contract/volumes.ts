@@ -3,9 +3,9 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text } from "./answer-fields.ts";
 import { volumeBackupSchema } from "./backups.ts";
-import { endpoint, flag } from "./endpoint.ts";
-import { short } from "./fields.ts";
-import type { Of } from "./of.ts";
+import { endpoint, booleanParam } from "./endpoint.ts";
+import { shortText } from "./fields.ts";
+import type { Infer } from "./of.ts";
 
 const volumeSchema = z
   .object({
@@ -77,7 +77,7 @@ const volumeSchema = z
   })
   .openapi("Volume");
 /** A volume in API responses. */
-export type VolumeView = Of<typeof volumeSchema>;
+export type VolumeView = Infer<typeof volumeSchema>;
 
 const volumeSizeSchema = z
   .object({
@@ -89,7 +89,7 @@ const volumeSizeSchema = z
   })
   .openapi("VolumeSize");
 /** The size of a volume's data on one node. */
-export type VolumeSizeView = Of<typeof volumeSizeSchema>;
+export type VolumeSizeView = Infer<typeof volumeSizeSchema>;
 
 const volumeDeletionSchema = z
   .object({
@@ -109,14 +109,14 @@ const volumeDeletionSchema = z
   })
   .openapi("VolumeDeletion");
 /** A pending deletion of volume data that has not finished on all nodes. */
-export type VolumeDeletionView = Of<typeof volumeDeletionSchema>;
+export type VolumeDeletionView = Infer<typeof volumeDeletionSchema>;
 
-const forgetVolumeSchema = z.strictObject({ node: optional(short) }).openapi("ForgetVolumeRequest");
+const forgetVolumeSchema = z.strictObject({ node: optional(shortText) }).openapi("ForgetVolumeRequest");
 
 const networkSchema = z
   .object({ id: text, name: text, stack: optional(text), driver: text, external: z.boolean() })
   .openapi("Network");
-export type NetworkView = Of<typeof networkSchema>;
+export type NetworkView = Infer<typeof networkSchema>;
 
 export const listVolumes = endpoint("GET /v1/volumes", {
   summary: "All volumes, by name",
@@ -135,7 +135,7 @@ export const removeVolume = endpoint("DELETE /v1/volumes/{ref}", {
   summary: "Removes a volume that nothing uses. Its data stays on the nodes, unless it is to be deleted too",
   access: "deploy",
   ifMatch: true,
-  query: z.strictObject({ data: flag("delete its data on all nodes") }),
+  query: z.strictObject({ data: booleanParam("delete its data on all nodes") }),
 });
 
 export const removeOldCopies = endpoint("DELETE /v1/volumes/{ref}/old-copies", {
@@ -148,7 +148,7 @@ export const listVolumeSizes = endpoint("GET /v1/volume-sizes", {
   summary: "How much room the data of volumes takes up; the nodes are asked now, which may take seconds",
   access: "read",
   query: z.strictObject({
-    volume: z.exactOptional(short.openapi({ description: "name or id of the only volume to ask for" })),
+    volume: z.exactOptional(shortText.openapi({ description: "name or id of the only volume to ask for" })),
   }),
   answer: z.array(volumeSizeSchema),
 });
@@ -169,15 +169,15 @@ export const promoteVolume = endpoint("POST /v1/volumes/{ref}/promote", {
   answer: volumeSchema,
 });
 
-const onNode = z.strictObject({
-  node: z.exactOptional(short.openapi({ description: "the node, if the data is on several or on none" })),
+const nodeQuery = z.strictObject({
+  node: z.exactOptional(shortText.openapi({ description: "the node, if the data is on several or on none" })),
 });
 
 export const exportVolume = endpoint("GET /v1/volumes/{ref}/data", {
   summary:
     "The data of a volume as a tar archive. Files that change meanwhile are in it as they were when they were read",
   access: "deploy",
-  query: onNode,
+  query: nodeQuery,
   answer: z.string().openapi({ format: "binary" }),
   sends: "tar",
 });
@@ -187,7 +187,7 @@ export const importVolume = endpoint("PUT /v1/volumes/{ref}/data", {
     "Replaces the data of a volume by a tar archive. Its services stop once all of it has arrived, and start when it is in place",
   access: "deploy",
   ifMatch: true,
-  query: onNode.extend({ allowEmpty: flag("accept an archive without files, which empties the volume") }),
+  query: nodeQuery.extend({ allowEmpty: booleanParam("accept an archive without files, which empties the volume") }),
   takes: "tar",
   answer: volumeSchema,
 });
@@ -197,7 +197,7 @@ export const moveVolume = endpoint("POST /v1/volumes/{ref}/move", {
     "Moves a volume to another node, by default the best one, with those that its services mount beside it. They run while most of the data is copied. To cancel a move, give the node that has the data now",
   access: "deploy",
   ifMatch: true,
-  body: z.strictObject({ node: optional(short) }).openapi("MoveVolumeRequest"),
+  body: z.strictObject({ node: optional(shortText) }).openapi("MoveVolumeRequest"),
   answer: volumeSchema,
 });
 

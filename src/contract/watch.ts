@@ -2,12 +2,12 @@
 // so that clients need not poll.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, whole } from "./answer-fields.ts";
+import { optional, text, integer } from "./answer-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { listCertificates } from "./ingress.ts";
 import { listJobs } from "./jobs.ts";
 import { listNodes } from "./nodes.ts";
-import type { Of } from "./of.ts";
+import type { Infer } from "./of.ts";
 import { listRollouts } from "./rollouts.ts";
 import { listServices } from "./services.ts";
 import { clusterProblemsSchema } from "./status.ts";
@@ -18,25 +18,25 @@ import { listVolumes } from "./volumes.ts";
  * Returns the schema for the changes of a list: its new and changed items, and the keys of removed items. The field is
  * absent if the list is unchanged.
  */
-function changesOf<List extends z.ZodType>({ answer }: { readonly answer: List }) {
+function listChangesSchema<List extends z.ZodType>({ answer }: { readonly answer: List }) {
   return optional(z.object({ set: answer, removed: z.array(text) }));
 }
 
 const watchStateSchema = z
   .object({
-    revision: whole,
-    nodes: changesOf(listNodes),
-    services: changesOf(listServices),
-    tasks: changesOf(listTasks),
-    rollouts: changesOf(listRollouts),
-    jobs: changesOf(listJobs),
-    volumes: changesOf(listVolumes),
-    certificates: changesOf(listCertificates),
-    problems: changesOf({ answer: clusterProblemsSchema }),
+    revision: integer,
+    nodes: listChangesSchema(listNodes),
+    services: listChangesSchema(listServices),
+    tasks: listChangesSchema(listTasks),
+    rollouts: listChangesSchema(listRollouts),
+    jobs: listChangesSchema(listJobs),
+    volumes: listChangesSchema(listVolumes),
+    certificates: listChangesSchema(listCertificates),
+    problems: listChangesSchema({ answer: clusterProblemsSchema }),
   })
   .openapi("WatchState");
 /** Items are keyed by `id`, except rollouts (`serviceId`) and certificates (`name`). */
-export type WatchState = Of<typeof watchStateSchema>;
+export type WatchState = Infer<typeof watchStateSchema>;
 
 export const watch = endpoint("GET /v1/watch", {
   summary: "Follows the cluster: events `state` (all lists, then their changes) and `usage` (every 5 s)",

@@ -5,7 +5,7 @@ export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "ser
 export const CONSTRAINT_OPERATORS = ["==", "!=", "in", "notin", "exists", "!exists", "<", "<=", ">", ">="] as const;
 export const PLACEMENT_STRATEGIES = ["spread", "binpack"] as const;
 /** The timing fields of a health check, which can be overridden individually. */
-export const HEALTH_TIMES = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
+export const HEALTH_TIMING_FIELDS = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
 
 /**
  * The kinds of health checks, each with its fields and with `since`, the first PROTOCOL_VERSION whose agents support

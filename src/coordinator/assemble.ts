@@ -11,17 +11,17 @@ import { applyChanges, type State } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
 import type { Signer, Verifier } from "../ports/signer.ts";
-import type { Loaded, Store } from "../ports/store.ts";
+import type { LoadedState, Store } from "../ports/store.ts";
 import { nextReconnectMs } from "../ssh/reconnect.ts";
 import { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import { Coordinator, type CoordinatorInput } from "./coordinator.ts";
 import { beginEpoch } from "./keys/begin.ts";
-import { KeyRotation } from "./keys/key-rotation.ts";
+import { KeyRotationController } from "./keys/key-rotation.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
 /** The commit queue that holds the loaded state, and the epochs of this coordinator. */
-export type Begun = {
+export type InitializedState = {
   readonly queue: CommitQueue;
   readonly chain: EpochChain;
   /** The epoch of this coordinator start. It is the newest in the chain. */
@@ -32,23 +32,23 @@ export type Begun = {
  * Starts a new epoch and commits missing initial records, such as the cluster's keys. The returned queue accepts all
  * later changes.
  */
-export async function beginState(input: {
+export async function initializeState(input: {
   readonly store: Store;
-  readonly loaded: Loaded;
+  readonly loaded: LoadedState;
   readonly clock: Clock;
   readonly random: Random;
   /** Returns the records that every cluster needs. They are created only at the first start. */
-  readonly founding?: (state: State) => Promise<readonly Change[]>;
+  readonly initialRecords?: (state: State) => Promise<readonly Change[]>;
   /** Called once if the coordinator must exit: see CommitQueue. */
   readonly fatal: (error: DavitError) => void;
-}): Promise<Begun> {
-  const { store, loaded, clock, random, founding, fatal } = input;
+}): Promise<InitializedState> {
+  const { store, loaded, clock, random, initialRecords, fatal } = input;
   const chain = await beginEpoch(store, loaded, random);
   const epoch = chain.at(-1);
   invariant(epoch !== undefined, "an epoch was begun");
   const { state } = loaded;
   let { revision } = loaded;
-  const changes = founding === undefined ? [] : await founding(state);
+  const changes = initialRecords === undefined ? [] : await initialRecords(state);
   if (changes.length > 0) {
     const commit = { epoch: epoch.epoch, atMs: clock.nowMs(), changes, guards: [], events: [], audit: [] };
     ({ revision } = await store.commit(commit));
@@ -58,7 +58,7 @@ export async function beginState(input: {
   return { queue, chain, epoch };
 }
 
-export type CoordinatorPorts = Begun &
+export type CoordinatorPorts = InitializedState &
   Omit<CoordinatorInput, "reconnectMs" | "trust"> & {
     /** Returns a signer that uses the newest of these keys. The keys are read again for each signature. */
     readonly signerOf: (keys: () => readonly IssuerKey[]) => Signer;
@@ -81,6 +81,6 @@ export function assembleCoordinator(ports: CoordinatorPorts): AssembledCoordinat
   const { signer, ...signers } = signersOf(() => queue.state, signerOf);
   const trust = createTrust({ cluster: clusterOf(queue.state), epoch, clock, verifierOf, ...signers });
   const coordinator = new Coordinator({ ...ports, reconnectMs: nextReconnectMs, trust });
-  const controllers = [...coordinator.controllers, new KeyRotation(coordinator.context, newIssuerKey)];
+  const controllers = [...coordinator.controllers, new KeyRotationController(coordinator.context, newIssuerKey)];
   return { coordinator, trust, signer, controllers };
 }

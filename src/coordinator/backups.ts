@@ -5,15 +5,15 @@ import packageJson from "../../package.json" with { type: "json" };
 import type { EpochChain } from "../core/model/lease.ts";
 import type { BackupManifest, PackedBackup } from "../core/model/backup.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { OneByOne } from "../core/model/one-by-one.ts";
+import { SerialQueue } from "../core/model/one-by-one.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { DatabaseCopy } from "../store/messages.ts";
+import type { DatabaseSnapshot } from "../store/messages.ts";
 import { packBackup } from "../store/pack-backup.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 
 export type BackupInput = {
-  readonly copy: () => Promise<DatabaseCopy>;
+  readonly copy: () => Promise<DatabaseSnapshot>;
   readonly secretKey: Uint8Array;
   readonly queue: Pick<CommitQueue, "state">;
   readonly chain: EpochChain;
@@ -26,27 +26,27 @@ export type BackupInput = {
  * the automatic backups that are stored on nodes. These are queued. A user's backup also waits in the queue, but fails
  * if another user's backup is in progress.
  */
-export function createBackups(input: BackupInput): (isOwn?: boolean) => Promise<PackedBackup> {
-  const turns = new OneByOne();
-  let isAsked = false;
-  return async (isOwn = false) => {
-    if (isOwn) return await turns.run(() => make(input));
-    if (isAsked)
+export function createBackups(input: BackupInput): (isStateBackup?: boolean) => Promise<PackedBackup> {
+  const serialQueue = new SerialQueue();
+  let isUserBackupPending = false;
+  return async (isStateBackup = false) => {
+    if (isStateBackup) return await serialQueue.run(() => createBackup(input));
+    if (isUserBackupPending)
       throw new DavitError("too_many", "cannot start the backup: another one is in progress", {
         wayOut: "try again in a moment",
       });
-    isAsked = true;
+    isUserBackupPending = true;
     try {
-      return await turns.run(() => make(input));
+      return await serialQueue.run(() => createBackup(input));
     } finally {
-      isAsked = false;
+      isUserBackupPending = false;
     }
   };
 }
 
-async function make({ copy, clock, queue, chain, options, secretKey }: BackupInput): Promise<PackedBackup> {
+async function createBackup({ copy, clock, queue, chain, options, secretKey }: BackupInput): Promise<PackedBackup> {
   const { bytes, revision } = await copy();
-  const about = {
+  const metadata = {
     davitVersion: packageJson.version,
     createdAt: new Date(clock.nowMs()).toISOString(),
     clusterId: clusterOf(queue.state).id,
@@ -54,7 +54,7 @@ async function make({ copy, clock, queue, chain, options, secretKey }: BackupInp
     revision,
     ...(options === undefined ? {} : { options }),
   };
-  return await packBackup(about, {
+  return await packBackup(metadata, {
     "davit.db": bytes,
     // If the backup is unpacked over an older data directory, this empty file replaces the old write-ahead log, which
     // would corrupt the database.

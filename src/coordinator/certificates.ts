@@ -7,34 +7,34 @@ import { createDnsHook } from "../certificates/dns-hook.ts";
 import { describePem } from "../certificates/inspect.ts";
 import { newAuthority, newCertificate, newKey } from "../certificates/x509.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { CertificateIssuer, CertificateMaker } from "../ports/certificate-issuer.ts";
+import type { CertificateIssuer, CertificateFactory } from "../ports/certificate-issuer.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { ControllerContext } from "./controllers/controller.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { CertificateLoop } from "./loops/certificate-loop.ts";
+import { CertificateController } from "./loops/certificate-loop.ts";
 import type { UpOptions } from "./options.ts";
 
-const CERTIFICATE_MAKER: CertificateMaker = { newKey, newAuthority, newCertificate, describe: describePem };
+const CERTIFICATE_MAKER: CertificateFactory = { newKey, newAuthority, newCertificate, describe: describePem };
 
 /** Throws `invalid_input` if a file in the options cannot be read. */
-export function createCertificateLoop(input: {
+export function createCertificateController(input: {
   readonly options: UpOptions;
   readonly context: ControllerContext;
   readonly hasher: Hasher;
   readonly coordinator: Coordinator;
   readonly secretKey: Uint8Array;
-}): CertificateLoop {
+}): CertificateController {
   const { options, context, hasher, coordinator, secretKey } = input;
-  return new CertificateLoop(context, {
+  return new CertificateController(context, {
     issuer: acmeIssuer(options, context.clock),
     maker: CERTIFICATE_MAKER,
     dnsHook: options.acme.dnsHook === undefined ? undefined : createDnsHook(options.acme.dnsHook),
     seal: (text) => seal(secretKey, text),
     unseal: (sealed) => unseal(secretKey, sealed),
-    unitOf: unitBy(hasher),
-    lagging: (revision) => coordinator.laggingBehind(revision),
-    troubles: () => coordinator.networkTroubles(),
+    jitterOf: createJitter(hasher),
+    laggingNodes: (revision) => coordinator.laggingNodes(revision),
+    networkErrors: () => coordinator.networkErrors(),
   });
 }
 
@@ -55,6 +55,6 @@ function readCa(path: string): string {
 }
 
 /** Returns a function that maps a name to a stable number from 0 to 1. */
-export function unitBy(hasher: Hasher): (name: string) => number {
+export function createJitter(hasher: Hasher): (name: string) => number {
   return (name) => Number.parseInt(hasher.hash(name).slice(0, 8), 16) / 0xffffffff;
 }

@@ -8,11 +8,11 @@ import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/r
 import { applyChanges, copyState, type MutableState, type State } from "../core/model/world.ts";
 import { clockChanges } from "../core/plan/clock-steps.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { Guard, Store } from "../ports/store.ts";
+import type { Precondition, Store } from "../ports/store.ts";
 
-export type Draft = {
+export type CommitRequest = {
   readonly changes: readonly Change[];
-  readonly guards?: readonly Guard[];
+  readonly guards?: readonly Precondition[];
   readonly events?: readonly EventDraft[];
   readonly audit?: readonly AuditDraft[];
 };
@@ -20,8 +20,8 @@ export type Draft = {
  * A pure function that computes a commit request from the current state. It throws DavitError to reject the change. An
  * empty request commits nothing.
  */
-export type Build<Result> = (state: State) => Draft & { readonly result: Result };
-export type Outcome<Result> = {
+export type Mutation<Result> = (state: State) => CommitRequest & { readonly result: Result };
+export type CommitResult<Result> = {
   readonly result: Result;
   readonly revision: number;
   readonly events: readonly DavitEvent[];
@@ -30,19 +30,19 @@ export type Outcome<Result> = {
 export type CommitListener = (changes: readonly Change[], revision: number, events: readonly DavitEvent[]) => void;
 
 /** Maximum number of mutations in one transaction. Limits how many fail together if one precondition fails. */
-const MAX_GROUP = 64;
+const MAX_BATCH_SIZE = 64;
 /**
  * Maximum number of pending mutations. Further ones are rejected, so that a slow disk causes errors instead of
  * unbounded memory use.
  */
-const MAX_WAITING = 1_000;
+const MAX_PENDING = 1_000;
 
-type Waiting = {
-  readonly build: Build<unknown>;
-  readonly resolve: (outcome: Outcome<unknown>) => void;
+type PendingCommit = {
+  readonly mutate: Mutation<unknown>;
+  readonly resolve: (outcome: CommitResult<unknown>) => void;
   readonly reject: (error: unknown) => void;
 };
-type Ready = Waiting & { readonly draft: Draft & { readonly result: unknown } };
+type PreparedCommit = PendingCommit & { readonly request: CommitRequest & { readonly result: unknown } };
 
 export class CommitQueue {
   readonly #store: Store;
@@ -52,9 +52,9 @@ export class CommitQueue {
   readonly #fatal: (error: DavitError) => void;
   readonly #listeners = new Set<CommitListener>();
   #revision: number;
-  #waiting: Waiting[] = [];
+  #pending: PendingCommit[] = [];
   #running: Promise<void> | undefined;
-  #closed: DavitError | undefined;
+  #closedError: DavitError | undefined;
 
   constructor(input: {
     readonly store: Store;
@@ -95,77 +95,78 @@ export class CommitQueue {
    * Resolves when the change is on disk and visible. Rejects with the mutation's error, DiskFullError, `unavailable`,
    * `storage_failed` or `forked_history`.
    */
-  commit<Result>(build: Build<Result>): Promise<Outcome<Result>> {
-    if (this.#closed !== undefined) return Promise.reject(this.#closed);
-    if (this.#waiting.length >= MAX_WAITING) {
+  commit<Result>(mutate: Mutation<Result>): Promise<CommitResult<Result>> {
+    if (this.#closedError !== undefined) return Promise.reject(this.#closedError);
+    if (this.#pending.length >= MAX_PENDING) {
       return Promise.reject(
-        new DavitError("unavailable", `cannot save the change: ${MAX_WAITING} others already wait for the disk`, {
+        new DavitError("unavailable", `cannot save the change: ${MAX_PENDING} others already wait for the disk`, {
           wayOut: "the coordinator's disk is slow or does not respond: check its load, then try again",
         }),
       );
     }
-    return new Promise<Outcome<Result>>((resolve, reject) => {
-      this.#waiting.push({ build, resolve: resolve as (outcome: Outcome<unknown>) => void, reject });
+    return new Promise<CommitResult<Result>>((resolve, reject) => {
+      this.#pending.push({ mutate, resolve: resolve as (outcome: CommitResult<unknown>) => void, reject });
       this.#running ??= this.#run();
     });
   }
 
   /** Rejects new commits, and resolves when the pending ones have finished. */
   async close(reason: string): Promise<void> {
-    this.#closed ??= new DavitError("unavailable", `cannot save the change: ${reason}`);
+    this.#closedError ??= new DavitError("unavailable", `cannot save the change: ${reason}`);
     await this.#running;
   }
 
   async #run(): Promise<void> {
     // Yield once, so that commits requested in the same tick join this batch.
     await Promise.resolve();
-    while (this.#waiting.length > 0) {
-      const group = this.#waiting.splice(0, MAX_GROUP);
-      const ready = this.#build(group);
-      await this.#write(ready);
+    while (this.#pending.length > 0) {
+      const batch = this.#pending.splice(0, MAX_BATCH_SIZE);
+      const prepared = this.#prepare(batch);
+      await this.#write(prepared);
     }
     this.#running = undefined;
   }
 
-  #build(group: readonly Waiting[]): Ready[] {
-    const moved = this.#moved();
+  #prepare(batch: readonly PendingCommit[]): PreparedCommit[] {
+    const corrections = this.#clockCorrections();
     // A mutation must see the changes of earlier mutations in its batch.
-    const scratch = group.length + moved.length > 1 ? copyState(this.#state) : undefined;
-    const ready: Ready[] = [...moved];
-    for (const { draft } of moved) if (scratch !== undefined) applyChanges(scratch, draft.changes);
-    for (const waiting of group) {
+    const scratch = batch.length + corrections.length > 1 ? copyState(this.#state) : undefined;
+    const prepared: PreparedCommit[] = [...corrections];
+    for (const { request } of corrections) if (scratch !== undefined) applyChanges(scratch, request.changes);
+    for (const pending of batch) {
       try {
-        const draft = waiting.build(scratch ?? this.#state);
-        if (scratch !== undefined) applyChanges(scratch, draft.changes);
-        ready.push({ ...waiting, draft });
+        const request = pending.mutate(scratch ?? this.#state);
+        if (scratch !== undefined) applyChanges(scratch, request.changes);
+        prepared.push({ ...pending, request });
       } catch (error) {
-        waiting.reject(error);
+        pending.reject(error);
       }
     }
-    return ready;
+    return prepared;
   }
 
   /** Returns the changes that shift stored timestamps after a clock jump. No caller waits for them. */
-  #moved(): readonly Ready[] {
+  #clockCorrections(): readonly PreparedCommit[] {
     const clock = this.#clock;
     const clocks = { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() };
     const changes = clockChanges(this.#state, clocks);
     if (changes.length === 0) return [];
-    const draft = { changes, result: undefined };
-    return [{ build: () => draft, resolve: () => undefined, reject: () => undefined, draft }];
+    const request = { changes, result: undefined };
+    return [{ mutate: () => request, resolve: () => undefined, reject: () => undefined, request }];
   }
 
-  async #write(ready: readonly Ready[]): Promise<void> {
-    const drafts = ready.map(({ draft }) => draft);
-    const changes = drafts.flatMap((draft) => draft.changes);
-    const events = drafts.flatMap((draft) => draft.events ?? []);
-    const audit = drafts.flatMap((draft) => draft.audit ?? []);
+  async #write(prepared: readonly PreparedCommit[]): Promise<void> {
+    const requests = prepared.map(({ request }) => request);
+    const changes = requests.flatMap((request) => request.changes);
+    const events = requests.flatMap((request) => request.events ?? []);
+    const audit = requests.flatMap((request) => request.audit ?? []);
     if (changes.length + events.length + audit.length === 0) {
-      for (const one of ready) one.resolve({ result: one.draft.result, revision: this.#revision, events: [] });
+      for (const entry of prepared)
+        entry.resolve({ result: entry.request.result, revision: this.#revision, events: [] });
       return;
     }
     try {
-      const guards = outerGuards(drafts);
+      const guards = storePreconditions(requests);
       const committed = await this.#store.commit({
         epoch: this.#epoch,
         atMs: this.#clock.nowMs(),
@@ -177,23 +178,23 @@ export class CommitQueue {
       applyChanges(this.#state, changes);
       this.#revision = committed.revision;
       for (const listener of this.#listeners) listener(changes, committed.revision, committed.events);
-      shareOut(ready, committed.revision, committed.events);
+      resolveCallers(prepared, committed.revision, committed.events);
     } catch (error) {
-      this.#fail(ready, error);
+      this.#fail(prepared, error);
     }
   }
 
-  #fail(ready: readonly Ready[], error: unknown): void {
-    const known =
+  #fail(prepared: readonly PreparedCommit[], error: unknown): void {
+    const davitError =
       error instanceof DavitError
         ? error
         : new DavitError("storage_failed", `cannot save the change: ${reasonOf(error)}`, { cause: error });
-    for (const one of ready) one.reject(known);
+    for (const entry of prepared) entry.reject(davitError);
     // The store rejected the commit before writing anything, so the state is unchanged.
-    if (known.code === "out_of_sequence" || known instanceof DiskFullError) return;
-    this.#closed = known;
-    for (const one of this.#waiting.splice(0)) one.reject(known);
-    this.#fatal(known);
+    if (davitError.code === "out_of_sequence" || davitError instanceof DiskFullError) return;
+    this.#closedError = davitError;
+    for (const entry of this.#pending.splice(0)) entry.reject(davitError);
+    this.#fatal(davitError);
   }
 }
 
@@ -201,22 +202,22 @@ export class CommitQueue {
  * Returns the preconditions that the store can check, which are those on the state before the batch. A precondition is
  * skipped if an earlier request in the batch changes its record, because the mutation has already seen that change.
  */
-function outerGuards(drafts: readonly Draft[]): readonly Guard[] {
+function storePreconditions(requests: readonly CommitRequest[]): readonly Precondition[] {
   const changed = new Set<string>();
-  const outer: Guard[] = [];
-  for (const { guards = [], changes } of drafts) {
-    outer.push(...guards.filter(({ kind, id }) => !changed.has(`${kind}/${id}`)));
+  const preconditions: Precondition[] = [];
+  for (const { guards = [], changes } of requests) {
+    preconditions.push(...guards.filter(({ kind, id }) => !changed.has(`${kind}/${id}`)));
     for (const change of changes) changed.add(`${change.kind}/${change.op === "put" ? change.record.id : change.id}`);
   }
-  return outer;
+  return preconditions;
 }
 
 /** Resolves each caller with the events of its own request. The store returns events in request order. */
-function shareOut(ready: readonly Ready[], revision: number, events: readonly DavitEvent[]): void {
-  let from = 0;
-  for (const one of ready) {
-    const until = from + (one.draft.events?.length ?? 0);
-    one.resolve({ result: one.draft.result, revision, events: events.slice(from, until) });
-    from = until;
+function resolveCallers(prepared: readonly PreparedCommit[], revision: number, events: readonly DavitEvent[]): void {
+  let start = 0;
+  for (const entry of prepared) {
+    const end = start + (entry.request.events?.length ?? 0);
+    entry.resolve({ result: entry.request.result, revision, events: events.slice(start, end) });
+    start = end;
   }
 }

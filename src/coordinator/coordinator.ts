@@ -1,13 +1,13 @@
 // Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. It
 // makes no decisions itself.
 
-import { isLost, lagging } from "../core/facts/nodes.ts";
+import { isLost, nodesBehind } from "../core/facts/nodes.ts";
 import type { DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
-import type { NextTick } from "../core/model/job.ts";
+import type { NextRunTime } from "../core/model/job.ts";
 import type { EpochChain } from "../core/model/lease.ts";
 import type { Node } from "../core/model/records.ts";
-import type { Measured, NodeProgress, State, World } from "../core/model/world.ts";
+import type { NodeMetrics, NodeProgress, State, World } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { Log } from "../ports/log.ts";
@@ -17,19 +17,19 @@ import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import { RoutesDocuments } from "./documents/routes-documents.ts";
 import { secretOf } from "./documents/secret-values.ts";
-import { configOf, WorkDocuments } from "./documents/work-documents.ts";
+import { configOf, AssignmentDocuments } from "./documents/work-documents.ts";
 import type { Trust } from "./keys/trust.ts";
-import { ControlLoop } from "./loops/control-loop.ts";
-import { FunctionRuntimeLoop } from "./loops/function-runtime.ts";
-import { ScaleLoop } from "./loops/scale-loop.ts";
-import { SpreadLoop } from "./loops/spread-loop.ts";
+import { SchedulerController } from "./loops/control-loop.ts";
+import { FunctionRuntimeController } from "./loops/function-runtime.ts";
+import { ScaleToZeroController } from "./loops/scale-loop.ts";
+import { RebalanceController } from "./loops/spread-loop.ts";
 import { LeavingNodes } from "./nodes/leaving-nodes.ts";
-import { NodeAnswers } from "./nodes/node-answers.ts";
+import { CoordinatorVotes } from "./nodes/node-answers.ts";
 import type { SessionEvents } from "./nodes/node-session.ts";
-import { Observations } from "./nodes/observations.ts";
-import { PresenceLoop } from "./nodes/presence.ts";
+import { ReportBatcher } from "./nodes/observations.ts";
+import { PresenceController } from "./nodes/presence.ts";
 import { SessionsController } from "./nodes/sessions-controller.ts";
-import { type ReconnectPolicy, Sessions, WorkIndex } from "./nodes/sessions.ts";
+import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./nodes/sessions.ts";
 
 export type CoordinatorInput = {
   readonly queue: CommitQueue;
@@ -37,7 +37,7 @@ export type CoordinatorInput = {
   readonly clock: Clock;
   readonly random: Random;
   readonly hasher: Hasher;
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
   readonly log: Log;
   readonly dialer: AgentDialer<Node>;
   readonly reconnectMs: ReconnectPolicy;
@@ -46,91 +46,95 @@ export type CoordinatorInput = {
   /** Called if this coordinator must exit because most agents follow a different epoch chain. */
   readonly fatal: (error: DavitError) => void;
   /** Notifies the SSH layer that a node was removed. */
-  readonly forget: (id: NodeId) => void;
+  readonly onNodeRemoved: (id: NodeId) => void;
 };
 
 /**
  * The number of sessions opened with a node, and whether the node is ready and has applied routes since its latest
  * session opened.
  */
-export type Contact = { readonly sessions: number; readonly isSettled: boolean };
+export type ConnectionStatus = { readonly sessionCount: number; readonly isSettled: boolean };
 
-type Acknowledged = { readonly inReach: number; readonly byAll: number };
+type AppliedRevisions = { readonly byLiveNodes: number; readonly byAllNodes: number };
 
 export class Coordinator {
   readonly context: ControllerContext;
   /** The controllers that also run in the simulator, in start order. */
   readonly controllers: readonly Controller[];
   readonly #input: CoordinatorInput;
-  readonly #measured = new Map<NodeId, Measured>();
+  readonly #metrics = new Map<NodeId, NodeMetrics>();
   readonly #progress = new Map<NodeId, NodeProgress>();
-  readonly #index: WorkIndex;
-  readonly #documents: WorkDocuments;
+  readonly #taskIndex: NodeTaskIndex;
+  readonly #assignments: AssignmentDocuments;
   readonly #routes: RoutesDocuments;
-  readonly #observations: Observations;
-  readonly #presence: PresenceLoop;
+  readonly #observations: ReportBatcher;
+  readonly #presence: PresenceController;
   readonly #sessions: Sessions;
-  readonly #answers: NodeAnswers;
+  readonly #votes: CoordinatorVotes;
   readonly #leaving: LeavingNodes;
-  readonly #loop: ControlLoop;
-  readonly #scale: ScaleLoop;
+  readonly #scheduler: SchedulerController;
+  readonly #scaleToZero: ScaleToZeroController;
   readonly #listeners = new Set<() => void>();
-  readonly #contacts = new Map<NodeId, Contact>();
+  readonly #connections = new Map<NodeId, ConnectionStatus>();
   /** The applied route revisions at the last check. Reset to undefined when node presence changes. */
-  #known: Acknowledged | undefined;
+  #lastApplied: AppliedRevisions | undefined;
   #isRoutesCheckScheduled = false;
 
   constructor(input: CoordinatorInput) {
     this.#input = input;
     const { queue, clock, random, hasher, log } = input;
-    this.#index = new WorkIndex(queue.state);
-    this.#documents = new WorkDocuments({ hasher, unseal: input.unseal });
+    this.#taskIndex = new NodeTaskIndex(queue.state);
+    this.#assignments = new AssignmentDocuments({ hasher, unseal: input.unseal });
     this.#routes = new RoutesDocuments(hasher, queue.state, input.unseal, log.with({ part: "routes" }));
-    this.#observations = new Observations(queue, clock, log.with({ part: "observations" }));
+    this.#observations = new ReportBatcher(queue, clock, log.with({ part: "observations" }));
     this.#leaving = new LeavingNodes({
       queue,
       log: log.with({ part: "leaving" }),
-      tell: (id, tasks) => this.#sessions.tellMoving(id, tasks),
+      sendMovingCount: (id, tasks) => this.#sessions.sendMovingCount(id, tasks),
     });
     const context: ControllerContext = {
       queue,
       clock,
       log,
-      worldOf: (state) => this.#judgedWorldOf(state),
+      worldOf: (state) => this.#refreshedWorldOf(state),
       onChange: (listener) => this.onChange(listener),
     };
     this.context = context;
-    this.#loop = new ControlLoop(context, { random, nextTick: input.nextTick, onRest: () => this.#leaving.answer() });
-    this.#scale = new ScaleLoop(context);
-    this.#answers = this.#createAnswers();
+    this.#scheduler = new SchedulerController(context, {
+      random,
+      nextRunTime: input.nextRunTime,
+      onIdle: () => this.#leaving.sendCounts(),
+    });
+    this.#scaleToZero = new ScaleToZeroController(context);
+    this.#votes = this.#createVotes();
     this.#sessions = this.#createSessions();
-    this.#presence = new PresenceLoop(context, {
+    this.#presence = new PresenceController(context, {
       probeThrough: (id) => this.#sessions.probeThrough(id),
       isLeaving: (id) => this.#leaving.ids.has(id),
       isRefusing: (id) => this.refusalOf(id) !== undefined,
       onChange: () => {
-        this.#known = undefined;
-        this.#wake();
+        this.#lastApplied = undefined;
+        this.#notifyListeners();
       },
     });
     this.controllers = [
       this.#presence,
       new SessionsController(context, this.#sessions),
-      this.#loop,
-      this.#scale,
-      new SpreadLoop(context),
-      new FunctionRuntimeLoop(context),
+      this.#scheduler,
+      this.#scaleToZero,
+      new RebalanceController(context),
+      new FunctionRuntimeController(context),
     ];
     queue.onCommit((changes) => {
-      this.#loop.follow(changes);
-      const touched = this.#index.follow(changes, queue.state);
-      this.#routes.follow(changes, queue.state);
-      if (changes.some((change) => change.kind === "node")) this.#nodesChanged();
+      this.#scheduler.trackChanges(changes);
+      const affectedNodes = this.#taskIndex.trackChanges(changes, queue.state);
+      this.#routes.trackChanges(changes, queue.state);
+      if (changes.some((change) => change.kind === "node")) this.#onNodesChanged();
       // Agents receive new keys only when a session is opened.
       if (changes.some((change) => change.kind === "issuerKey")) this.#sessions.reopen("the signing keys changed");
       this.#sessions.pushRoutes();
-      this.#sessions.pushWork(touched);
-      this.#wake();
+      this.#sessions.pushAssignments(affectedNodes);
+      this.#notifyListeners();
     });
   }
 
@@ -141,7 +145,7 @@ export class Coordinator {
       presence: this.#presence.presence,
       connecting: this.#presence.connecting,
       leaving: this.#leaving.ids,
-      measured: this.#measured,
+      measured: this.#metrics,
       progress: this.#progress,
       silentMs: this.#presence.silentMs,
       failoverSuspended: this.#presence.failoverSuspended,
@@ -150,8 +154,8 @@ export class Coordinator {
   }
 
   /** Like `worldOf`, but refreshes node presence first, in case this process was paused. Use it for decisions. */
-  #judgedWorldOf(state: State): World {
-    this.#presence.catchUp();
+  #refreshedWorldOf(state: State): World {
+    this.#presence.refreshIfStale();
     return this.worldOf(state);
   }
 
@@ -159,8 +163,8 @@ export class Coordinator {
    * True if the planner has nothing to do until the next change or scheduled wake-up. @internal The simulator checks
    * it.
    */
-  get isAtRest(): boolean {
-    return this.#loop.isAtRest;
+  get isIdle(): boolean {
+    return this.#scheduler.isIdle;
   }
 
   isReady(id: NodeId): boolean {
@@ -168,9 +172,9 @@ export class Coordinator {
     return this.#input.queue.state.node.has(id) && this.#presence.presence.get(id) === "ready";
   }
 
-  contactOf(id: NodeId): Contact {
-    const { sessions, isSettled } = this.#contacts.get(id) ?? { sessions: 0, isSettled: false };
-    return { sessions, isSettled: isSettled && this.isReady(id) };
+  connectionStatusOf(id: NodeId): ConnectionStatus {
+    const { sessionCount, isSettled } = this.#connections.get(id) ?? { sessionCount: 0, isSettled: false };
+    return { sessionCount, isSettled: isSettled && this.isReady(id) };
   }
 
   /**
@@ -179,12 +183,12 @@ export class Coordinator {
    */
   messageOf(id: NodeId): string {
     if (!this.#sessions.isOpen(id)) return this.refusalOf(id) ?? this.#sessions.messageOf(id);
-    return [...this.#sessions.workProblemsOf(id), ...this.#routes.problems].join("; ");
+    return [...this.#sessions.assignmentProblemsOf(id), ...this.#routes.problems].join("; ");
   }
 
   /** If the node refuses this coordinator, returns the reason and the command that fixes it. */
   refusalOf(id: NodeId): string | undefined {
-    return this.#answers.refusalOf(id);
+    return this.#votes.refusalOf(id);
   }
 
   /** True if the node is disconnected because its agent version is incompatible with this coordinator. */
@@ -193,17 +197,17 @@ export class Coordinator {
   }
 
   /** Returns the names of the connected nodes that have not yet applied the routes of this revision. */
-  laggingBehind(revision: number): readonly string[] {
-    return lagging(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
+  laggingNodes(revision: number): readonly string[] {
+    return nodesBehind(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
   }
 
   /** Returns the network errors that nodes have reported, keyed by node name. */
-  networkTroubles(): ReadonlyMap<string, string> {
+  networkErrors(): ReadonlyMap<string, string> {
     const { state } = this.#input.queue;
-    const troubles = [...state.node.values()].map(
+    const errors = [...state.node.values()].map(
       ({ id, name }) => [name, state.nodeStatus.get(id)?.networkTrouble] as const,
     );
-    return new Map(troubles.flatMap(([name, why]) => (why === undefined ? [] : [[name, why] as const])));
+    return new Map(errors.flatMap(([name, reason]) => (reason === undefined ? [] : [[name, reason] as const])));
   }
 
   /** Returns how long a connected node has had unapplied routes. */
@@ -217,48 +221,49 @@ export class Coordinator {
     return () => void this.#listeners.delete(listener);
   }
 
-  #wake(): void {
+  #notifyListeners(): void {
     for (const listener of this.#listeners) listener();
   }
 
-  #nodesChanged(): void {
-    const { queue, forget } = this.#input;
+  #onNodesChanged(): void {
+    const { queue, onNodeRemoved } = this.#input;
     this.#sessions.sync();
-    this.#answers.recount();
-    for (const id of [...this.#measured.keys(), ...this.#progress.keys(), ...this.#contacts.keys()]) {
+    this.#votes.recount();
+    for (const id of [...this.#metrics.keys(), ...this.#progress.keys(), ...this.#connections.keys()]) {
       if (queue.state.node.has(id)) continue;
-      this.#contacts.delete(id);
-      this.#measured.delete(id);
+      this.#connections.delete(id);
+      this.#metrics.delete(id);
       this.#progress.delete(id);
-      this.#leaving.note(id, false);
-      forget(id);
+      this.#leaving.setLeaving(id, false);
+      onNodeRemoved(id);
     }
   }
 
   /** Scans all nodes, so it runs once per event loop turn, however many nodes have reported. */
-  #lookAtAcknowledged(): void {
+  #checkAppliedRevisions(): void {
     this.#isRoutesCheckScheduled = false;
-    const known = this.#known;
-    this.#known = this.#acknowledged();
+    const previous = this.#lastApplied;
+    this.#lastApplied = this.#appliedRevisions();
     // The planner depends only on these two values.
-    if (this.#known.inReach !== known?.inReach || this.#known.byAll !== known.byAll) this.#loop.recheckClusterWide();
+    if (this.#lastApplied.byLiveNodes !== previous?.byLiveNodes || this.#lastApplied.byAllNodes !== previous.byAllNodes)
+      this.#scheduler.recheckClusterWide();
   }
 
   /** Returns the newest routes revision that all nodes have applied, both with and without the lost nodes. */
-  #acknowledged(): Acknowledged {
+  #appliedRevisions(): AppliedRevisions {
     const world = this.worldOf(this.#input.queue.state);
-    let [inReach, byAll] = [Infinity, Infinity];
+    let [byLiveNodes, byAllNodes] = [Infinity, Infinity];
     for (const { id } of world.state.node.values()) {
       const applied = this.#progress.get(id)?.routesApplied ?? 0;
-      byAll = Math.min(byAll, applied);
-      if (!isLost(world, id)) inReach = Math.min(inReach, applied);
+      byAllNodes = Math.min(byAllNodes, applied);
+      if (!isLost(world, id)) byLiveNodes = Math.min(byLiveNodes, applied);
     }
-    return { inReach, byAll };
+    return { byLiveNodes, byAllNodes };
   }
 
-  #createAnswers(): NodeAnswers {
+  #createVotes(): CoordinatorVotes {
     const { queue, log, fatal } = this.#input;
-    return new NodeAnswers({
+    return new CoordinatorVotes({
       queue,
       log: log.with({ part: "session" }),
       fatal,
@@ -274,10 +279,10 @@ export class Coordinator {
       random,
       reconnectMs,
       state: () => queue.state,
-      pauseReason: () => this.#answers.pauseReason,
-      onContact: (id) => {
+      pauseReason: () => this.#votes.pauseReason,
+      onConnected: (id) => {
         log.info("node connected", { node: queue.state.node.get(id)?.name ?? id });
-        this.#contacts.set(id, { sessions: this.contactOf(id).sessions + 1, isSettled: false });
+        this.#connections.set(id, { sessionCount: this.connectionStatusOf(id).sessionCount + 1, isSettled: false });
       },
       context: {
         clock,
@@ -286,13 +291,13 @@ export class Coordinator {
         log: log.with({ part: "session" }),
         events: this.#sessionEvents(),
         configOf: (id, config) => {
-          const tasks = [...this.#index.tasksOf(id)];
+          const tasks = [...this.#taskIndex.tasksOf(id)];
           return configOf(queue.state, tasks, config) ?? secretOf(queue.state, tasks, config, unseal);
         },
         newNonce: () => idFromBytes(random.bytes(ID_BYTES)),
-        sections: (id) => ({
+        assignmentsOf: (id) => ({
           revision: queue.revision,
-          sections: this.#documents.sectionsOf(queue.state, id, this.#index.tasksOf(id)),
+          sections: this.#assignments.sectionsOf(queue.state, id, this.#taskIndex.tasksOf(id)),
         }),
         statusOf: (taskId) => queue.state.taskStatus.get(taskId),
         routes: () => ({ revision: queue.revision, ...this.#routes.sections(queue.state) }),
@@ -303,37 +308,37 @@ export class Coordinator {
   #sessionEvents(): SessionEvents {
     const { clock } = this.#input;
     return {
-      heartbeat: (id) => this.#presence.heartbeat(id),
-      welcomed: (id, { node, tasks }) => {
-        this.#answers.accepted(id);
-        const committed = this.#observations.greeting(id, node, tasks);
+      onHeartbeat: (id) => this.#presence.heartbeat(id),
+      onWelcome: (id, { node, tasks }) => {
+        this.#votes.recordAcceptance(id);
+        const committed = this.#observations.commitFirstReport(id, node, tasks);
         // Wait for the commit only if the node was lost. The stored status of other nodes is recent enough, and their
         // heartbeats must count even while the disk is slow.
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
       },
-      observed: (id, frame) => this.#observations.tasks(id, frame.tasks, frame.gone),
-      facts: (id, facts) => this.#observations.facts(id, facts),
-      measured: (id, frame) => void this.#measured.set(id, frame.measured),
-      called: (id, frame) => this.#scale.called(id, frame),
-      progress: (id, progress) => {
+      onTaskStatuses: (id, frame) => this.#observations.tasks(id, frame.tasks, frame.gone),
+      onNodeFacts: (id, facts) => this.#observations.facts(id, facts),
+      onMetrics: (id, frame) => void this.#metrics.set(id, frame.measured),
+      onActivity: (id, frame) => this.#scaleToZero.recordActivity(id, frame),
+      onProgress: (id, progress) => {
         if (progress.routesApplied !== undefined)
-          this.#contacts.set(id, { sessions: this.contactOf(id).sessions, isSettled: true });
+          this.#connections.set(id, { sessionCount: this.connectionStatusOf(id).sessionCount, isSettled: true });
         this.#progress.set(id, { workApplied: 0, routesApplied: 0, ...this.#progress.get(id), ...progress });
-        if (!this.#isRoutesCheckScheduled) clock.after(0, () => this.#lookAtAcknowledged());
+        if (!this.#isRoutesCheckScheduled) clock.after(0, () => this.#checkAppliedRevisions());
         this.#isRoutesCheckScheduled = true;
       },
-      leaving: (id, isLeaving) => {
-        this.#leaving.note(id, isLeaving);
-        this.#wake();
+      onLeaving: (id, isLeaving) => {
+        this.#leaving.setLeaving(id, isLeaving);
+        this.#notifyListeners();
       },
-      closed: (session, reason) => {
+      onClosed: (session, reason) => {
         this.#input.log.info("node disconnected", { node: session.node.name, reason });
         this.#sessions.sessionClosed(session, reason);
         if (this.#sessions.isOpen(session.node.id)) return;
-        this.#leaving.ended(session.node.id);
+        this.#leaving.onSessionClosed(session.node.id);
         this.#presence.contactLost(session.node.id);
       },
-      forked: (id, message) => this.#answers.refused(id, message),
+      onRefused: (id, message) => this.#votes.recordRefusal(id, message),
     };
   }
 }

@@ -5,13 +5,13 @@ import { mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { serveApi } from "../api/serve.ts";
 import { seal, unseal } from "../auth/seal.ts";
-import { secretSealer } from "../auth/secret-values.ts";
+import { createSecretSealer } from "../auth/secret-values.ts";
 import { createVerifier } from "../auth/verifier.ts";
-import { leftOut } from "../core/commands/left-out.ts";
+import { findIgnoredSettings } from "../core/commands/left-out.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import { describeRecoveryKey } from "../core/model/state-copy.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import type { HeldReport } from "../core/model/held-report.ts";
+import type { NodeStateReport } from "../core/model/held-report.ts";
 import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "../core/model/records.ts";
 import { parseCidr, renderCidr, servicePool } from "../core/model/subnets.ts";
 import type { State } from "../core/model/world.ts";
@@ -21,29 +21,29 @@ import type { Log } from "../ports/log.ts";
 import type { Restorer } from "../ports/restorer.ts";
 import type { Store } from "../ports/store.ts";
 import { MIGRATIONS } from "../store/migrations.ts";
-import { openStore, replaceStoreData, takeStoreBack } from "../store/open.ts";
+import { openStore, replaceStoreData, downgradeStore } from "../store/open.ts";
 import { createCalendar } from "../system/calendar.ts";
 import { createSystemClock } from "../system/clock.ts";
 import { createHasher } from "../system/hasher.ts";
 import { configureLog, createLog } from "../system/log.ts";
 import { createSystemRandom } from "../system/random.ts";
-import { assembleCoordinator, beginState } from "./assemble.ts";
+import { assembleCoordinator, initializeState } from "./assemble.ts";
 import { type BackendInput, createBackend } from "./backend.ts";
 import { createBackups } from "./backups.ts";
-import { createCertificateLoop, unitBy } from "./certificates.ts";
+import { createCertificateController, createJitter } from "./certificates.ts";
 import { ControllerRunner } from "./controllers/runner.ts";
-import { initialRecords, issuerSigners, newIssuerKey } from "./keys/begin.ts";
+import { initialRecords, signerFactory, newIssuerKey } from "./keys/begin.ts";
 import { ensureRecoveryKey, type RecoveryKey } from "./keys/recovery-key.ts";
-import { checkDataDir, keepSecretKey, loadSecretKey } from "./keys/secret-key.ts";
+import { checkDataDir, finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
 import { createAgentBinaries } from "./nodes/agent-binary.ts";
-import { createHostWork, openLinks } from "./nodes/host-work.ts";
+import { createHostOperations, openSshConnections } from "./nodes/host-work.ts";
 import { readUpOptions, UP_HELP, type UpOptions } from "./options.ts";
 import { createRecovery } from "./recovery.ts";
-import { RefusalLog } from "./refusal-log.ts";
-import { readOldAgent } from "./restore/old-agent.ts";
+import { AuditLogController } from "./refusal-log.ts";
+import { readLegacyAgentState } from "./restore/old-agent.ts";
 import { createRestorer } from "./restore/restorer.ts";
-import { historyFileIn } from "./usage/history-file.ts";
-import { UsageMeter } from "./usage/usage-meter.ts";
+import { createHistoryFile } from "./usage/history-file.ts";
+import { UsageController } from "./usage/usage-meter.ts";
 
 /** Restores the state from the newest state backup on a node. Resolves with an exit code. */
 export type RestoreFrom = (node: string, dataDir: string) => Promise<number>;
@@ -57,7 +57,7 @@ export async function runCoordinator(argv: readonly string[], restoreFrom: Resto
       return 0;
     }
     configureLog(options.logLevel);
-    if (options.only !== undefined) return await runOnly(options.only, options.dataDir);
+    if (options.oneShotAction !== undefined) return await runOneShotAction(options.oneShotAction, options.dataDir);
     const code = options.restoreFrom === undefined ? 0 : await restoreFrom(options.restoreFrom, options.dataDir);
     return code === 0 ? await serve(options) : code;
   } catch (error) {
@@ -75,67 +75,67 @@ export function createDataRestorer(): Restorer {
     random: createSystemRandom(),
     hasher: createHasher(),
     files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
-    dial: (state, opened) => {
-      const { links, ...ssh } = openLinks(state, opened);
-      const readOld = (node: Node): Promise<HeldReport> => readOldAgent(ssh, node, process.env);
-      return { dialer: links, readOld, close: () => links.close() };
+    dial: (state, decrypt) => {
+      const { links, ...ssh } = openSshConnections(state, decrypt);
+      const readLegacyAgent = (node: Node): Promise<NodeStateReport> => readLegacyAgentState(ssh, node, process.env);
+      return { dialer: links, readLegacyAgent, close: () => links.close() };
     },
   });
 }
 
-async function runOnly(only: NonNullable<UpOptions["only"]>, dataDir: string): Promise<number> {
-  if (only === "check") {
+async function runOneShotAction(action: NonNullable<UpOptions["oneShotAction"]>, dataDir: string): Promise<number> {
+  if (action === "check") {
     if (statSync(dataDir, { throwIfNoEntry: false })?.isDirectory() === false)
       throw new DavitError("invalid_input", `cannot use ${dataDir} as the data directory: it is a file`, {
         wayOut: "choose another with --data-dir",
       });
     process.stdout.write("the options are valid\n");
   }
-  if (only === "print-formats")
+  if (action === "print-formats")
     process.stdout.write(`schema=${MIGRATIONS.at(-1)?.version ?? 0} protocol=${PROTOCOL_VERSION}\n`);
-  if (typeof only === "object") {
-    await takeStoreBack(dataDir, only.toSchema);
-    process.stdout.write(`${dataDir} is ready for a davit with schema ${only.toSchema}\n`);
+  if (typeof action === "object") {
+    await downgradeStore(dataDir, action.toSchema);
+    process.stdout.write(`${dataDir} is ready for a davit with schema ${action.toSchema}\n`);
   }
   return 0;
 }
 
 async function serve(options: UpOptions): Promise<number> {
   const { dataDir } = options;
-  const ending = Promise.withResolvers<DavitError | undefined>();
+  const shutdown = Promise.withResolvers<DavitError | undefined>();
   const adapters = {
     clock: createSystemClock(),
     random: createSystemRandom(),
     hasher: createHasher(),
-    nextTick: createCalendar(),
+    nextRunTime: createCalendar(),
     log: createLog("coordinator"),
   };
-  const fatal = (error: DavitError): void => ending.resolve(error);
+  const fatal = (error: DavitError): void => shutdown.resolve(error);
   makeDataDir(dataDir);
-  const opened = await openData(options, adapters, fatal);
-  const parts = assemble({ ...opened, options, adapters, fatal });
+  const data = await openData(options, adapters, fatal);
+  const components = assemble({ ...data, options, adapters, fatal });
   const api = serveApi({
-    backend: parts.backend,
+    backend: components.backend,
     socketPath: join(dataDir, "davit.sock"),
     listen: options.listen,
-    verifier: createVerifier(() => parts.trust.issuerKeys()),
-    signer: parts.signer,
+    verifier: createVerifier(() => components.trust.issuerKeys()),
+    signer: components.signer,
     log: createLog("api"),
     clock: adapters.clock,
   });
-  parts.runner.start();
-  for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => ending.resolve(undefined));
-  announce(adapters.log, options, opened.queue.state, opened.epoch.epoch);
-  tellNewKey(adapters.log, opened.recoveryKey);
+  components.runner.start();
+  for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => shutdown.resolve(undefined));
+  logStartup(adapters.log, options, data.queue.state, data.epoch.epoch);
+  printNewRecoveryKey(adapters.log, data.recoveryKey);
 
-  const failure = await ending.promise;
-  if (failure === undefined) await parts.runner.flush();
-  parts.runner.stop(failure === undefined ? "the coordinator stops; containers keep running" : failure.message);
+  const failure = await shutdown.promise;
+  if (failure === undefined) await components.runner.flush();
+  components.runner.stop(failure === undefined ? "the coordinator stops; containers keep running" : failure.message);
   await api.stop();
-  await opened.queue.close("the coordinator is stopping");
-  parts.links.close();
+  await data.queue.close("the coordinator is stopping");
+  components.links.close();
   if (failure !== undefined) throw failure;
-  await opened.store.close();
+  await data.store.close();
   adapters.log.info("stopped; the nodes keep running");
   return 0;
 }
@@ -155,7 +155,7 @@ type Adapters = {
   readonly clock: ReturnType<typeof createSystemClock>;
   readonly random: ReturnType<typeof createSystemRandom>;
   readonly hasher: ReturnType<typeof createHasher>;
-  readonly nextTick: ReturnType<typeof createCalendar>;
+  readonly nextRunTime: ReturnType<typeof createCalendar>;
   readonly log: Log;
 };
 
@@ -163,13 +163,13 @@ type Adapters = {
 async function openData(options: UpOptions, adapters: Adapters, fatal: (error: DavitError) => void) {
   const { dataDir, acceptsLoss } = options;
   checkDataDir(dataDir);
-  const { store, copy } = await openStore({ dataDir, clock: adapters.clock, acceptsLoss });
+  const { store, snapshot } = await openStore({ dataDir, clock: adapters.clock, acceptsLoss });
   try {
-    const begun = await open(store, options, adapters, fatal);
+    const initialized = await loadState(store, options, adapters, fatal);
     return {
       store,
-      backup: createBackups({ copy, ...begun, clock: adapters.clock, options: options.given }),
-      ...begun,
+      backup: createBackups({ copy: snapshot, ...initialized, clock: adapters.clock, options: options.rawOptions }),
+      ...initialized,
     };
   } catch (error) {
     // Close the store, because a leftover write-ahead log would corrupt a database that replaces this one.
@@ -178,63 +178,73 @@ async function openData(options: UpOptions, adapters: Adapters, fatal: (error: D
   }
 }
 
-async function open(store: Store, options: UpOptions, adapters: Adapters, fatal: (error: DavitError) => void) {
+async function loadState(store: Store, options: UpOptions, adapters: Adapters, fatal: (error: DavitError) => void) {
   const { dataDir, addressPool, encryption, meshPort } = options;
   const loaded = await store.load();
   const secretKey = loadSecretKey(dataDir, adapters.random, loaded.state.cluster.size > 0);
-  const settled = {
+  const networkSettings = {
     addressPool,
     ...(encryption === undefined ? {} : { encryption }),
     ...(meshPort === undefined ? {} : { meshPort }),
   };
-  const founding = (state: State): Promise<readonly Change[]> =>
-    initialRecords(state, { ...adapters, secretKey, ...settled });
-  const begun = await beginState({ store, loaded, ...adapters, founding, fatal });
-  keepSecretKey(dataDir);
-  checkFixed(clusterOf(begun.queue.state), options);
+  const createInitialRecords = (state: State): Promise<readonly Change[]> =>
+    initialRecords(state, { ...adapters, secretKey, ...networkSettings });
+  const initialized = await initializeState({
+    store,
+    loaded,
+    ...adapters,
+    initialRecords: createInitialRecords,
+    fatal,
+  });
+  finalizeSecretKey(dataDir);
+  checkImmutableOptions(clusterOf(initialized.queue.state), options);
   const recoveryKey = await ensureRecoveryKey({
     store,
     settings: loaded.settings,
-    epoch: begun.epoch.epoch,
+    epoch: initialized.epoch.epoch,
     secretKey,
     random: adapters.random,
   });
-  return { secretKey, recoveryKey, ...begun };
+  return { secretKey, recoveryKey, ...initialized };
 }
 
 /** Throws if an option differs from a setting that cannot change after the first start. */
-function checkFixed(cluster: Cluster, options: UpOptions): void {
-  const fixed = [
+function checkImmutableOptions(cluster: Cluster, options: UpOptions): void {
+  const settings = [
     ["address pool", "--address-pool", cluster.addressPool, options.isPoolGiven ? options.addressPool : undefined],
     ["encryption between nodes", "--encryption", cluster.encryption ?? "wireguard", options.encryption],
     ["mesh port", "--mesh-port", cluster.meshPort ?? DEFAULT_MESH_PORT, options.meshPort],
   ] as const;
-  for (const [what, flag, is, given] of fixed) {
-    if (given === undefined || given === is) continue;
-    throw new DavitError("invalid_input", `cannot change the ${what} of this cluster from ${is} to ${given}`, {
-      wayOut: `leave out ${flag}`,
-    });
+  for (const [label, flag, current, requested] of settings) {
+    if (requested === undefined || requested === current) continue;
+    throw new DavitError(
+      "invalid_input",
+      `cannot change the ${label} of this cluster from ${current} to ${requested}`,
+      {
+        wayOut: `leave out ${flag}`,
+      },
+    );
   }
 }
 
-type Opened = Awaited<ReturnType<typeof openData>>;
+type OpenedData = Awaited<ReturnType<typeof openData>>;
 
-type AssembleInput = Opened & {
+type AssembleInput = OpenedData & {
   readonly options: UpOptions;
   readonly adapters: Adapters;
   readonly fatal: (error: DavitError) => void;
 };
 
 /** Returns the dependencies that both the API and the host operations need. */
-function sharedParts({
+function sharedDependencies({
   adapters,
   options,
   secretKey,
-}: AssembleInput): Adapters & Pick<BackendInput, "provesByDns" | "sealSecret" | "blobs"> {
+}: AssembleInput): Adapters & Pick<BackendInput, "hasDnsHook" | "sealSecret" | "blobs"> {
   return {
     ...adapters,
-    provesByDns: options.acme.dnsHook !== undefined,
-    sealSecret: secretSealer(secretKey),
+    hasDnsHook: options.acme.dnsHook !== undefined,
+    sealSecret: createSecretSealer(secretKey),
     blobs: new BlobStore(join(options.dataDir, "images")),
   };
 }
@@ -243,8 +253,8 @@ function sharedParts({
 function assemble(input: AssembleInput) {
   const { secretKey, recoveryKey, store, queue, chain, epoch, backup, options, adapters, fatal } = input;
   const { clock, hasher } = adapters;
-  const opened = (sealed: string): string => unseal(secretKey, sealed);
-  const { links, ...ssh } = openLinks(queue.state, opened);
+  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
+  const { links, ...ssh } = openSshConnections(queue.state, decrypt);
   const { coordinator, trust, signer, controllers } = assembleCoordinator({
     ...adapters,
     queue,
@@ -252,30 +262,39 @@ function assemble(input: AssembleInput) {
     epoch,
     fatal,
     dialer: links,
-    unseal: opened,
-    forget: (id) => links.forget(id),
-    signerOf: issuerSigners(opened),
+    unseal: decrypt,
+    onNodeRemoved: (id) => links.forget(id),
+    signerOf: signerFactory(decrypt),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: () => newIssuerKey(secretKey, clock),
   });
   const binaryFor = createAgentBinaries(options.dataDir, clock);
-  const given = sharedParts(input);
-  const hosts = createHostWork({ ...given, ...ssh, links, queue, coordinator, trust, binaryFor, unseal: opened });
+  const shared = sharedDependencies(input);
+  const hosts = createHostOperations({
+    ...shared,
+    ...ssh,
+    links,
+    queue,
+    coordinator,
+    trust,
+    binaryFor,
+    unseal: decrypt,
+  });
   const { context } = coordinator;
-  const certificates = createCertificateLoop({ context, hasher, options, coordinator, secretKey });
+  const certificates = createCertificateController({ context, hasher, options, coordinator, secretKey });
   const recovery = createRecovery({ ...hosts, context, key: recoveryKey.text, coordinator, backup });
   const history = { store, epoch: epoch.epoch };
-  const refusals = new RefusalLog(context, history);
-  const usage = new UsageMeter(context, {
-    ask: (node) => hosts.calls.usage(node),
-    file: historyFileIn(options.dataDir),
+  const refusals = new AuditLogController(context, history);
+  const usage = new UsageController(context, {
+    fetchCounters: (node) => hosts.calls.usage(node),
+    file: createHistoryFile(options.dataDir),
   });
   const runner = new ControllerRunner(
     [...controllers, refusals, usage, certificates, ...hosts.controllers, recovery.controller],
     adapters.log,
   );
   const backend = createBackend({
-    ...given,
+    ...shared,
     ...history,
     ...hosts,
     queue,
@@ -286,18 +305,18 @@ function assemble(input: AssembleInput) {
     recovery: recovery.view,
     controllers: () => runner.statuses(),
     seal: (text) => seal(secretKey, text),
-    unitOf: unitBy(hasher),
+    jitterOf: createJitter(hasher),
   });
   return { backend, links, signer, trust, runner };
 }
 
 /** Prints a new recovery key only on a terminal, because logs are stored and read by others. */
-function tellNewKey(log: Log, { text, isNew }: RecoveryKey): void {
+function printNewRecoveryKey(log: Log, { text, isNew }: RecoveryKey): void {
   if (isNew && process.stderr.isTTY) process.stderr.write(`${describeRecoveryKey(text)}\n`);
   else if (isNew) log.info("print the recovery key with davit recovery-key, and keep it outside of the cluster");
 }
 
-function announce(log: Log, options: UpOptions, state: State, epoch: number): void {
+function logStartup(log: Log, options: UpOptions, state: State, epoch: number): void {
   log.info("coordinator is up", {
     socket: join(options.dataDir, "davit.sock"),
     listen: options.listen === undefined ? "off" : `${options.listen.host}:${options.listen.port}`,
@@ -306,7 +325,7 @@ function announce(log: Log, options: UpOptions, state: State, epoch: number): vo
     nodes: state.node.size,
     services: state.service.size,
   });
-  for (const { service, reason } of leftOut(state))
+  for (const { service, reason } of findIgnoredSettings(state))
     log.warn("ignoring an invalid setting of a service; correct it and deploy the service again", { service, reason });
   const { addressPool, encryption, meshPort } = clusterOf(state);
   log.info("network settings, which cannot be changed later", {

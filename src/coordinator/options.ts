@@ -9,7 +9,7 @@ import { checkPool, renderCidr } from "../core/model/subnets.ts";
 
 export const DEFAULT_POOL = "10.210.0.0/16";
 export const DEFAULT_LISTEN = "127.0.0.1:7373";
-const LEVELS = ["debug", "info", "warning", "error"] as const;
+const LOG_LEVELS = ["debug", "info", "warning", "error"] as const;
 
 export type UpOptions = {
   readonly dataDir: string;
@@ -30,15 +30,15 @@ export type UpOptions = {
     /** Program that sets the DNS records for dns-01. */
     readonly dnsHook?: string;
   };
-  readonly logLevel: (typeof LEVELS)[number];
+  readonly logLevel: (typeof LOG_LEVELS)[number];
   /** Allows starting with a database whose write-ahead log is missing. */
   readonly acceptsLoss: boolean;
   /** A node, as user@host. Before the start, the state is restored from the newest state backup on it. */
   readonly restoreFrom?: string;
   /** The options as typed, without the data directory. Backups include them. */
-  readonly given: Readonly<Record<string, string>>;
+  readonly rawOptions: Readonly<Record<string, string>>;
   /** An action to run once instead of starting the coordinator. */
-  readonly only?: "check" | "print-formats" | { readonly toSchema: number };
+  readonly oneShotAction?: "check" | "print-formats" | { readonly toSchema: number };
 };
 
 export const UP_HELP = `davit up – run the coordinator
@@ -60,7 +60,7 @@ OPTIONS
   --restore-from USER@NODE rebuild a lost coordinator: restore the state from the newest copy on this node first. Asks for the recovery
                            key, or reads it from DAVIT_RECOVERY_KEY. Does nothing if the data directory has newer data of the cluster
   --accept-lost-changes    start even if davit.db-wal, the database log, is missing: loses the latest changes
-  --log-level LEVEL        ${LEVELS.slice(0, -1).join(", ")} or ${LEVELS.at(-1)} (default: info)
+  --log-level LEVEL        ${LOG_LEVELS.slice(0, -1).join(", ")} or ${LOG_LEVELS.at(-1)} (default: info)
 
 These do one thing, then exit:
   --check                  check the options, but not whether they fit data that exists
@@ -77,10 +77,10 @@ export function readUpOptions(
 ): UpOptions | "help" {
   const values = parse(argv);
   if (values.help === true) return "help";
-  const logLevel = LEVELS.find((level) => level === (values["log-level"] ?? env["DAVIT_LOG"] ?? "info"));
+  const logLevel = LOG_LEVELS.find((level) => level === (values["log-level"] ?? env["DAVIT_LOG"] ?? "info"));
   if (logLevel === undefined)
     throw new DavitError("invalid_input", `'${values["log-level"] ?? env["DAVIT_LOG"]}' is not a log level`, {
-      wayOut: `use one of ${LEVELS.join(", ")}`,
+      wayOut: `use one of ${LOG_LEVELS.join(", ")}`,
     });
   const listen = readListen(values.listen ?? DEFAULT_LISTEN);
   return {
@@ -94,19 +94,19 @@ export function readUpOptions(
     logLevel,
     acceptsLoss: values["accept-lost-changes"] === true,
     acme: readAcme(values),
-    given: givenIn(values),
+    rawOptions: rawOptionsOf(values),
     ...(values["restore-from"] === undefined ? {} : { restoreFrom: values["restore-from"] }),
-    ...readOnly(values),
+    ...readOneShotAction(values),
     ...(listen === undefined ? {} : { listen }),
   };
 }
 
-function givenIn(values: ReturnType<typeof parse>): UpOptions["given"] {
+function rawOptionsOf(values: ReturnType<typeof parse>): UpOptions["rawOptions"] {
   const { "data-dir": _dataDir, "to-schema": _schema, "restore-from": _from, ...rest } = values;
-  const given = Object.entries(rest).flatMap(([name, value]) =>
+  const entries = Object.entries(rest).flatMap(([name, value]) =>
     typeof value === "string" ? [[`--${name}`, value] as const] : [],
   );
-  return Object.fromEntries(given);
+  return Object.fromEntries(entries);
 }
 
 function parse(argv: readonly string[]) {
@@ -141,16 +141,16 @@ function parse(argv: readonly string[]) {
   }
 }
 
-function readOnly(values: ReturnType<typeof parse>): Pick<UpOptions, "only"> {
-  if (values.check === true) return { only: "check" };
-  if (values["print-formats"] === true) return { only: "print-formats" };
+function readOneShotAction(values: ReturnType<typeof parse>): Pick<UpOptions, "oneShotAction"> {
+  if (values.check === true) return { oneShotAction: "check" };
+  if (values["print-formats"] === true) return { oneShotAction: "print-formats" };
   const version = values["to-schema"];
   if (version === undefined) return {};
   if (!/^[1-9]\d{0,5}$/.test(version))
     throw new DavitError("invalid_input", `'${version}' is not a schema version`, {
       wayOut: "run davit up --print-formats with the older davit to see its version",
     });
-  return { only: { toSchema: Number(version) } };
+  return { oneShotAction: { toSchema: Number(version) } };
 }
 
 function readMesh(values: {
@@ -170,17 +170,17 @@ function readMesh(values: {
   return { ...(encryption === undefined ? {} : { encryption }), ...(meshPort === undefined ? {} : { meshPort }) };
 }
 
-const DIRECTORIES: Readonly<Record<string, string>> = {
+const ACME_DIRECTORIES: Readonly<Record<string, string>> = {
   production: "https://acme-v02.api.letsencrypt.org/directory",
   staging: "https://acme-staging-v02.api.letsencrypt.org/directory",
 };
 
 function readAcme(values: ReturnType<typeof parse>): UpOptions["acme"] {
-  const given = values["acme-directory"] ?? "production";
-  const directoryUrl = DIRECTORIES[given] ?? given;
+  const directory = values["acme-directory"] ?? "production";
+  const directoryUrl = ACME_DIRECTORIES[directory] ?? directory;
   if (!URL.canParse(directoryUrl) || !directoryUrl.startsWith("https://"))
-    throw new DavitError("invalid_input", `'${given}' is not the URL of an ACME directory`, {
-      wayOut: `write --acme-directory https://…, or use ${Object.keys(DIRECTORIES).join(" or ")}`,
+    throw new DavitError("invalid_input", `'${directory}' is not the URL of an ACME directory`, {
+      wayOut: `write --acme-directory https://…, or use ${Object.keys(ACME_DIRECTORIES).join(" or ")}`,
     });
   const email = values["acme-email"];
   if (email !== undefined && !/^[^@\s]+@[^@\s]+$/.test(email))

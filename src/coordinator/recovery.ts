@@ -2,15 +2,15 @@
 // key.
 
 import type { RecoveryView } from "../contract/system.ts";
-import { sealCopy } from "../auth/recovery-key.ts";
+import { encryptStateBackup } from "../auth/recovery-key.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "../core/commands/volume-deletions.ts";
 import type { PackedBackup } from "../core/model/backup.ts";
 import type { Node } from "../core/model/records.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
-import { keepStateCopy } from "../ssh/state-copies.ts";
+import { writeStateBackup } from "../ssh/state-copies.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { StateCopies } from "./state-copies.ts";
+import { StateBackupController } from "./state-copies.ts";
 
 export type Recovery = {
   readonly view: () => RecoveryView;
@@ -20,22 +20,22 @@ export type Recovery = {
 export function createRecovery(input: {
   readonly key: string;
   readonly context: ControllerContext;
-  readonly backup: (isOwn: boolean) => Promise<PackedBackup>;
+  readonly backup: (isStateBackup: boolean) => Promise<PackedBackup>;
   readonly coordinator: Pick<Coordinator, "isReady">;
   readonly commands: (node: Node) => HostCommands;
 }): Recovery {
   const { key, context, backup, coordinator, commands } = input;
   const { queue } = context;
-  const isAble = ({ id }: Node): boolean =>
+  const canStoreBackup = ({ id }: Node): boolean =>
     coordinator.isReady(id) && (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
-  const copies = new StateCopies(context, {
+  const stateBackups = new StateBackupController(context, {
     backup: () => backup(true),
-    seal: (header, bytes) => sealCopy(key, header, bytes),
-    nodes: () => [...queue.state.node.values()].filter(isAble),
-    send: (node, name, copy) => keepStateCopy(commands(node), name, copy),
+    seal: (header, bytes) => encryptStateBackup(key, header, bytes),
+    nodes: () => [...queue.state.node.values()].filter(canStoreBackup),
+    send: (node, name, encrypted) => writeStateBackup(commands(node), name, encrypted),
   });
   return {
-    view: () => ({ key, copies: copies.list() }),
-    controller: copies,
+    view: () => ({ key, copies: stateBackups.list() }),
+    controller: stateBackups,
   };
 }

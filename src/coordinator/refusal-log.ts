@@ -7,42 +7,42 @@ import type { Store } from "../ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 /** Time between writes. A crash loses at most the entries of one interval. */
-export const WRITE_MS = 5_000;
+export const FLUSH_INTERVAL_MS = 5_000;
 
-type RefusalLogInput = {
+type AuditLogControllerInput = {
   readonly store: Pick<Store, "refused">;
   readonly epoch: number;
 };
 
-export class RefusalLog extends Controller {
-  readonly #input: RefusalLogInput;
-  #waiting: Refusals = new Map();
+export class AuditLogController extends Controller {
+  readonly #input: AuditLogControllerInput;
+  #pending: Refusals = new Map();
 
-  constructor(context: ControllerContext, input: RefusalLogInput) {
-    super(context, { name: "audit-log", firstRunAfterMs: WRITE_MS, retryMs: WRITE_MS });
+  constructor(context: ControllerContext, input: AuditLogControllerInput) {
+    super(context, { name: "audit-log", firstRunAfterMs: FLUSH_INTERVAL_MS, retryMs: FLUSH_INTERVAL_MS });
     this.#input = input;
   }
 
   add({ actor, action, subject, message }: AuditDraft): void {
     const nowMs = this.context.clock.nowMs();
-    addRefusal(this.#waiting, { actor, action, subject, message, count: 1, firstAtMs: nowMs, lastAtMs: nowMs });
+    addRefusal(this.#pending, { actor, action, subject, message, count: 1, firstAtMs: nowMs, lastAtMs: nowMs });
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     await this.flush();
-    return WRITE_MS;
+    return FLUSH_INTERVAL_MS;
   }
 
   /** Writes the pending entries. On failure, keeps them for the next attempt and rejects. */
   override async flush(): Promise<void> {
-    const refusals = [...this.#waiting.values()].flatMap((byActor) => [...byActor.values()]);
+    const refusals = [...this.#pending.values()].flatMap((byActor) => [...byActor.values()]);
     if (refusals.length === 0) return;
-    this.#waiting = new Map();
+    this.#pending = new Map();
     const { store, epoch } = this.#input;
     try {
       await store.refused(epoch, refusals);
     } catch (error) {
-      for (const refusal of refusals) addRefusal(this.#waiting, refusal);
+      for (const refusal of refusals) addRefusal(this.#pending, refusal);
       throw error;
     }
   }

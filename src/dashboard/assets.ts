@@ -6,9 +6,9 @@ import { basename, join } from "node:path";
 /** The static files by URL path. `gzip` is the compressed content in base64. */
 export type Assets = Readonly<Record<string, { readonly type: string; readonly gzip: string }>>;
 
-const PAGE = join(import.meta.dirname, "page");
-const BUNDLED = ["main.tsx", "terminal-frame.ts", "style.css", "graphs.css", "terminal.css"];
-const COPIED = ["index.html", "terminal.html", "icon.svg"];
+const PAGE_DIR = join(import.meta.dirname, "page");
+const BUNDLED_FILES = ["main.tsx", "terminal-frame.ts", "style.css", "graphs.css", "terminal.css"];
+const COPIED_FILES = ["index.html", "terminal.html", "icon.svg"];
 
 export async function loadAssets(): Promise<Assets> {
   return (await bundlePage()).assets;
@@ -17,7 +17,7 @@ export async function loadAssets(): Promise<Assets> {
 /** Bundles the page. `inputs` lists the bundled source files, for the list of licenses. */
 export async function bundlePage(): Promise<{ readonly assets: Assets; readonly inputs: readonly string[] }> {
   const { outputs, metafile } = await Bun.build({
-    entrypoints: BUNDLED.map((name) => join(PAGE, name)),
+    entrypoints: BUNDLED_FILES.map((name) => join(PAGE_DIR, name)),
     target: "browser",
     minify: true,
     splitting: true,
@@ -26,13 +26,13 @@ export async function bundlePage(): Promise<{ readonly assets: Assets; readonly 
     define: { "process.env.NODE_ENV": '"production"' },
   });
   const entries = await Promise.all([
-    ...outputs.map((output) => packed(basename(output.path), output)),
-    ...COPIED.map((name) => packed(name, Bun.file(join(PAGE, name)))),
+    ...outputs.map((output) => toAssetEntry(basename(output.path), output)),
+    ...COPIED_FILES.map((name) => toAssetEntry(name, Bun.file(join(PAGE_DIR, name)))),
   ]);
   return { assets: Object.fromEntries(entries), inputs: Object.keys(metafile?.inputs ?? {}) };
 }
 
-async function packed(name: string, blob: Blob): Promise<readonly [string, Assets[string]]> {
+async function toAssetEntry(name: string, blob: Blob): Promise<readonly [string, Assets[string]]> {
   const gzip = Buffer.from(Bun.gzipSync(await blob.arrayBuffer(), { level: 9 })).toString("base64");
   return [`/${name}`, { type: blob.type, gzip }];
 }

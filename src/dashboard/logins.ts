@@ -6,7 +6,7 @@ import { createHash, randomBytes } from "node:crypto";
 export type Session = { readonly cookie: string; readonly key: string };
 
 export class Logins {
-  #code = secret();
+  #code = randomSecret();
   readonly #sessions = new Set<string>();
 
   /** The one-time code for the next login. */
@@ -17,8 +17,8 @@ export class Logins {
   /** Exchanges the code for a session. Returns undefined if the code is wrong or was already used. */
   redeem(code: string): Session | undefined {
     if (digest(code) !== digest(this.#code)) return undefined;
-    this.#code = secret();
-    const session = { cookie: secret(), key: secret() };
+    this.#code = randomSecret();
+    const session = { cookie: randomSecret(), key: randomSecret() };
     this.#sessions.add(digest(session.cookie, session.key));
     return session;
   }
@@ -28,7 +28,7 @@ export class Logins {
   }
 }
 
-function secret(): string {
+function randomSecret(): string {
   return randomBytes(16).toString("hex");
 }
 

@@ -3,14 +3,14 @@
 // oldest items are dropped and their number is reported to the page.
 
 /** Buffer limit: tens of thousands of log lines, which is more than the page keeps. */
-const MAX_WAITING_CHARS = 4 * 1024 * 1024;
+const MAX_BUFFERED_CHARS = 4 * 1024 * 1024;
 
 type Send = (items: readonly unknown[], skipped: number) => void;
 
 export class Outbox {
   readonly #send: Send;
-  #waiting: { readonly item: unknown; readonly chars: number }[] = [];
-  #chars = 0;
+  #buffer: { readonly item: unknown; readonly chars: number }[] = [];
+  #bufferedChars = 0;
   #skipped = 0;
   #isPageBusy = false;
 
@@ -20,10 +20,10 @@ export class Outbox {
 
   push(item: unknown): void {
     const chars = JSON.stringify(item).length;
-    this.#waiting.push({ item, chars });
-    this.#chars += chars;
-    while (this.#chars > MAX_WAITING_CHARS && this.#waiting.length > 1) {
-      this.#chars -= this.#waiting.shift()?.chars ?? 0;
+    this.#buffer.push({ item, chars });
+    this.#bufferedChars += chars;
+    while (this.#bufferedChars > MAX_BUFFERED_CHARS && this.#buffer.length > 1) {
+      this.#bufferedChars -= this.#buffer.shift()?.chars ?? 0;
       this.#skipped += 1;
     }
     if (!this.#isPageBusy) this.flush();
@@ -31,11 +31,11 @@ export class Outbox {
 
   /** Sends the buffered items. Called when the page asks for more, and when the stream ends. */
   flush(): void {
-    const items = this.#waiting.map(({ item }) => item);
+    const items = this.#buffer.map(({ item }) => item);
     this.#isPageBusy = items.length > 0;
     if (this.#isPageBusy) this.#send(items, this.#skipped);
-    this.#waiting = [];
-    this.#chars = 0;
+    this.#buffer = [];
+    this.#bufferedChars = 0;
     this.#skipped = 0;
   }
 }

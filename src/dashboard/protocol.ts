@@ -5,7 +5,7 @@ import type { Api, JsonRoute } from "../contract/api.ts";
 import type { ErrorCode, ErrorDetail } from "../core/model/errors.ts";
 
 /** The only JSON routes that the page may call, so that backups, keys and tokens never reach a browser. */
-export const ASKED_ROUTES = [
+export const REQUEST_ROUTES = [
   "GET /v1/version",
   "GET /v1/audit",
   "GET /v1/ingress",
@@ -32,16 +32,16 @@ export const ASKED_ROUTES = [
   "POST /v1/jobs/{ref}/resume",
   "POST /v1/certificates/{name}/renew",
 ] as const satisfies readonly JsonRoute[];
-export type AskedRoute = (typeof ASKED_ROUTES)[number];
+export type RequestRoute = (typeof REQUEST_ROUTES)[number];
 
-export const FOLLOWED_ROUTES = [
+export const STREAM_ROUTES = [
   "GET /v1/watch",
   "GET /v1/events",
   "GET /v1/services/{ref}/logs",
   "GET /v1/tasks/{ref}/logs",
   "GET /v1/jobs/{ref}/logs",
 ] as const satisfies readonly (keyof Api)[];
-export type FollowedRoute = (typeof FOLLOWED_ROUTES)[number];
+export type StreamRoute = (typeof STREAM_ROUTES)[number];
 
 /** Maximum total size of the files of one deploy. It equals the limit for the configs of a stack. */
 export const MAX_UPLOAD_BYTES = 8 * 1024 * 1024;
@@ -62,22 +62,22 @@ export type Upload = {
   readonly confirmed?: { readonly index: number | undefined };
 };
 
-type Size = { readonly cols: number; readonly rows: number };
+type TerminalSize = { readonly cols: number; readonly rows: number };
 
 export type Call =
-  | { readonly kind: "ask"; readonly route: AskedRoute; readonly input: unknown }
-  | { readonly kind: "follow"; readonly route: FollowedRoute; readonly input: unknown }
+  | { readonly kind: "ask"; readonly route: RequestRoute; readonly input: unknown }
+  | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown }
   | { readonly kind: "deploy"; readonly upload: Upload }
-  | ({ readonly kind: "shell"; readonly task: string } & Size);
+  | ({ readonly kind: "shell"; readonly task: string } & TerminalSize);
 
 /** A message about an open call. `more` means that the page has handled the last batch of items. */
-export type Control =
+export type CallControl =
   | { readonly kind: "more" }
   | { readonly kind: "cancel" }
   | { readonly kind: "keys"; readonly text: string }
-  | ({ readonly kind: "resize" } & Size);
+  | ({ readonly kind: "resize" } & TerminalSize);
 
-export type FromPage = { readonly id: number } & (Call | Control);
+export type PageMessage = { readonly id: number } & (Call | CallControl);
 
 export type Failure = {
   readonly code: ErrorCode;
@@ -87,7 +87,7 @@ export type Failure = {
 };
 
 /** A message to the page. `skipped` is the number of earlier items that were dropped because the page was too slow. */
-export type ToPage = { readonly id: number } & (
+export type ServerMessage = { readonly id: number } & (
   | { readonly kind: "items"; readonly items: readonly unknown[]; readonly skipped: number }
   | { readonly kind: "done"; readonly value: unknown }
   | { readonly kind: "failed"; readonly failure: Failure }

@@ -6,12 +6,12 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
 import type { Assets } from "./assets.ts";
 import { Logins } from "./logins.ts";
-import type { FromPage } from "./protocol.ts";
+import type { PageMessage } from "./protocol.ts";
 import { Tab, type Upstream } from "./tab.ts";
 
-const NOTHING = "default-src 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'";
-const HEADERS = {
-  "content-security-policy": `${NOTHING}; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; frame-src 'self'; frame-ancestors 'none'`,
+const BASE_POLICY = "default-src 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'";
+const SECURITY_HEADERS = {
+  "content-security-policy": `${BASE_POLICY}; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; frame-src 'self'; frame-ancestors 'none'`,
   "cross-origin-opener-policy": "same-origin",
   "cross-origin-resource-policy": "same-origin",
   "x-content-type-options": "nosniff",
@@ -19,9 +19,9 @@ const HEADERS = {
   "cache-control": "no-store",
 };
 /** xterm.js needs inline styles. So it runs in a frame whose policy allows them but forbids network connections. */
-const TERMINAL_POLICY = `${NOTHING}; script-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'`;
+const TERMINAL_POLICY = `${BASE_POLICY}; script-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'`;
 /** Any other host name indicates DNS rebinding. Any port is accepted, because the port differs behind a tunnel. */
-const OWN_HOST = /^(127\.0\.0\.1|localhost)(:\d{1,5})?$/;
+const ALLOWED_HOST = /^(127\.0\.0\.1|localhost)(:\d{1,5})?$/;
 /** The only request body is a login code. */
 const MAX_LOGIN_BYTES = 1_024;
 
@@ -51,65 +51,67 @@ export function serveDashboard(options: DashboardOptions): Dashboard {
       development: false,
       reusePort: false,
       maxRequestBodySize: MAX_LOGIN_BYTES,
-      fetch: (request, self) => answer(request, self, logins, options),
+      fetch: (request, bunServer) => handleRequest(request, bunServer, logins, options),
       websocket: socketHandler(options),
     });
     return { link: () => `http://127.0.0.1:${server.port}/#login=${logins.code}`, stop: () => void server.stop(true) };
   } catch (error) {
-    const why =
+    const reason =
       (error as NodeJS.ErrnoException).code === "EADDRINUSE" ? "another program uses this port" : reasonOf(error);
-    throw new DavitError("unavailable", `cannot listen on 127.0.0.1:${options.port}: ${why}`, {
+    throw new DavitError("unavailable", `cannot listen on 127.0.0.1:${options.port}: ${reason}`, {
       wayOut: "choose another --port, or leave it out to get a free one",
       cause: error,
     });
   }
 }
 
-async function answer(
+async function handleRequest(
   request: Request,
   server: Bun.Server<Connection>,
   logins: Logins,
   { assets, onLogin }: DashboardOptions,
 ): Promise<Response | undefined> {
-  const header = (name: string): string => request.headers.get(name) ?? "";
-  if (!OWN_HOST.test(header("host"))) return plain(403, "the dashboard answers only at 127.0.0.1 and localhost");
+  const header = (headerName: string): string => request.headers.get(headerName) ?? "";
+  if (!ALLOWED_HOST.test(header("host")))
+    return textResponse(403, "the dashboard answers only at 127.0.0.1 and localhost");
   const { pathname } = new URL(request.url);
-  if (!pathname.startsWith("/session/")) return file(assets, pathname, header("accept-encoding").includes("gzip"));
-  if (header("origin") !== `http://${header("host")}`) return plain(403, "the request comes from another site");
+  if (!pathname.startsWith("/session/"))
+    return serveAsset(assets, pathname, header("accept-encoding").includes("gzip"));
+  if (header("origin") !== `http://${header("host")}`) return textResponse(403, "the request comes from another site");
   // Browsers share cookies between ports, so the name includes the port to keep several dashboards apart.
-  const name = `davit-${server.port}`;
+  const cookieName = `davit-${server.port}`;
   if (pathname === "/session/login") {
     const session = logins.redeem(await request.text());
-    if (session === undefined) return plain(401, "this link is wrong or was already used");
+    if (session === undefined) return textResponse(401, "this link is wrong or was already used");
     onLogin();
-    return plain(200, session.key, {
-      "set-cookie": `${name}=${session.cookie}; Path=/session; HttpOnly; SameSite=Strict`,
+    return textResponse(200, session.key, {
+      "set-cookie": `${cookieName}=${session.cookie}; Path=/session; HttpOnly; SameSite=Strict`,
     });
   }
-  const cookie = new Bun.CookieMap(header("cookie")).get(name) ?? "";
+  const cookie = new Bun.CookieMap(header("cookie")).get(cookieName) ?? "";
   // Browsers do not reveal why a WebSocket was refused, so the page can also check its session with a plain request.
   const isSocket = pathname === "/session/socket";
   const key = header(isSocket ? "sec-websocket-protocol" : "davit-key");
-  if (!logins.has({ cookie, key })) return plain(401, "not logged in");
-  return isSocket && server.upgrade(request, { data: {} }) ? undefined : plain(200, "logged in");
+  if (!logins.has({ cookie, key })) return textResponse(401, "not logged in");
+  return isSocket && server.upgrade(request, { data: {} }) ? undefined : textResponse(200, "logged in");
 }
 
-function file(assets: Assets, path: string, takesGzip: boolean): Response {
+function serveAsset(assets: Assets, path: string, acceptsGzip: boolean): Response {
   const asset = assets[path === "/" ? "/index.html" : path];
-  if (asset === undefined) return plain(404, "there is no such page");
-  const packed = Buffer.from(asset.gzip, "base64");
-  return new Response(takesGzip ? packed : Bun.gunzipSync(packed), {
+  if (asset === undefined) return textResponse(404, "there is no such page");
+  const gzipped = Buffer.from(asset.gzip, "base64");
+  return new Response(acceptsGzip ? gzipped : Bun.gunzipSync(gzipped), {
     headers: {
-      ...HEADERS,
+      ...SECURITY_HEADERS,
       "content-type": asset.type,
-      ...(takesGzip ? { "content-encoding": "gzip" } : {}),
+      ...(acceptsGzip ? { "content-encoding": "gzip" } : {}),
       ...(path === "/terminal.html" ? { "content-security-policy": TERMINAL_POLICY } : {}),
     },
   });
 }
 
-function plain(status: number, text: string, headers: Readonly<Record<string, string>> = {}): Response {
-  return new Response(text, { status, headers: { ...HEADERS, "content-type": "text/plain", ...headers } });
+function textResponse(status: number, text: string, headers: Readonly<Record<string, string>> = {}): Response {
+  return new Response(text, { status, headers: { ...SECURITY_HEADERS, "content-type": "text/plain", ...headers } });
 }
 
 function socketHandler(upstream: Upstream): Bun.WebSocketHandler<Connection> {
@@ -122,7 +124,7 @@ function socketHandler(upstream: Upstream): Bun.WebSocketHandler<Connection> {
     },
     message: (socket, text) => {
       try {
-        socket.data.tab?.receive(JSON.parse(String(text)) as FromPage);
+        socket.data.tab?.receive(JSON.parse(String(text)) as PageMessage);
       } catch {
         socket.close(1008, "this is no message of the dashboard");
       }

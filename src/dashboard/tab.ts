@@ -6,11 +6,18 @@ import type { DavitClient } from "../client/types.ts";
 import type { DeployView } from "../contract/stacks.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { Outbox } from "./outbox.ts";
-import { ASKED_ROUTES, type Call, FOLLOWED_ROUTES, type FromPage, type ToPage, type Upload } from "./protocol.ts";
+import {
+  REQUEST_ROUTES,
+  type Call,
+  STREAM_ROUTES,
+  type PageMessage,
+  type ServerMessage,
+  type Upload,
+} from "./protocol.ts";
 
 /** A page normally has about five open calls. */
 const MAX_OPEN_CALLS = 64;
-const SHELL = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
+const SHELL_ARGV = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
 
 export type Upstream = {
   readonly client: DavitClient;
@@ -21,31 +28,32 @@ type OpenCall = { readonly outbox: Outbox; readonly cancel: AbortController; she
 
 export class Tab {
   readonly #upstream: Upstream;
-  readonly #send: (message: ToPage) => void;
+  readonly #send: (message: ServerMessage) => void;
   readonly #calls = new Map<number, OpenCall>();
 
-  constructor(upstream: Upstream, send: (message: ToPage) => void) {
+  constructor(upstream: Upstream, send: (message: ServerMessage) => void) {
     this.#upstream = upstream;
     this.#send = send;
   }
 
   /** Handles a message from the page. Throws if the message violates the protocol. */
-  receive(message: FromPage): void {
-    const open = this.#calls.get(message.id);
+  receive(message: PageMessage): void {
+    const openCall = this.#calls.get(message.id);
     // If the shell failed to open, its own call reports the error, so it is ignored here.
-    const inShell = (use: (shell: ExecStream) => void): void => void open?.shell?.then(use).catch(() => undefined);
+    const withShell = (use: (shell: ExecStream) => void): void =>
+      void openCall?.shell?.then(use).catch(() => undefined);
     switch (message.kind) {
       case "more":
-        return open?.outbox.flush();
+        return openCall?.outbox.flush();
       case "cancel":
-        return open?.cancel.abort();
+        return openCall?.cancel.abort();
       case "keys":
-        return inShell((shell) => shell.write(Buffer.from(message.text)));
+        return withShell((shell) => shell.write(Buffer.from(message.text)));
       case "resize":
-        return inShell((shell) => shell.resize(message.cols, message.rows));
+        return withShell((shell) => shell.resize(message.cols, message.rows));
       default:
-        if (open !== undefined || !Number.isInteger(message.id)) throw new Error("a call needs a new id");
-        void this.#answer(message.id, message);
+        if (openCall !== undefined || !Number.isInteger(message.id)) throw new Error("a call needs a new id");
+        void this.#handleCall(message.id, message);
     }
   }
 
@@ -53,12 +61,12 @@ export class Tab {
     for (const { cancel } of this.#calls.values()) cancel.abort();
   }
 
-  async #answer(id: number, call: Call): Promise<void> {
+  async #handleCall(id: number, call: Call): Promise<void> {
     const outbox = new Outbox((items, skipped) => this.#send({ id, kind: "items", items, skipped }));
-    const open = { outbox, cancel: new AbortController() };
-    this.#calls.set(id, open);
+    const openCall = { outbox, cancel: new AbortController() };
+    this.#calls.set(id, openCall);
     try {
-      const value = await this.#run(call, open).finally(() => outbox.flush());
+      const value = await this.#run(call, openCall).finally(() => outbox.flush());
       this.#send({ id, kind: "done", value });
     } catch (error) {
       const { code, message, wayOut, details } =
@@ -69,32 +77,33 @@ export class Tab {
     }
   }
 
-  async #run(call: Call, open: OpenCall): Promise<unknown> {
+  async #run(call: Call, openCall: OpenCall): Promise<unknown> {
     const { client, deploy } = this.#upstream;
     if (this.#calls.size > MAX_OPEN_CALLS)
       throw new DavitError("too_many", `this tab already waits for ${MAX_OPEN_CALLS} answers`, {
         wayOut: "reload the page",
       });
     if (call.kind === "deploy") return await deploy(call.upload);
-    if (call.kind === "shell") return await this.#shell(call, open);
-    if (call.kind === "ask" && ASKED_ROUTES.includes(call.route)) return await client(call.route, call.input as never);
-    if (call.kind !== "follow" || !FOLLOWED_ROUTES.includes(call.route))
+    if (call.kind === "shell") return await this.#runShell(call, openCall);
+    if (call.kind === "ask" && REQUEST_ROUTES.includes(call.route))
+      return await client(call.route, call.input as never);
+    if (call.kind !== "follow" || !STREAM_ROUTES.includes(call.route))
       throw new DavitError("forbidden", `the dashboard does not pass on ${call.route}`, {
         wayOut: "use the command line",
       });
-    for await (const event of client.follow(call.route, call.input as never, open.cancel.signal))
-      open.outbox.push(event);
+    for await (const event of client.follow(call.route, call.input as never, openCall.cancel.signal))
+      openCall.outbox.push(event);
     return undefined;
   }
 
-  async #shell({ task, cols, rows }: Extract<Call, { kind: "shell" }>, open: OpenCall): Promise<number> {
-    open.shell = this.#upstream.client.exec(task, { argv: SHELL, tty: true, cols, rows });
-    const shell = await open.shell;
-    const { signal } = open.cancel;
+  async #runShell({ task, cols, rows }: Extract<Call, { kind: "shell" }>, openCall: OpenCall): Promise<number> {
+    openCall.shell = this.#upstream.client.exec(task, { argv: SHELL_ARGV, tty: true, cols, rows });
+    const shell = await openCall.shell;
+    const { signal } = openCall.cancel;
     if (signal.aborted) shell.close();
     signal.addEventListener("abort", () => shell.close());
     const decoder = new TextDecoder();
-    shell.onOutput((_stream, bytes) => open.outbox.push(decoder.decode(bytes, { stream: true })));
+    shell.onOutput((_stream, bytes) => openCall.outbox.push(decoder.decode(bytes, { stream: true })));
     return await shell.exited.finally(() => shell.close());
   }
 }

@@ -8,11 +8,11 @@ import { join } from "node:path";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { hexOf, type ImageBlob } from "../core/model/image.ts";
 import type { BlobSource } from "./config.ts";
-import { type Bytes, rangeOf } from "./streams.ts";
+import { type Bytes, readRange } from "./streams.ts";
 
-const UNFINISHED = ".part";
+const PARTIAL_SUFFIX = ".part";
 /** How long an interrupted push can be resumed. */
-export const KEEP_UPLOADS_MS = 24 * 3_600_000;
+export const UPLOAD_RETENTION_MS = 24 * 3_600_000;
 /** Disk space that is kept free for the database, which is on the same disk. */
 const RESERVED_BYTES = 512 * 1024 * 1024;
 
@@ -22,7 +22,7 @@ export type MissingBlob = { readonly digest: string; readonly offset: number };
 export class BlobStore implements BlobSource {
   readonly #folder: string;
   /** The number of bytes that each running upload may still write, by digest. */
-  readonly #arriving = new Map<string, number>();
+  readonly #activeUploads = new Map<string, number>();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -36,9 +36,9 @@ export class BlobStore implements BlobSource {
   async *read({ digest, sizeBytes }: ImageBlob): AsyncGenerator<Uint8Array> {
     await using file = await open(this.#path(digest));
     const hash = createHash("sha256");
-    for await (const piece of rangeOf(file, 0, Math.min(sizeBytes, (await file.stat()).size))) {
-      hash.update(piece);
-      yield piece;
+    for await (const chunk of readRange(file, 0, Math.min(sizeBytes, (await file.stat()).size))) {
+      hash.update(chunk);
+      yield chunk;
     }
     if (hash.digest("hex") === hexOf(digest)) return;
     await rm(this.#path(digest), { force: true });
@@ -46,18 +46,18 @@ export class BlobStore implements BlobSource {
   }
 
   /** Returns the blobs that a push must upload. Touches the existing ones, so that `sweep` keeps them for this push. */
-  async missing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
-    const missing: MissingBlob[] = [];
+  async findMissing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
+    const missingBlobs: MissingBlob[] = [];
     for (const digest of new Set(digests)) {
-      if (await this.#mark(digest, nowMs)) continue;
-      missing.push({ digest, offset: (await sizeOfFile(this.#path(digest) + UNFINISHED)) ?? 0 });
+      if (await this.#touch(digest, nowMs)) continue;
+      missingBlobs.push({ digest, offset: (await sizeOfFile(this.#path(digest) + PARTIAL_SUFFIX)) ?? 0 });
     }
-    return missing;
+    return missingBlobs;
   }
 
   /** Ends a push's claim on these blobs. From now on they are kept only while an image uses them. */
   async release(blobs: readonly ImageBlob[]): Promise<void> {
-    for (const { digest } of blobs) await this.#mark(digest, 0);
+    for (const { digest } of blobs) await this.#touch(digest, 0);
   }
 
   /**
@@ -66,17 +66,17 @@ export class BlobStore implements BlobSource {
    */
   async receive(blob: ImageBlob, offset: number, bytes: Bytes): Promise<void> {
     const { digest, sizeBytes } = blob;
-    if (this.#arriving.has(digest)) throw conflict(`another upload of ${digest} is under way`);
-    this.#arriving.set(digest, Math.max(0, sizeBytes - offset));
+    if (this.#activeUploads.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
+    this.#activeUploads.set(digest, Math.max(0, sizeBytes - offset));
     try {
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });
-      await this.#checkRoom();
+      await this.#checkFreeSpace();
       await this.#append(blob, offset, bytes);
     } catch (cause) {
       if (cause instanceof DavitError) throw cause;
       throw new DavitError("storage_failed", `cannot store a layer in ${this.#folder}: ${reasonOf(cause)}`, { cause });
     } finally {
-      this.#arriving.delete(digest);
+      this.#activeUploads.delete(digest);
     }
   }
 
@@ -85,25 +85,25 @@ export class BlobStore implements BlobSource {
     for (const name of await readdir(this.#folder).catch(() => [])) {
       const path = join(this.#folder, name);
       const { mtimeMs } = await stat(path).catch(() => ({ mtimeMs: nowMs }));
-      const isArriving = this.#arriving.has(`sha256:${name.replace(UNFINISHED, "")}`);
-      if (nowMs - mtimeMs > KEEP_UPLOADS_MS && !isArriving && !isNeeded(`sha256:${name}`))
+      const isUploading = this.#activeUploads.has(`sha256:${name.replace(PARTIAL_SUFFIX, "")}`);
+      if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !isUploading && !isNeeded(`sha256:${name}`))
         await rm(path, { force: true });
     }
   }
 
   async #append({ digest, sizeBytes }: ImageBlob, offset: number, bytes: Bytes): Promise<void> {
-    const path = this.#path(digest) + UNFINISHED;
+    const path = this.#path(digest) + PARTIAL_SUFFIX;
     await using file = await open(path, "a+", 0o600);
     let { size } = await file.stat();
-    if (size !== offset) throw conflict(`the upload of ${digest} continues at byte ${size}, not at ${offset}`);
-    for await (const piece of bytes) {
-      size += piece.length;
+    if (size !== offset) throw conflictError(`the upload of ${digest} continues at byte ${size}, not at ${offset}`);
+    for await (const chunk of bytes) {
+      size += chunk.length;
       if (size > sizeBytes) break;
-      await file.appendFile(piece);
+      await file.appendFile(chunk);
     }
     if (size < sizeBytes) return;
     const hash = createHash("sha256");
-    if (size === sizeBytes) for await (const piece of rangeOf(file, 0, size)) hash.update(piece);
+    if (size === sizeBytes) for await (const chunk of readRange(file, 0, size)) hash.update(chunk);
     if (size > sizeBytes || hash.digest("hex") !== hexOf(digest)) {
       await rm(path);
       throw new DavitError("invalid_input", `what arrived does not have the size and digest of ${digest}`, {
@@ -116,14 +116,14 @@ export class BlobStore implements BlobSource {
     await folder.sync();
   }
 
-  async #checkRoom(): Promise<void> {
+  async #checkFreeSpace(): Promise<void> {
     const { bavail, bsize } = await statfs(this.#folder);
-    const lackingBytes =
-      [...this.#arriving.values()].reduce((sum, bytes) => sum + bytes, RESERVED_BYTES) - bavail * bsize;
-    if (lackingBytes <= 0) return;
+    const shortfallBytes =
+      [...this.#activeUploads.values()].reduce((sum, bytes) => sum + bytes, RESERVED_BYTES) - bavail * bsize;
+    if (shortfallBytes <= 0) return;
     throw new DavitError(
       "storage_failed",
-      `the coordinator needs ${Math.ceil(lackingBytes / 1024 ** 2)} MiB more free space in ${this.#folder}`,
+      `the coordinator needs ${Math.ceil(shortfallBytes / 1024 ** 2)} MiB more free space in ${this.#folder}`,
       {
         wayOut: "free space there, or remove images: davit image ls, davit image rm",
       },
@@ -131,7 +131,7 @@ export class BlobStore implements BlobSource {
   }
 
   /** Sets the blob's modification time. Returns false if the blob does not exist. */
-  #mark(digest: string, atMs: number): Promise<boolean> {
+  #touch(digest: string, atMs: number): Promise<boolean> {
     return utimes(this.#path(digest), atMs / 1_000, atMs / 1_000).then(
       () => true,
       () => false,
@@ -150,6 +150,6 @@ function sizeOfFile(path: string): Promise<number | undefined> {
   );
 }
 
-function conflict(message: string): DavitError {
+function conflictError(message: string): DavitError {
   return new DavitError("conflict", message, { wayOut: "push the image again" });
 }

@@ -2,7 +2,7 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import { blobsOf, DIGEST, type ImageBlob, type ImageContent, MAX_LAYERS } from "../core/model/image.ts";
-import { type Bytes, textOf } from "./streams.ts";
+import { type Bytes, readAsText } from "./streams.ts";
 
 /** Registries accept manifests up to this size. */
 const MAX_JSON_BYTES = 4 * 1024 * 1024;
@@ -18,28 +18,28 @@ export type BlobSource = {
  * Reads the image whose configuration has this digest. Throws `invalid_input` if the configuration is invalid or a blob
  * is missing.
  */
-export async function readContent(source: BlobSource, digest: string): Promise<ImageContent> {
-  const config = await blobIn(source, digest);
+export async function readImageContent(source: BlobSource, digest: string): Promise<ImageContent> {
+  const config = await requireBlob(source, digest);
   const json = await readJson(source, digest);
-  const digests = field(json, "rootfs", "diff_ids");
-  const platform = [field(json, "os"), field(json, "architecture")];
+  const digests = jsonField(json, "rootfs", "diff_ids");
+  const platform = [jsonField(json, "os"), jsonField(json, "architecture")];
   if (!Array.isArray(digests) || !platform.every((part) => typeof part === "string" && /^\w{1,32}$/.test(part)))
     throw new DavitError("invalid_input", "the image's configuration does not name its platform and layers");
   if (digests.length > MAX_LAYERS) throw new DavitError("too_large", `the image has more than ${MAX_LAYERS} layers`);
-  const layers = await Promise.all(digests.map((layer) => blobIn(source, layer)));
+  const layers = await Promise.all(digests.map((layer) => requireBlob(source, layer)));
   return { config, layers, platform: platform.join("/") };
 }
 
-export async function hasAll(source: BlobSource, image: ImageContent): Promise<boolean> {
+export async function hasAllBlobs(source: BlobSource, image: ImageContent): Promise<boolean> {
   const sizes = await Promise.all(blobsOf(image).map(({ digest }) => source.sizeOf(digest)));
   return !sizes.includes(undefined);
 }
 
 export async function readJson(source: BlobSource, digest: unknown): Promise<unknown> {
-  const blob = await blobIn(source, digest);
+  const blob = await requireBlob(source, digest);
   if (blob.sizeBytes > MAX_JSON_BYTES)
     throw new DavitError("too_large", "a manifest or configuration of the image is larger than 4 MiB");
-  const text = await textOf(source.read(blob));
+  const text = await readAsText(source.read(blob));
   try {
     return JSON.parse(text);
   } catch {
@@ -48,13 +48,13 @@ export async function readJson(source: BlobSource, digest: unknown): Promise<unk
 }
 
 /** Returns the value at a path in unvalidated JSON, or undefined. */
-export function field(json: unknown, ...path: readonly string[]): unknown {
+export function jsonField(json: unknown, ...path: readonly string[]): unknown {
   let value = json;
   for (const key of path) value = typeof value === "object" && value !== null ? Reflect.get(value, key) : undefined;
   return value;
 }
 
-async function blobIn(source: BlobSource, digest: unknown): Promise<ImageBlob> {
+async function requireBlob(source: BlobSource, digest: unknown): Promise<ImageBlob> {
   if (typeof digest !== "string" || !DIGEST.test(digest))
     throw new DavitError("invalid_input", "a part of the image is missing, or has no SHA-256 digest");
   const sizeBytes = await source.sizeOf(digest);

@@ -9,8 +9,8 @@ import { Readable } from "node:stream";
 import { extract } from "tar-stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type ImageBlob, type ImageContent, MAX_IMAGE_BYTES } from "../core/model/image.ts";
-import { type BlobSource, field, readContent, readJson } from "./config.ts";
-import { type Bytes, decompressed, rangeOf } from "./streams.ts";
+import { type BlobSource, jsonField, readImageContent, readJson } from "./config.ts";
+import { type Bytes, decompressed, readRange } from "./streams.ts";
 
 /** Older engines write four entries for each layer. */
 const MAX_ENTRIES = 20_000;
@@ -26,10 +26,10 @@ export type Archive = BlobSource &
  * DavitError from `bytes`.
  */
 export async function readArchive(bytes: Bytes, folder: string): Promise<Archive> {
-  const files = new Files(await temporaryFile(folder), folder);
+  const files = new UnpackedFiles(await openTemporaryFile(folder), folder);
   try {
     await unpack(bytes, files);
-    return Object.assign(files, { images: await imagesIn(files) });
+    return Object.assign(files, { images: await readImages(files) });
   } catch (cause) {
     await files[Symbol.asyncDispose]();
     if (cause instanceof DavitError) throw cause;
@@ -37,24 +37,24 @@ export async function readArchive(bytes: Bytes, folder: string): Promise<Archive
   }
 }
 
-async function temporaryFile(folder: string): Promise<FileHandle> {
+async function openTemporaryFile(folder: string): Promise<FileHandle> {
   try {
-    const own = await mkdtemp(join(folder, "davit-image-"));
-    const file = await open(join(own, "files"), "a+", 0o600);
-    await rm(own, { recursive: true });
+    const tempFolder = await mkdtemp(join(folder, "davit-image-"));
+    const file = await open(join(tempFolder, "files"), "a+", 0o600);
+    await rm(tempFolder, { recursive: true });
     return file;
   } catch (cause) {
-    throw notWritten(folder, cause);
+    throw writeError(folder, cause);
   }
 }
 
-function notWritten(folder: string, cause: unknown): DavitError {
+function writeError(folder: string, cause: unknown): DavitError {
   return new DavitError("storage_failed", `cannot write a temporary copy to ${folder}: ${reasonOf(cause)}`, { cause });
 }
 
-class Files implements BlobSource {
-  readonly digestOf = new Map<string, string>();
-  readonly #places = new Map<string, { readonly start: number; readonly sizeBytes: number }>();
+class UnpackedFiles implements BlobSource {
+  readonly digestByName = new Map<string, string>();
+  readonly #ranges = new Map<string, { readonly start: number; readonly sizeBytes: number }>();
   readonly #file: FileHandle;
   readonly #folder: string;
   #end = 0;
@@ -67,25 +67,25 @@ class Files implements BlobSource {
   async add(name: string, bytes: Bytes): Promise<void> {
     const start = this.#end;
     const hash = createHash("sha256");
-    for await (const piece of bytes) {
-      this.#end += piece.length;
+    for await (const chunk of bytes) {
+      this.#end += chunk.length;
       if (this.#end > MAX_IMAGE_BYTES)
         throw new DavitError("too_large", `it is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
-      hash.update(piece);
-      await this.#file.appendFile(piece).catch((cause: unknown) => Promise.reject(notWritten(this.#folder, cause)));
+      hash.update(chunk);
+      await this.#file.appendFile(chunk).catch((cause: unknown) => Promise.reject(writeError(this.#folder, cause)));
     }
     const digest = `sha256:${hash.digest("hex")}`;
-    this.digestOf.set(posix.normalize(name), digest);
-    this.#places.set(digest, { start, sizeBytes: this.#end - start });
+    this.digestByName.set(posix.normalize(name), digest);
+    this.#ranges.set(digest, { start, sizeBytes: this.#end - start });
   }
 
   async sizeOf(digest: string): Promise<number | undefined> {
-    return this.#places.get(digest)?.sizeBytes;
+    return this.#ranges.get(digest)?.sizeBytes;
   }
 
   read({ digest, sizeBytes }: ImageBlob, offset = 0): Bytes {
-    const start = this.#places.get(digest)?.start ?? this.#end;
-    return rangeOf(this.#file, start + offset, start + sizeBytes);
+    const start = this.#ranges.get(digest)?.start ?? this.#end;
+    return readRange(this.#file, start + offset, start + sizeBytes);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -93,11 +93,11 @@ class Files implements BlobSource {
   }
 }
 
-async function unpack(bytes: Bytes, files: Files): Promise<void> {
+async function unpack(bytes: Bytes, files: UnpackedFiles): Promise<void> {
   const entries = extract();
   const source = Readable.from(decompressed(bytes), { objectMode: false });
   source.on("error", (error) => entries.destroy(error));
-  source.on("data", (piece: Uint8Array) => entries.write(piece) || source.pause());
+  source.on("data", (chunk: Uint8Array) => entries.write(chunk) || source.pause());
   source.on("end", () => entries.end(undefined));
   entries.on("drain", () => source.resume());
   let count = 0;
@@ -114,29 +114,29 @@ async function unpack(bytes: Bytes, files: Files): Promise<void> {
   }
 }
 
-type Listed = { readonly config: unknown; readonly names: readonly unknown[] };
+type ListedImage = { readonly config: unknown; readonly names: readonly unknown[] };
 
-async function imagesIn(files: Files): Promise<readonly ArchivedImage[]> {
-  const docker = await listedByDocker(files);
-  const listed = docker.length > 0 ? docker : await listedByIndex(files);
+async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[]> {
+  const dockerImages = await listFromDockerManifest(files);
+  const listed = dockerImages.length > 0 ? dockerImages : await listFromOciIndex(files);
   if (listed.length === 0)
     throw new DavitError("invalid_input", "it contains no image: no manifest.json or index.json lists one");
   const images: ArchivedImage[] = [];
   for (const { config, names } of listed)
     images.push({
-      ...(await readContent(files, String(config))),
+      ...(await readImageContent(files, String(config))),
       names: names.filter((name) => typeof name === "string"),
     });
   return images;
 }
 
-async function listedByDocker(files: Files): Promise<readonly Listed[]> {
-  const manifest = files.digestOf.get("manifest.json");
-  const entries = manifest === undefined ? [] : listOf(await readJson(files, manifest));
-  checkCount(entries.length);
+async function listFromDockerManifest(files: UnpackedFiles): Promise<readonly ListedImage[]> {
+  const manifest = files.digestByName.get("manifest.json");
+  const entries = manifest === undefined ? [] : asArray(await readJson(files, manifest));
+  checkManifestCount(entries.length);
   return entries.map((entry) => ({
-    config: files.digestOf.get(posix.normalize(String(field(entry, "Config")))),
-    names: listOf(field(entry, "RepoTags")),
+    config: files.digestByName.get(posix.normalize(String(jsonField(entry, "Config")))),
+    names: asArray(jsonField(entry, "RepoTags")),
   }));
 }
 
@@ -144,37 +144,39 @@ async function listedByDocker(files: Files): Promise<readonly Listed[]> {
  * Lists the images in index.json. An index can list manifests and nested indexes. This skips platforms that were not
  * saved, and attestations, whose platform is "unknown".
  */
-async function listedByIndex(files: Files): Promise<readonly Listed[]> {
-  const found: Listed[] = [];
-  const queue: { readonly digest: unknown; readonly name?: unknown }[] = [{ digest: files.digestOf.get("index.json") }];
+async function listFromOciIndex(files: UnpackedFiles): Promise<readonly ListedImage[]> {
+  const images: ListedImage[] = [];
+  const queue: { readonly digest: unknown; readonly name?: unknown }[] = [
+    { digest: files.digestByName.get("index.json") },
+  ];
   for (const { digest, name } of queue) {
-    checkCount(queue.length);
+    checkManifestCount(queue.length);
     if ((await files.sizeOf(String(digest))) === undefined) continue;
     const json = await readJson(files, digest);
-    const config = field(json, "config", "digest");
-    if (config !== undefined) found.push({ config, names: [name] });
-    for (const entry of listOf(field(json, "manifests")))
-      if (field(entry, "platform", "os") !== "unknown")
-        queue.push({ digest: field(entry, "digest"), name: name ?? nameIn(entry) });
+    const config = jsonField(json, "config", "digest");
+    if (config !== undefined) images.push({ config, names: [name] });
+    for (const entry of asArray(jsonField(json, "manifests")))
+      if (jsonField(entry, "platform", "os") !== "unknown")
+        queue.push({ digest: jsonField(entry, "digest"), name: name ?? imageNameOf(entry) });
   }
-  return found;
+  return images;
 }
 
 /**
  * Returns the image name of an index entry. Podman writes the full name in the standard annotation, but other tools
  * write only the tag.
  */
-function nameIn(entry: unknown): unknown {
-  const standard = field(entry, "annotations", "org.opencontainers.image.ref.name");
+function imageNameOf(entry: unknown): unknown {
+  const refName = jsonField(entry, "annotations", "org.opencontainers.image.ref.name");
   return (
-    field(entry, "annotations", "io.containerd.image.name") ?? (/[/:]/.test(String(standard)) ? standard : undefined)
+    jsonField(entry, "annotations", "io.containerd.image.name") ?? (/[/:]/.test(String(refName)) ? refName : undefined)
   );
 }
 
-function checkCount(manifests: number): void {
+function checkManifestCount(manifests: number): void {
   if (manifests > MAX_MANIFESTS) throw new DavitError("too_large", `it lists more than ${MAX_MANIFESTS} manifests`);
 }
 
-function listOf(json: unknown): readonly unknown[] {
+function asArray(json: unknown): readonly unknown[] {
   return Array.isArray(json) ? json : [];
 }

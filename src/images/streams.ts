@@ -9,38 +9,38 @@ import type { Clock } from "../ports/clock.ts";
 
 export type Bytes = AsyncIterable<Uint8Array>;
 
-const PIECE_BYTES = 256 * 1024;
-const PIECES = { chunkSize: PIECE_BYTES };
-const FORMATS: readonly { readonly start: readonly number[]; readonly open: () => Transform }[] = [
-  { start: [0x1f, 0x8b], open: () => createGunzip(PIECES) },
-  { start: [0x28, 0xb5, 0x2f, 0xfd], open: () => createZstdDecompress(PIECES) },
+const CHUNK_BYTES = 256 * 1024;
+const ZLIB_OPTIONS = { chunkSize: CHUNK_BYTES };
+const COMPRESSION_FORMATS: readonly { readonly start: readonly number[]; readonly open: () => Transform }[] = [
+  { start: [0x1f, 0x8b], open: () => createGunzip(ZLIB_OPTIONS) },
+  { start: [0x28, 0xb5, 0x2f, 0xfd], open: () => createZstdDecompress(ZLIB_OPTIONS) },
 ];
-const START_BYTES = 4;
+const MAGIC_LENGTH = 4;
 
 /** Compresses with gzip. `level` 1 is the fastest, 9 the smallest. */
 export function gzipped(bytes: Bytes, level: number): Bytes {
-  return through(bytes, createGzip({ ...PIECES, level }));
+  return pipeThrough(bytes, createGzip({ ...ZLIB_OPTIONS, level }));
 }
 
 /** Decompresses the stream if it starts with the magic bytes of gzip or zstd. Otherwise passes it through unchanged. */
 export async function* decompressed(bytes: Bytes): AsyncGenerator<Uint8Array> {
   const iterator = bytes[Symbol.asyncIterator]();
   let head: Uint8Array = new Uint8Array();
-  let isOver = false;
-  while (!isOver && head.length < START_BYTES) {
+  let hasEnded = false;
+  while (!hasEnded && head.length < MAGIC_LENGTH) {
     const { done, value } = await iterator.next();
-    if (done === true) isOver = true;
+    if (done === true) hasEnded = true;
     else head = Buffer.concat([head, value]);
   }
-  async function* whole(): AsyncGenerator<Uint8Array> {
+  async function* replayFromStart(): AsyncGenerator<Uint8Array> {
     if (head.length > 0) yield head;
-    if (!isOver) yield* { [Symbol.asyncIterator]: () => iterator };
+    if (!hasEnded) yield* { [Symbol.asyncIterator]: () => iterator };
   }
-  const format = FORMATS.find(({ start }) => start.every((byte, at) => head[at] === byte));
-  yield* format === undefined ? whole() : through(whole(), format.open());
+  const format = COMPRESSION_FORMATS.find(({ start }) => start.every((byte, index) => head[index] === byte));
+  yield* format === undefined ? replayFromStart() : pipeThrough(replayFromStart(), format.open());
 }
 
-async function* through(bytes: Bytes, transform: Transform): AsyncGenerator<Uint8Array> {
+async function* pipeThrough(bytes: Bytes, transform: Transform): AsyncGenerator<Uint8Array> {
   const source = Readable.from(bytes, { objectMode: false });
   source.on("error", (error) => transform.destroy(error));
   try {
@@ -51,13 +51,13 @@ async function* through(bytes: Bytes, transform: Transform): AsyncGenerator<Uint
 }
 
 /** Reads a file from `start` up to, but not including, `end`. Throws if the file is shorter. */
-export async function* rangeOf(file: FileHandle, start: number, end: number): AsyncGenerator<Uint8Array> {
-  for (let at = start; at < end;) {
-    const piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, end - at));
-    const { bytesRead } = await file.read(piece, 0, piece.length, at);
+export async function* readRange(file: FileHandle, start: number, end: number): AsyncGenerator<Uint8Array> {
+  for (let position = start; position < end;) {
+    const chunk = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - position));
+    const { bytesRead } = await file.read(chunk, 0, chunk.length, position);
     if (bytesRead === 0) throw new DavitError("storage_failed", "a file of the image is shorter than it was");
-    at += bytesRead;
-    yield piece.subarray(0, bytesRead);
+    position += bytesRead;
+    yield chunk.subarray(0, bytesRead);
   }
 }
 
@@ -65,15 +65,17 @@ export async function* rangeOf(file: FileHandle, start: number, end: number): As
  * Throws `timeout` if the next chunk takes too long. This is needed because a sender that loses power does not close
  * its connection.
  */
-export async function* unlessSilent(
+export async function* withIdleTimeout(
   bytes: Bytes,
   clock: Pick<Clock, "after">,
-  forMs: number,
+  timeoutMs: number,
 ): AsyncGenerator<Uint8Array> {
   const iterator = bytes[Symbol.asyncIterator]();
   for (;;) {
     const { promise, resolve, reject } = Promise.withResolvers<IteratorResult<Uint8Array>>();
-    const timer = clock.after(forMs, () => reject(new DavitError("timeout", `no data came for ${forMs / 1_000} s`)));
+    const timer = clock.after(timeoutMs, () =>
+      reject(new DavitError("timeout", `no data came for ${timeoutMs / 1_000} s`)),
+    );
     iterator.next().then(resolve, reject);
     const { done, value } = await promise.finally(() => timer.cancel());
     if (done === true) return;
@@ -82,6 +84,6 @@ export async function* unlessSilent(
 }
 
 /** Reads the whole stream into a string. Use it for small streams only. */
-export async function textOf(bytes: Bytes): Promise<string> {
+export async function readAsText(bytes: Bytes): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bytes)).toString();
 }

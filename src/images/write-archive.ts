@@ -20,50 +20,50 @@ export async function* writeArchive(
   knownLayers: number,
 ): AsyncGenerator<Uint8Array> {
   const archive = pack();
-  const fill = async (): Promise<void> => {
+  const writeEntries = async (): Promise<void> => {
     for (const blob of blobsOf({ config: image.config, layers: image.layers.slice(knownLayers) }))
-      await addFile(archive, pathOf(blob.digest), blob.sizeBytes, source.read(blob));
+      await addFile(archive, blobPath(blob.digest), blob.sizeBytes, source.read(blob));
     // write the index files last, so that a truncated archive is not a valid image
-    for (const [name, text] of Object.entries(listsOf(reference, image))) {
+    for (const [name, text] of Object.entries(indexFiles(reference, image))) {
       const bytes = Buffer.from(text);
       await addFile(archive, name, bytes.length, [bytes]);
     }
     archive.finalize();
   };
-  fill().catch((error: Error) => archive.destroy(error));
+  writeEntries().catch((error: Error) => archive.destroy(error));
   yield* archive as Bytes;
 }
 
 async function addFile(archive: Pack, name: string, size: number, bytes: Bytes | readonly Uint8Array[]): Promise<void> {
-  let wake = (): void => undefined;
+  let resumeWriting = (): void => undefined;
   const ended = Promise.withResolvers<void>();
   // ignore errors here: the reader of the archive gets them
   const entry = archive.entry({ name, size, mtime: new Date(0) }).on("error", () => undefined);
-  entry.on("drain", () => wake()).on("close", () => (wake(), ended.resolve()));
-  for await (const piece of bytes) {
+  entry.on("drain", () => resumeWriting()).on("close", () => (resumeWriting(), ended.resolve()));
+  for await (const chunk of bytes) {
     if (entry.destroyed) break;
-    if (!entry.write(piece)) await new Promise<void>((resolve) => (wake = resolve));
+    if (!entry.write(chunk)) await new Promise<void>((resolve) => (resumeWriting = resolve));
   }
   entry.end(undefined);
   await ended.promise;
 }
 
-function listsOf(reference: string, image: ImageContent): Readonly<Record<string, string>> {
+function indexFiles(reference: string, image: ImageContent): Readonly<Record<string, string>> {
   const manifest = manifestOf(image);
   const digest = manifestDigest(image);
   const annotations = { "io.containerd.image.name": reference };
-  const Layers = image.layers.map((layer) => pathOf(layer.digest));
+  const Layers = image.layers.map((layer) => blobPath(layer.digest));
   return {
-    [pathOf(digest)]: manifest,
+    [blobPath(digest)]: manifest,
     "oci-layout": JSON.stringify({ imageLayoutVersion: "1.0.0" }),
     "index.json": JSON.stringify({
       schemaVersion: 2,
       manifests: [{ mediaType: MANIFEST_TYPE, digest, size: manifest.length, annotations }],
     }),
-    "manifest.json": JSON.stringify([{ Config: pathOf(image.config.digest), RepoTags: [reference], Layers }]),
+    "manifest.json": JSON.stringify([{ Config: blobPath(image.config.digest), RepoTags: [reference], Layers }]),
   };
 }
 
-function pathOf(digest: string): string {
+function blobPath(digest: string): string {
   return `blobs/sha256/${hexOf(digest)}`;
 }

@@ -2,41 +2,41 @@
 
 import type { VolumeSpec } from "../core/model/service-spec.ts";
 import { annotationsOf, type StackContext, volumeNamed } from "./context.ts";
-import { type Fields, type Manifest, told } from "./manifest.ts";
+import { type Fields, type Manifest, formatValue } from "./manifest.ts";
 import { dnsLabel, MAX_SUBDOMAIN, shortName } from "./names.ts";
 import type { NfsShare, VolumePlan } from "./volumes.ts";
 
 /** Returns the standalone claims, which are not created from a StatefulSet's template. */
-export function claims(context: StackContext): readonly Manifest[] {
+export function claimManifests(context: StackContext): readonly Manifest[] {
   return [...context.volumes]
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .flatMap(([full, plan]) => {
-      const volume = volumeNamed(context.stack, full);
-      if (plan.kind === "nfs") return shareOf(context, volume, plan.name, plan.share);
-      if (plan.kind === "claim" && plan.isMade && !plan.isTemplate) return [claimOf(context, volume, plan)];
-      noteLabels(context, volume, plan);
+    .flatMap(([fullName, plan]) => {
+      const volume = volumeNamed(context.stack, fullName);
+      if (plan.kind === "nfs") return nfsManifests(context, volume, plan.name, plan.share);
+      if (plan.kind === "claim" && plan.isCreated && !plan.isTemplate) return [claimOf(context, volume, plan)];
+      noteDroppedLabels(context, volume, plan);
       return [];
     });
 }
 
 /** Builds an entry of a StatefulSet's volumeClaimTemplates. `name` is the name of the volume in the pod. */
-export function claimTemplate(context: StackContext, full: string, name: string): Manifest {
-  const volume = volumeNamed(context.stack, full);
+export function claimTemplate(context: StackContext, fullName: string, name: string): Manifest {
+  const volume = volumeNamed(context.stack, fullName);
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
-    metadata: { name, ...annotated(context, volume) },
+    metadata: { name, ...annotationFields(context, volume) },
     spec: claimSpec(context, "ReadWriteOnce"),
   };
 }
 
-type Claim = Extract<VolumePlan, { readonly kind: "claim" }>;
+type ClaimPlan = Extract<VolumePlan, { readonly kind: "claim" }>;
 
-function claimOf(context: StackContext, volume: VolumeSpec, { name, isShared }: Claim): Manifest {
+function claimOf(context: StackContext, volume: VolumeSpec, { name, isShared }: ClaimPlan): Manifest {
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
-    metadata: { name, labels: context.labels, ...annotated(context, volume) },
+    metadata: { name, labels: context.labels, ...annotationFields(context, volume) },
     spec: claimSpec(context, isShared ? "ReadWriteMany" : "ReadWriteOnce"),
   };
 }
@@ -53,14 +53,14 @@ function claimSpec({ options }: StackContext, mode: string): Fields {
  * Builds a PersistentVolume for an existing NFS share, and a claim that is bound to it. The volume is retained when the
  * claim is deleted.
  */
-function shareOf(context: StackContext, volume: VolumeSpec, name: string, share: NfsShare): readonly Manifest[] {
+function nfsManifests(context: StackContext, volume: VolumeSpec, name: string, share: NfsShare): readonly Manifest[] {
   const { server, path, readOnly, mountOptions } = share;
   const { volumeSize, namespace } = context.options;
   // PersistentVolumes are cluster-scoped, so the name includes the namespace and the stack.
-  const owner = namespace === undefined ? context.stack.name : `${namespace}-${context.stack.name}`;
-  const volumeName = dnsLabel(`${owner}-${name}`, MAX_SUBDOMAIN);
+  const prefix = namespace === undefined ? context.stack.name : `${namespace}-${context.stack.name}`;
+  const volumeName = dnsLabel(`${prefix}-${name}`, MAX_SUBDOMAIN);
   const accessModes = ["ReadWriteMany"];
-  const metadata = { labels: context.labels, ...annotated(context, volume) };
+  const metadata = { labels: context.labels, ...annotationFields(context, volume) };
   return [
     {
       apiVersion: "v1",
@@ -84,7 +84,7 @@ function shareOf(context: StackContext, volume: VolumeSpec, name: string, share:
   ];
 }
 
-function annotated(
+function annotationFields(
   context: StackContext,
   volume: VolumeSpec,
 ): { readonly annotations?: Readonly<Record<string, string>> } {
@@ -93,12 +93,12 @@ function annotated(
   return annotations === undefined ? {} : { annotations };
 }
 
-function noteLabels(context: StackContext, volume: VolumeSpec, plan: VolumePlan): void {
-  const isElsewhere = plan.kind === "claim" && plan.isMade;
-  if (isElsewhere || Object.keys(volume.labels).length === 0) return;
+function noteDroppedLabels(context: StackContext, volume: VolumeSpec, plan: VolumePlan): void {
+  const hasClaim = plan.kind === "claim" && plan.isCreated;
+  if (hasClaim || Object.keys(volume.labels).length === 0) return;
   context.noteOn(`volumes.${shortName(volume.name, context.stack.name)}`)(
     "labels",
-    `${told(volume.labels)}: there is no PersistentVolumeClaim that could have them`,
+    `${formatValue(volume.labels)}: there is no PersistentVolumeClaim that could have them`,
     "remove them",
   );
 }

@@ -1,13 +1,13 @@
 // Converts config files and mounted folders to ConfigMaps. Each name contains a hash of the contents, so a changed file
 // gives a new ConfigMap and its pods are replaced. Pure.
 
-import { decodeFolder, FOLDER_ITSELF } from "../core/model/folder-contents.ts";
+import { decodeFolder, FOLDER_ROOT } from "../core/model/folder-contents.ts";
 import type { ConfigMount, FolderMount } from "../core/model/mounts.ts";
 import type { StackContext } from "./context.ts";
-import type { Fields, Manifest, Noting } from "./manifest.ts";
+import type { Fields, Manifest, AddNote } from "./manifest.ts";
 import { dnsLabel } from "./names.ts";
 
-const MAX_NAME = 50;
+const MAX_NAME_LENGTH = 50;
 const HASH_CHARACTERS = 8;
 /** The size limit of a ConfigMap. */
 const MAX_MAP_BYTES = 1_048_576;
@@ -16,7 +16,7 @@ const MAX_ANNOTATION_BYTES = 262_144;
 
 /** Returns the name of the ConfigMap that holds a config. */
 export function configMapName({ name, config }: Pick<ConfigMount, "name" | "config">): string {
-  return `${dnsLabel(baseName(name), MAX_NAME)}-${config.slice(0, HASH_CHARACTERS)}`;
+  return `${dnsLabel(baseName(name), MAX_NAME_LENGTH)}-${config.slice(0, HASH_CHARACTERS)}`;
 }
 
 /** Returns the key of a config inside its ConfigMap. */
@@ -40,7 +40,7 @@ export type FolderFile = {
 export function folderFiles(
   { stack }: StackContext,
   { name, parts }: Pick<FolderMount, "name" | "parts">,
-  note: Noting,
+  note: AddNote,
 ): { readonly map: string; readonly files: readonly FolderFile[] } {
   const contents = new Map((stack.configs ?? []).map(({ id, data }) => [id, data]));
   const map = configMapName({ name, config: parts.join("-") });
@@ -51,12 +51,12 @@ export function folderFiles(
   }
   const bytes = data.map((part) => atob(part)).join("");
   const entries = decodeFolder(Uint8Array.from(bytes, (character) => character.charCodeAt(0)));
-  const files = entries.flatMap((entry, at): readonly FolderFile[] => {
+  const files = entries.flatMap((entry, index): readonly FolderFile[] => {
     if (entry.kind === "file")
       return [
-        { key: `${at}-${configKey({ name: entry.path })}`, path: entry.path, mode: entry.mode, data: entry.data },
+        { key: `${index}-${configKey({ name: entry.path })}`, path: entry.path, mode: entry.mode, data: entry.data },
       ];
-    if (entry.path === FOLDER_ITSELF) return [];
+    if (entry.path === FOLDER_ROOT) return [];
     const isEmpty = entry.kind === "directory" && !entries.some(({ path }) => path.startsWith(`${entry.path}/`));
     if (entry.kind === "link" || isEmpty)
       note("volumes", `${name}/${entry.path}: a ConfigMap can only have files`, "put the folder into the image");
@@ -79,8 +79,8 @@ export function configMaps(context: StackContext): readonly Manifest[] {
       if (mount.kind === "folder") {
         for (const part of mount.parts) used.add(part);
         // Ignore notes here. They are added where the folder is mounted.
-        const { map, files: inside } = folderFiles(context, mount, () => {});
-        if (inside.length > 0) maps.set(map, mapOf(context, map, inside));
+        const { map, files: folderEntries } = folderFiles(context, mount, () => {});
+        if (folderEntries.length > 0) maps.set(map, configMapOf(context, map, folderEntries));
       }
       if (mount.kind !== "config") continue;
       const file = files.get(mount.config);
@@ -90,7 +90,7 @@ export function configMaps(context: StackContext): readonly Manifest[] {
         note("configs", `the stack does not contain ${mount.name}`, `create a ConfigMap named ${name}`);
         continue;
       }
-      if (!maps.has(name)) maps.set(name, mapOf(context, name, [{ key: configKey(mount), data: file.data }]));
+      if (!maps.has(name)) maps.set(name, configMapOf(context, name, [{ key: configKey(mount), data: file.data }]));
     }
   for (const { folder } of stack.volumes) for (const part of folder?.parts ?? []) used.add(part);
   for (const { id } of files.values())
@@ -98,20 +98,24 @@ export function configMaps(context: StackContext): readonly Manifest[] {
   return [...maps.values()].map((map) => ({ ...map, metadata: { ...map.metadata, labels } }));
 }
 
-function mapOf({ noteOn }: StackContext, name: string, files: readonly Pick<FolderFile, "key" | "data">[]): Manifest {
-  const held = files.map(({ key, data }) => {
+function configMapOf(
+  { noteOn }: StackContext,
+  name: string,
+  files: readonly Pick<FolderFile, "key" | "data">[],
+): Manifest {
+  const decoded = files.map(({ key, data }) => {
     const bytes = Uint8Array.from(atob(data), (character) => character.charCodeAt(0));
     return { key, bytes, data };
   });
-  const size = held.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  const size = decoded.reduce((sum, { bytes }) => sum + bytes.length, 0);
   const note = noteOn(`configs.${files.length === 1 ? (files[0]?.key ?? name) : name}`);
   if (size > MAX_MAP_BYTES)
     note("size", `${size} bytes are too large for a ConfigMap (1 MiB)`, "put it into the image or a volume");
   else if (size > MAX_ANNOTATION_BYTES)
     note("size", `${size} bytes are too large for a plain kubectl apply`, "use kubectl apply --server-side");
-  const contents = held.map(({ key, bytes, data }) => contentsOf(key, bytes, data));
+  const contents = decoded.map(({ key, bytes, data }) => contentsOf(key, bytes, data));
   const merged = (field: "data" | "binaryData"): Fields =>
-    Object.assign({}, ...contents.map((one) => one[field])) as Fields;
+    Object.assign({}, ...contents.map((content) => content[field])) as Fields;
   const [text, binary] = [merged("data"), merged("binaryData")];
   return {
     apiVersion: "v1",

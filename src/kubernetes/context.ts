@@ -2,8 +2,8 @@
 // the functions that add notes. Pure.
 
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../core/model/service-spec.ts";
-import { type ExportOptions, type Note, type Noting } from "./manifest.ts";
-import { dnsLabel, isQualifiedName, MAX_WORKLOAD_NAME, Names, shortName } from "./names.ts";
+import { type ExportOptions, type Note, type AddNote } from "./manifest.ts";
+import { dnsLabel, isQualifiedName, MAX_WORKLOAD_NAME, NameAllocator, shortName } from "./names.ts";
 import { planVolumes, type VolumePlan } from "./volumes.ts";
 
 export type Labels = Readonly<Record<string, string>>;
@@ -15,10 +15,10 @@ export type StackContext = {
   readonly services: readonly ServiceContext[];
   readonly volumes: ReadonlyMap<string, VolumePlan>;
   /** The allocated Service names, including those for aliases and published ports. */
-  readonly serviceNames: Names;
+  readonly serviceNames: NameAllocator;
   /** The node ports that Services of the stack already use. Each can be used once. */
   readonly nodePorts: Set<number>;
-  readonly noteOn: (what: string) => Noting;
+  readonly noteOn: (subject: string) => AddNote;
 };
 
 export type ServiceContext = {
@@ -30,22 +30,22 @@ export type ServiceContext = {
   readonly labels: Labels;
   /** The labels that select the pods of the service. */
   readonly selector: Labels;
-  readonly note: Noting;
+  readonly note: AddNote;
   readonly options: ExportOptions;
   /** Returns the pod selector of a service in the stack, given its full name. */
   readonly selectorOf: (service: string) => Labels | undefined;
 };
 
 /** The note functions of the returned context append to `notes`. */
-export function contextOf(stack: StackSpec, options: ExportOptions, notes: Note[]): StackContext {
+export function createStackContext(stack: StackSpec, options: ExportOptions, notes: Note[]): StackContext {
   const noteOn =
-    (what: string): Noting =>
+    (subject: string): AddNote =>
     (key, message, wayOut) =>
-      void notes.push({ at: what === "" ? key : `${what}: ${key}`, message, wayOut });
+      void notes.push({ at: subject === "" ? key : `${subject}: ${key}`, message, wayOut });
   const partOf = { "app.kubernetes.io/part-of": dnsLabel(stack.name) };
-  const managed = { "app.kubernetes.io/managed-by": "davit" };
-  const serviceNames = new Names(MAX_WORKLOAD_NAME);
-  const names = serviceNames.takeAll(stack.services.map((spec) => shortName(spec.name, stack.name)));
+  const managedBy = { "app.kubernetes.io/managed-by": "davit" };
+  const serviceNames = new NameAllocator(MAX_WORKLOAD_NAME);
+  const names = serviceNames.allocateAll(stack.services.map((spec) => shortName(spec.name, stack.name)));
   const selectors = new Map(
     stack.services.map((spec) => {
       const short = shortName(spec.name, stack.name);
@@ -62,7 +62,7 @@ export function contextOf(stack: StackSpec, options: ExportOptions, notes: Note[
       short,
       name,
       selector,
-      labels: { ...selector, ...managed },
+      labels: { ...selector, ...managedBy },
       note: noteOn(short),
       options,
       selectorOf,
@@ -72,7 +72,7 @@ export function contextOf(stack: StackSpec, options: ExportOptions, notes: Note[
   return {
     stack,
     options,
-    labels: { ...partOf, ...managed },
+    labels: { ...partOf, ...managedBy },
     services,
     volumes,
     serviceNames,
@@ -82,16 +82,16 @@ export function contextOf(stack: StackSpec, options: ExportOptions, notes: Note[
 }
 
 /** Converts Docker labels to annotations. Keys that are invalid in Kubernetes are dropped with a note. */
-export function annotationsOf(labels: Labels, key: string, note: Noting): Labels | undefined {
-  const refused = Object.keys(labels).filter((name) => !isQualifiedName(name));
-  if (refused.length > 0)
+export function annotationsOf(labels: Labels, key: string, note: AddNote): Labels | undefined {
+  const invalidKeys = Object.keys(labels).filter((name) => !isQualifiedName(name));
+  if (invalidKeys.length > 0)
     note(
       key,
-      `${refused.map((name) => `'${name}'`).join(", ")}: not valid as the key of an annotation in Kubernetes`,
+      `${invalidKeys.map((name) => `'${name}'`).join(", ")}: not valid as the key of an annotation in Kubernetes`,
       "use letters, digits and . _ -, at most 63 characters, after an optional domain and /",
     );
-  const taken = Object.entries(labels).filter(([name]) => isQualifiedName(name));
-  return taken.length === 0 ? undefined : Object.fromEntries(taken);
+  const validEntries = Object.entries(labels).filter(([name]) => isQualifiedName(name));
+  return validEntries.length === 0 ? undefined : Object.fromEntries(validEntries);
 }
 
 export function volumeNamed(stack: StackSpec, name: string): VolumeSpec {

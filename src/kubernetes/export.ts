@@ -3,22 +3,22 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import type { Dependency, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
-import { claims } from "./claims.ts";
+import { claimManifests } from "./claims.ts";
 import { configMaps } from "./configs.ts";
-import { contextOf, type ServiceContext, type StackContext } from "./context.ts";
+import { createStackContext, type ServiceContext, type StackContext } from "./context.ts";
 import { environmentOf } from "./environment.ts";
 import { noteFunction, withoutBundles } from "./functions.ts";
 import { checkRoutes, ingressOf, noteRoutes, routesTo } from "./ingress.ts";
-import { compact, type Exported, type ExportOptions, type Manifest, type Note } from "./manifest.ts";
+import { compact, type ExportResult, type ExportOptions, type Manifest, type Note } from "./manifest.ts";
 import { podMountsOf } from "./mounts.ts";
 import { networkPolicies } from "./network-policies.ts";
 import { priorityClasses } from "./priorities.ts";
-import { noteReach } from "./reach-notes.ts";
+import { noteEndpoint } from "./reach-notes.ts";
 import { type Exposure, exposureOf, servicesOf } from "./services.ts";
 import { workloadOf } from "./workload.ts";
 
 /** The output order of the kinds. Each kind comes before those that depend on it. */
-const ORDER = [
+const KIND_ORDER = [
   "PriorityClass",
   "PersistentVolume",
   "PersistentVolumeClaim",
@@ -33,12 +33,12 @@ const ORDER = [
   "CronJob",
   "Ingress",
 ];
-const WITHOUT_NAMESPACE: ReadonlySet<string> = new Set(["PersistentVolume", "PriorityClass"]);
+const CLUSTER_SCOPED_KINDS: ReadonlySet<string> = new Set(["PersistentVolume", "PriorityClass"]);
 
 /** Throws `invalid_input` if an option refers to something that is not in the stack. */
-export function exportStack(stack: StackSpec, options: ExportOptions): Exported {
+export function exportStack(stack: StackSpec, options: ExportOptions): ExportResult {
   const notes: Note[] = [];
-  const context = contextOf(withoutBundles(stack), options, notes);
+  const context = createStackContext(withoutBundles(stack), options, notes);
   checkRoutes(options, context.services);
   checkSecretEnv(stack, options);
   const exposures = new Map<ServiceContext, Exposure>(
@@ -47,12 +47,15 @@ export function exportStack(stack: StackSpec, options: ExportOptions): Exported 
   const manifests = [
     ...context.services.flatMap((service) => manifestsOf(context, service, exposures.get(service))),
     ...priorityClasses(context),
-    ...claims(context),
+    ...claimManifests(context),
     ...configMaps(context),
     ...networkPolicies(context, exposures),
     ...ingressOf(context, exposures),
   ];
-  return { manifests: manifests.map((manifest) => finished(manifest, options)).sort(byOrder), notes: distinct(notes) };
+  return {
+    manifests: manifests.map((manifest) => finalizeManifest(manifest, options)).sort(byKindAndName),
+    notes: distinct(notes),
+  };
 }
 
 function manifestsOf(
@@ -61,16 +64,16 @@ function manifestsOf(
   exposure: Exposure | undefined,
 ): readonly Manifest[] {
   const { inside, published } = exposure ?? { inside: [], published: [] };
-  const waits = (service.spec.dependsOn ?? []).map((dependency) => describeDependency(service.spec, dependency));
+  const dependencies = (service.spec.dependsOn ?? []).map((dependency) => describeDependency(service.spec, dependency));
   noteFunction(service);
   noteRoutes(service);
-  if (waits.length > 0)
+  if (dependencies.length > 0)
     service.note(
       "depends_on",
-      `${waits.join(", ")}: all pods start at the same time, and are restarted until their dependencies are available`,
+      `${dependencies.join(", ")}: all pods start at the same time, and are restarted until their dependencies are available`,
       "if that is a problem, wait in an initContainer",
     );
-  noteReach(service);
+  noteEndpoint(service);
   const mounts = podMountsOf(context, service);
   const { env, secret } = environmentOf(service);
   const isStateful = mounts.isPinned && service.spec.mode.kind === "replicated";
@@ -84,12 +87,12 @@ function manifestsOf(
 /** Formats a dependency with its non-default options: "db (healthy)". */
 function describeDependency({ stack }: ServiceSpec, { service, condition, required, restart }: Dependency): string {
   const name = stack !== undefined && service.startsWith(`${stack}_`) ? service.slice(stack.length + 1) : service;
-  const words = [
+  const details = [
     ...(condition === "service_started" ? [] : [condition.replace("service_", "").replaceAll("_", " ")]),
     ...(required ? [] : ["if it exists"]),
     ...(restart ? ["restarted with it"] : []),
   ];
-  return words.length === 0 ? name : `${name} (${words.join(", ")})`;
+  return details.length === 0 ? name : `${name} (${details.join(", ")})`;
 }
 
 function checkSecretEnv({ services }: StackSpec, { secretEnv }: ExportOptions): void {
@@ -105,15 +108,20 @@ function checkSecretEnv({ services }: StackSpec, { secretEnv }: ExportOptions): 
     );
 }
 
-function finished(manifest: Manifest, { namespace }: ExportOptions): Manifest {
-  const isSpaced = namespace !== undefined && !WITHOUT_NAMESPACE.has(manifest.kind);
+function finalizeManifest(manifest: Manifest, { namespace }: ExportOptions): Manifest {
+  const isNamespaced = namespace !== undefined && !CLUSTER_SCOPED_KINDS.has(manifest.kind);
   const { apiVersion, kind, metadata, ...rest } = manifest;
-  const { name, ...more } = metadata;
-  return compact({ apiVersion, kind, metadata: { name, ...(isSpaced ? { namespace } : {}), ...more }, ...rest });
+  const { name, ...otherMetadata } = metadata;
+  return compact({
+    apiVersion,
+    kind,
+    metadata: { name, ...(isNamespaced ? { namespace } : {}), ...otherMetadata },
+    ...rest,
+  });
 }
 
-function byOrder(a: Manifest, b: Manifest): number {
-  return ORDER.indexOf(a.kind) - ORDER.indexOf(b.kind) || (a.metadata.name < b.metadata.name ? -1 : 1);
+function byKindAndName(a: Manifest, b: Manifest): number {
+  return KIND_ORDER.indexOf(a.kind) - KIND_ORDER.indexOf(b.kind) || (a.metadata.name < b.metadata.name ? -1 : 1);
 }
 
 /** Removes duplicate notes and keeps their order. */

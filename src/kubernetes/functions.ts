@@ -6,25 +6,25 @@ import type { ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 
 export function withoutBundles(stack: StackSpec): StackSpec {
-  const parts = new Set<string>();
+  const bundleParts = new Set<string>();
   const services = stack.services.map((spec): ServiceSpec => {
     const { container } = spec.template;
     const bundle = container.mounts.find(({ target }) => target === BUNDLE_FOLDER);
     if (!isFunction(container) || bundle?.kind !== "folder") return spec;
-    for (const part of bundle.parts) parts.add(part);
+    for (const part of bundle.parts) bundleParts.add(part);
     const mounts = container.mounts.filter((mount) => mount !== bundle);
     return { ...spec, template: { ...spec.template, container: { ...container, mounts } } };
   });
-  return { ...stack, services, configs: (stack.configs ?? []).filter(({ id }) => !parts.has(id)) };
+  return { ...stack, services, configs: (stack.configs ?? []).filter(({ id }) => !bundleParts.has(id)) };
 }
 
 export function noteFunction({ spec, note }: ServiceContext): void {
   if (!isFunction(spec.template.container)) return;
-  const work =
+  const behaviour =
     spec.job === undefined ? `serves its fetch handler on port ${FUNCTION_PORT}` : "calls its scheduled handler once";
   note(
     "x-davit.function",
     "the code, its runtime and its request timeout are not exported, so the pods cannot start",
-    `build an image with Bun that ${work}, and write its name in the place of ${FUNCTION_IMAGE}`,
+    `build an image with Bun that ${behaviour}, and write its name in the place of ${FUNCTION_IMAGE}`,
   );
 }

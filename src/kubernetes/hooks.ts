@@ -3,30 +3,30 @@
 
 import type { Hook } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
-import { someOf, told, type Value } from "./manifest.ts";
+import { definedFields, formatValue, type Value } from "./manifest.ts";
 
 export function lifecycleOf({ spec, note }: ServiceContext): Value {
   const { postStart = [], preStop = [] } = spec.template.container;
-  const handler = (key: string, hooks: readonly Hook[], glue: string): Value => {
+  const handler = (key: string, hooks: readonly Hook[], separator: string): Value => {
     const users = hooks.flatMap(({ user }) => user ?? []);
     if (users.length > 0)
-      note(key, `${told(users)}: a hook runs as the container's user`, "change the user in the command itself");
+      note(key, `${formatValue(users)}: a hook runs as the container's user`, "change the user in the command itself");
     if (hooks.some(({ privileged }) => privileged === true))
       note(key, "a hook has the privileges of the container", "make the service privileged, or use an initContainer");
-    return hooks.length === 0 ? undefined : { exec: { command: commandOf(hooks, glue) } };
+    return hooks.length === 0 ? undefined : { exec: { command: commandOf(hooks, separator) } };
   };
   // A failed post_start hook skips the remaining ones. All pre_stop hooks run, even after a failure.
-  return someOf({
+  return definedFields({
     postStart: handler("post_start", postStart, " && "),
     preStop: handler("pre_stop", preStop, "; "),
   });
 }
 
-function commandOf(hooks: readonly Hook[], glue: string): readonly string[] {
+function commandOf(hooks: readonly Hook[], separator: string): readonly string[] {
   const [first] = hooks;
   const isPlain = (hook: Hook): boolean => hook.workingDir === undefined && Object.keys(hook.env).length === 0;
   if (first !== undefined && hooks.length === 1 && isPlain(first)) return first.argv;
-  return ["/bin/sh", "-c", hooks.map(scriptOf).join(glue)];
+  return ["/bin/sh", "-c", hooks.map(scriptOf).join(separator)];
 }
 
 function scriptOf({ argv, workingDir, env }: Hook): string {

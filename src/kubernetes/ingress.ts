@@ -2,16 +2,16 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
-import { type ExportOptions, type IngressRoute, type Manifest, told, type Value } from "./manifest.ts";
+import { type ExportOptions, type IngressRoute, type Manifest, formatValue, type Value } from "./manifest.ts";
 import { dnsLabel, isSubdomain } from "./names.ts";
 import { type Exposure, onlyPort } from "./services.ts";
 
 /** Returns the routes to a service: first those from the export options, then those from its spec. */
 export function routesTo({ spec, short, options }: ServiceContext): readonly IngressRoute[] {
-  const asked = options.ingress.filter(({ service }) => service === short || service === spec.name);
-  const own = (spec.ingress ?? []).map(({ host, path, port }) => ({ host, path, port, service: spec.name }));
-  const isAsked = (route: IngressRoute): boolean => asked.some((other) => keyOf(other) === keyOf(route));
-  return [...asked, ...own.filter((route) => !isAsked(route))];
+  const optionRoutes = options.ingress.filter(({ service }) => service === short || service === spec.name);
+  const specRoutes = (spec.ingress ?? []).map(({ host, path, port }) => ({ host, path, port, service: spec.name }));
+  const isOverridden = (route: IngressRoute): boolean => optionRoutes.some((other) => keyOf(other) === keyOf(route));
+  return [...optionRoutes, ...specRoutes.filter((route) => !isOverridden(route))];
 }
 
 function keyOf({ host, path = "/" }: IngressRoute): string {
@@ -22,23 +22,23 @@ function keyOf({ host, path = "/" }: IngressRoute): string {
 export function noteRoutes({ spec, note, options }: ServiceContext): void {
   for (const route of spec.ingress ?? []) {
     const { host, path, port: _port, tls, ...rest } = route;
-    const at = `${host}${path}`;
+    const hostAndPath = `${host}${path}`;
     if (tls !== "off" && options.ingressTls === undefined)
       note(
         "ingress.tls",
-        `${at}: its certificate (${told(tls)}) is not created automatically`,
+        `${hostAndPath}: its certificate (${formatValue(tls)}) is not created automatically`,
         "use --ingress-tls SECRET, or add annotations for cert-manager to the Ingress",
       );
     if (tls === "off")
       note(
         "ingress.tls",
-        `${at}: the ingress controller decides whether HTTP is redirected to HTTPS`,
+        `${hostAndPath}: the ingress controller decides whether HTTP is redirected to HTTPS`,
         "see its annotations",
       );
     for (const [key, value] of Object.entries(rest))
       note(
         `ingress.${key}`,
-        `${at}: ${told(value)}: an Ingress has no field for it`,
+        `${hostAndPath}: ${formatValue(value)}: an Ingress has no field for it`,
         "use an annotation of your controller",
       );
   }
@@ -47,21 +47,21 @@ export function noteRoutes({ spec, note, options }: ServiceContext): void {
 /** Throws `invalid_input` for an invalid or duplicate host, or an unknown service. */
 export function checkRoutes({ ingress }: ExportOptions, services: readonly ServiceContext[]): void {
   const hosts = new Set<string>();
-  const own = services.flatMap(carriedBy);
-  for (const { host, path = "/", service } of [...ingress, ...own.filter((route) => !ingress.includes(route))]) {
-    const found = services.find(({ short, spec }) => short === service || spec.name === service);
-    if (found === undefined)
-      throw refuse(
+  const specRoutes = services.flatMap(exportedRoutes);
+  for (const { host, path = "/", service } of [...ingress, ...specRoutes.filter((route) => !ingress.includes(route))]) {
+    const target = services.find(({ short, spec }) => short === service || spec.name === service);
+    if (target === undefined)
+      throw routeError(
         host,
         `there is no service '${service}'`,
         `name one of ${services.map(({ short }) => short).join(", ")}`,
       );
-    if (found.spec.template.container.networkMode === "none")
-      throw refuse(host, `service '${service}' has no network`, "remove network_mode: none");
+    if (target.spec.template.container.networkMode === "none")
+      throw routeError(host, `service '${service}' has no network`, "remove network_mode: none");
     if (!isSubdomain(host.replace(/^\*\./, "")))
-      throw refuse(host, "it is not a valid host name", "write it in lower case, such as shop.example.org");
+      throw routeError(host, "it is not a valid host name", "write it in lower case, such as shop.example.org");
     const key = keyOf({ host, path, service });
-    if (hosts.has(key)) throw refuse(host, "it is listed twice", "route each host name to one service");
+    if (hosts.has(key)) throw routeError(host, "it is listed twice", "route each host name to one service");
     hosts.add(key);
   }
 }
@@ -74,10 +74,10 @@ export function ingressOf(
   const { ingressClass, ingressTls } = options;
   const paths = new Map<string, Value[]>(options.ingress.map(({ host }) => [host, []]));
   for (const context of services) {
-    for (const { host, path = "/", port } of carriedBy(context)) {
+    for (const { host, path = "/", port } of exportedRoutes(context)) {
       const number = port ?? onlyPort(exposures.get(context)?.inside ?? []);
       if (number === undefined)
-        throw refuse(
+        throw routeError(
           host,
           `service '${context.short}' has not exactly one known TCP port`,
           `write ${host}=${context.short}:PORT`,
@@ -95,10 +95,10 @@ export function ingressOf(
 }
 
 /** A service without a network gets no routes. */
-function carriedBy(context: ServiceContext): readonly IngressRoute[] {
+function exportedRoutes(context: ServiceContext): readonly IngressRoute[] {
   return context.spec.template.container.networkMode === "none" ? [] : routesTo(context);
 }
 
-function refuse(host: string, reason: string, wayOut: string): DavitError {
+function routeError(host: string, reason: string, wayOut: string): DavitError {
   return new DavitError("invalid_input", `cannot route ${host} to a service: ${reason}`, { wayOut });
 }

@@ -27,7 +27,7 @@ export type Note = {
 
 export type ExportedPort = { readonly port: number; readonly protocol: "tcp" | "udp" };
 
-export type Publish = "load-balancer" | "node-port" | "cluster-ip";
+export type PublishMode = "load-balancer" | "node-port" | "cluster-ip";
 
 /**
  * Routes a host name to a service. Without `path`, it matches all requests. Without `port`, it uses the service's only
@@ -43,7 +43,7 @@ export type IngressRoute = {
 export type ExportOptions = {
   readonly namespace?: string;
   /** The Service type for published ports. */
-  readonly publish: Publish;
+  readonly publish: PublishMode;
   readonly ingress: readonly IngressRoute[];
   readonly ingressClass?: string;
   /** The name of a kubernetes.io/tls Secret for all hosts. */
@@ -60,18 +60,18 @@ export type ExportOptions = {
   readonly exposed: Readonly<Record<string, readonly ExportedPort[]>>;
 };
 
-export type Exported = { readonly manifests: readonly Manifest[]; readonly notes: readonly Note[] };
+export type ExportResult = { readonly manifests: readonly Manifest[]; readonly notes: readonly Note[] };
 
 /** Adds a note about a Compose key of the object that is being exported. */
-export type Noting = (key: string, message: string, wayOut: string) => void;
+export type AddNote = (key: string, message: string, wayOut: string) => void;
 
 /** Returns undefined for an empty list, so that the field is omitted. */
-export function some<Item>(list: readonly Item[]): readonly Item[] | undefined {
+export function nonEmpty<Item>(list: readonly Item[]): readonly Item[] | undefined {
   return list.length === 0 ? undefined : list;
 }
 
 /** Returns the defined fields, or undefined if there are none. */
-export function someOf(fields: Fields): Fields | undefined {
+export function definedFields(fields: Fields): Fields | undefined {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
@@ -87,16 +87,16 @@ export function compact<Given extends Value>(value: Given): Given {
 }
 
 /** Formats a spec value for a note: "nofile 1024 2048", "tag app". */
-export function told(value: unknown): string {
-  if (Array.isArray(value)) return value.map(told).join(", ");
+export function formatValue(value: unknown): string {
+  if (Array.isArray(value)) return value.map(formatValue).join(", ");
   if (typeof value !== "object" || value === null) return String(value);
   return Object.entries(value)
-    .map(([key, item]) => (typeof item === "object" ? `${key} (${told(item)})` : `${key} ${told(item)}`))
+    .map(([key, item]) => (typeof item === "object" ? `${key} (${formatValue(item)})` : `${key} ${formatValue(item)}`))
     .join(", ");
 }
 
 /** Rounds up to whole seconds, the smallest unit that Kubernetes accepts. */
-export function seconds(ms: number): number {
+export function toSeconds(ms: number): number {
   return Math.ceil(ms / 1_000);
 }
 

@@ -11,24 +11,25 @@ import type {
 import { configKey, configMapName, folderFiles } from "./configs.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
 import type { Value } from "./manifest.ts";
-import { Names, shortName } from "./names.ts";
+import { NameAllocator, shortName } from "./names.ts";
 import { noteSecret, SECRET_KEY, secretName } from "./secrets.ts";
 import { placeholdersIn } from "./placeholders.ts";
 import { byteQuantity } from "./quantities.ts";
 import { isSafePath } from "./volumes.ts";
 
 /** The permissions of an emptyDir, with and without the sticky bit. */
-const OPEN_MODES: ReadonlySet<number> = new Set([0o777, 0o1777]);
+const EMPTY_DIR_MODES: ReadonlySet<number> = new Set([0o777, 0o1777]);
 const SHM = "/dev/shm";
-const FILE_ENDING = /\.(cfg|conf|cnf|crt|csv|env|htpasswd|ini|json|key|log|pem|properties|sh|sql|toml|txt|xml|ya?ml)$/i;
+const FILE_EXTENSION =
+  /\.(cfg|conf|cnf|crt|csv|env|htpasswd|ini|json|key|log|pem|properties|sh|sql|toml|txt|xml|ya?ml)$/i;
 /** Directories that exist on every Linux node. */
-const DIRECTORIES: ReadonlySet<string> = new Set(
+const STANDARD_DIRECTORIES: ReadonlySet<string> = new Set(
   ["", "boot", "dev", "etc", "home", "lib", "lib/modules", "proc", "root", "run", "sys", "tmp", "usr", "var"].map(
     (name) => `/${name}`,
   ),
 );
 const ENGINE_SOCKET = /\/docker\.sock$/;
-const FILES = /^\/etc\/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|machine-id|os-release)$/;
+const STANDARD_FILES = /^\/etc\/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|machine-id|os-release)$/;
 
 export type PodMounts = {
   readonly volumes: readonly Value[];
@@ -40,11 +41,11 @@ export type PodMounts = {
   /** True if the pod is the only writer of its data, so it must stop before its replacement starts. */
   readonly isPinned: boolean;
   /** For each shared volume, the services (including this one) whose pods must run on the same node. */
-  readonly together: readonly (readonly string[])[];
+  readonly colocationGroups: readonly (readonly string[])[];
 };
 
 export function podMountsOf(stack: StackContext, context: ServiceContext): PodMounts {
-  const mounts = new Mounts(stack, context);
+  const mounts = new PodMountsBuilder(stack, context);
   for (const mount of context.spec.template.container.mounts) {
     if (mount.target.includes(":")) {
       context.note("volumes", `${mount.target}: Kubernetes does not allow a colon in a path`, "use another path");
@@ -75,17 +76,17 @@ export function podMountsOf(stack: StackContext, context: ServiceContext): PodMo
   return mounts.result();
 }
 
-class Mounts {
+class PodMountsBuilder {
   readonly #stack: StackContext;
   readonly #context: ServiceContext;
-  readonly #names = new Names();
-  readonly #byKey = new Map<string, string>();
+  readonly #names = new NameAllocator();
+  readonly #namesByKey = new Map<string, string>();
   readonly #volumes: Value[] = [];
   readonly #volumeMounts: Value[] = [];
   readonly #templates: { volume: string; name: string }[] = [];
   #hasClaims = false;
   #isPinned = false;
-  readonly #together = new Map<string, readonly string[]>();
+  readonly #colocationGroups = new Map<string, readonly string[]>();
 
   constructor(stack: StackContext, context: ServiceContext) {
     this.#stack = stack;
@@ -99,18 +100,18 @@ class Mounts {
       templates: this.#templates,
       hasClaims: this.#hasClaims,
       isPinned: this.#isPinned,
-      together: [...this.#together.values()],
+      colocationGroups: [...this.#colocationGroups.values()],
     };
   }
 
   /** Returns the name of the pod volume for `key`, and creates the volume on first use. */
-  #volume(key: string, wish: string, source: (name: string) => Value): string {
-    const known = this.#byKey.get(key);
+  #ensureVolume(key: string, preferredName: string, source: (name: string) => Value): string {
+    const known = this.#namesByKey.get(key);
     if (known !== undefined) return known;
-    const name = this.#names.take(wish);
-    this.#byKey.set(key, name);
-    const made = source(name);
-    if (made !== undefined) this.#volumes.push(made);
+    const name = this.#names.allocate(preferredName);
+    this.#namesByKey.set(key, name);
+    const volume = source(name);
+    if (volume !== undefined) this.#volumes.push(volume);
     return name;
   }
 
@@ -119,26 +120,30 @@ class Mounts {
     const plan = this.#stack.volumes.get(mount.volume);
     if (plan === undefined) return;
     const short = shortName(mount.volume, this.#stack.stack.name);
-    const name = this.#volume(`volume ${mount.volume}`, short, (own) => {
+    const name = this.#ensureVolume(`volume ${mount.volume}`, short, (volumeName) => {
       switch (plan.kind) {
         case "claim":
           this.#hasClaims = true;
-          this.#keepTogether(plan.mates);
-          if (!plan.isTemplate) return { name: own, persistentVolumeClaim: { claimName: plan.name } };
-          this.#templates.push({ volume: mount.volume, name: own });
+          this.#addColocationGroup(plan.colocatedServices);
+          if (!plan.isTemplate) return { name: volumeName, persistentVolumeClaim: { claimName: plan.name } };
+          this.#templates.push({ volume: mount.volume, name: volumeName });
           return undefined;
         case "nfs":
-          return { name: own, persistentVolumeClaim: { claimName: plan.name } };
+          return { name: volumeName, persistentVolumeClaim: { claimName: plan.name } };
         case "directory":
-          return { name: own, hostPath: { path: plan.path, type: plan.isMade ? "DirectoryOrCreate" : "Directory" } };
+          return {
+            name: volumeName,
+            hostPath: { path: plan.path, type: plan.isCreated ? "DirectoryOrCreate" : "Directory" },
+          };
         case "memory":
-          return { name: own, emptyDir: { medium: "Memory", sizeLimit: plan.size } };
+          return { name: volumeName, emptyDir: { medium: "Memory", sizeLimit: plan.size } };
       }
     });
-    if (plan.kind === "claim" && plan.isPinned && (plan.isTemplate || (this.#isOnly && !mount.readOnly)))
+    if (plan.kind === "claim" && plan.isPinned && (plan.isTemplate || (this.#hasSinglePod && !mount.readOnly)))
       this.#isPinned = true;
-    const isInside = mount.subpath === undefined || (isSafePath(`/${mount.subpath}`) && !mount.subpath.startsWith("/"));
-    if (!isInside)
+    const isValidSubpath =
+      mount.subpath === undefined || (isSafePath(`/${mount.subpath}`) && !mount.subpath.startsWith("/"));
+    if (!isValidSubpath)
       note(
         "volumes",
         `${mount.target}: '${mount.subpath}' is not a path inside the volume`,
@@ -152,22 +157,24 @@ class Mounts {
       );
     // Use a subdirectory, because the root of a new file system contains lost+found, while a new Docker volume is
     // empty.
-    const root = plan.kind === "claim" && plan.isMade ? plan.name : undefined;
-    const subpath = isInside ? mount.subpath : undefined;
-    const inside = [root, subpath].filter((part) => part !== undefined).join("/");
-    this.#mount(name, mount.target, mount.readOnly, inside === "" ? undefined : inside);
+    const root = plan.kind === "claim" && plan.isCreated ? plan.name : undefined;
+    const subpath = isValidSubpath ? mount.subpath : undefined;
+    const fullSubpath = [root, subpath].filter((part) => part !== undefined).join("/");
+    this.#addMount(name, mount.target, mount.readOnly, fullSubpath === "" ? undefined : fullSubpath);
   }
 
   /** True if the service has at most one pod. */
-  get #isOnly(): boolean {
+  get #hasSinglePod(): boolean {
     const { mode } = this.#context.spec;
     return mode.kind === "replicated" && mode.replicas <= 1;
   }
 
-  #keepTogether(mates: readonly string[]): void {
+  #addColocationGroup(colocatedServices: readonly string[]): void {
     const { services } = this.#stack;
-    const names = mates.flatMap((mate) => services.find(({ spec }) => spec.name === mate)?.name ?? []).sort();
-    if (names.length > 0) this.#together.set(names.join(), names);
+    const names = colocatedServices
+      .flatMap((serviceName) => services.find(({ spec }) => spec.name === serviceName)?.name ?? [])
+      .sort();
+    if (names.length > 0) this.#colocationGroups.set(names.join(), names);
   }
 
   addBind(mount: BindMount): void {
@@ -185,31 +192,35 @@ class Mounts {
       );
     if (ENGINE_SOCKET.test(source))
       note("volumes", `${source}: most Kubernetes nodes have no Docker engine`, "use the Kubernetes API");
-    const name = this.#volume(`bind ${source} ${mount.createSource === true}`, `host-${source}`, (own) => ({
-      name: own,
-      hostPath: { path: source, type: hostPathType(mount) },
-    }));
+    const name = this.#ensureVolume(
+      `bind ${source} ${mount.createSource === true}`,
+      `host-${source}`,
+      (volumeName) => ({
+        name: volumeName,
+        hostPath: { path: source, type: hostPathType(mount) },
+      }),
+    );
     const isPrivileged = spec.template.container.runtime.privileged === true;
-    const known = PROPAGATIONS[propagation ?? ""];
-    const isRefused = known === "Bidirectional" && !isPrivileged;
-    if (propagation !== undefined && (known === undefined || isRefused))
+    const mountPropagation = PROPAGATIONS[propagation ?? ""];
+    const needsPrivileges = mountPropagation === "Bidirectional" && !isPrivileged;
+    if (propagation !== undefined && (mountPropagation === undefined || needsPrivileges))
       note(
         "volumes",
         `${target}: propagation ${propagation} is not possible`,
-        isRefused ? "only privileged services can have it" : "use rslave, rshared or rprivate",
+        needsPrivileges ? "only privileged services can have it" : "use rslave, rshared or rprivate",
       );
-    this.#mount(name, target, readOnly, undefined, isRefused ? undefined : known);
+    this.#addMount(name, target, readOnly, undefined, needsPrivileges ? undefined : mountPropagation);
   }
 
   addConfig(mount: ConfigMount): void {
     this.#noteOwner("configs", mount, "a ConfigMap");
     const key = configKey(mount);
     const map = configMapName(mount);
-    const name = this.#volume(`config ${map} ${mount.mode}`, map, (own) => ({
-      name: own,
+    const name = this.#ensureVolume(`config ${map} ${mount.mode}`, map, (volumeName) => ({
+      name: volumeName,
       configMap: { name: map, items: [{ key, path: key, mode: mount.mode & 0o777 }] },
     }));
-    this.#mount(name, mount.target, true, key);
+    this.#addMount(name, mount.target, true, key);
   }
 
   addSecret(mount: SecretMount): void {
@@ -217,11 +228,11 @@ class Mounts {
     noteSecret(this.#context, mount.secret);
     const secret = secretName(mount.secret);
     const items = [{ key: SECRET_KEY, path: SECRET_KEY, mode: mount.mode & 0o777 }];
-    const name = this.#volume(`secret ${secret} ${mount.mode}`, secret, (own) => ({
-      name: own,
+    const name = this.#ensureVolume(`secret ${secret} ${mount.mode}`, secret, (volumeName) => ({
+      name: volumeName,
       secret: { secretName: secret, items },
     }));
-    this.#mount(name, mount.target, true, SECRET_KEY);
+    this.#addMount(name, mount.target, true, SECRET_KEY);
   }
 
   #noteOwner(key: string, { target, uid = 0, gid = 0 }: ConfigMount | SecretMount, object: string): void {
@@ -236,10 +247,10 @@ class Mounts {
   addFolder(mount: FolderMount): void {
     const { map, files } = folderFiles(this.#stack, mount, this.#context.note);
     const items = files.map(({ key, path, mode }) => ({ key, path, mode }));
-    const name = this.#volume(`folder ${map}`, map, (own) =>
-      items.length === 0 ? { name: own, emptyDir: {} } : { name: own, configMap: { name: map, items } },
+    const name = this.#ensureVolume(`folder ${map}`, map, (volumeName) =>
+      items.length === 0 ? { name: volumeName, emptyDir: {} } : { name: volumeName, configMap: { name: map, items } },
     );
-    this.#mount(name, mount.target, true);
+    this.#addMount(name, mount.target, true);
   }
 
   addTmpfs({ target, sizeBytes, mode, options = [] }: TmpfsMount): void {
@@ -249,13 +260,13 @@ class Mounts {
         `${target}: the options ${options.join(", ")} are not possible: an emptyDir only has a size`,
         "remove them",
       );
-    if (mode !== undefined && !OPEN_MODES.has(mode))
+    if (mode !== undefined && !EMPTY_DIR_MODES.has(mode))
       this.#context.note(
         "tmpfs",
         `${target}: mode ${mode.toString(8)} is not possible: every user in the pod can write`,
         "change it when the container starts",
       );
-    this.#memory(target, sizeBytes);
+    this.#addMemoryVolume(target, sizeBytes);
   }
 
   /** Adds a mount for `shm_size`, unless /dev/shm already has one. */
@@ -264,20 +275,20 @@ class Mounts {
     if (runtime.shmSizeBytes === undefined) return;
     if (mounts.some(({ target }) => target === SHM))
       this.#context.note("shm_size", `${SHM} has a mount already`, "set the size of that mount");
-    else this.#memory(SHM, runtime.shmSizeBytes);
+    else this.#addMemoryVolume(SHM, runtime.shmSizeBytes);
   }
 
-  #memory(target: string, sizeBytes: number | undefined): void {
+  #addMemoryVolume(target: string, sizeBytes: number | undefined): void {
     const sizeLimit = sizeBytes === undefined || sizeBytes <= 0 ? undefined : byteQuantity(sizeBytes);
-    const wish = target === SHM ? "shm" : `tmp-${target}`;
-    const name = this.#volume(`tmpfs ${target}`, wish, (own) => ({
-      name: own,
+    const preferredName = target === SHM ? "shm" : `tmp-${target}`;
+    const name = this.#ensureVolume(`tmpfs ${target}`, preferredName, (volumeName) => ({
+      name: volumeName,
       emptyDir: { medium: "Memory", sizeLimit },
     }));
-    this.#mount(name, target, false);
+    this.#addMount(name, target, false);
   }
 
-  #mount(name: string, mountPath: string, readOnly: boolean, subPath?: string, mountPropagation?: string): void {
+  #addMount(name: string, mountPath: string, readOnly: boolean, subPath?: string, mountPropagation?: string): void {
     this.#volumeMounts.push({ name, mountPath, readOnly: readOnly || undefined, subPath, mountPropagation });
   }
 }
@@ -294,8 +305,8 @@ const PROPAGATIONS: Readonly<Record<string, string>> = {
  */
 function hostPathType({ source, createSource }: BindMount): string | undefined {
   if (source.endsWith(".sock")) return "Socket";
-  if (FILES.test(source) || FILE_ENDING.test(source)) return "File";
+  if (STANDARD_FILES.test(source) || FILE_EXTENSION.test(source)) return "File";
   if (source.startsWith("/dev/")) return undefined;
-  if (DIRECTORIES.has(source)) return "Directory";
+  if (STANDARD_DIRECTORIES.has(source)) return "Directory";
   return createSource === true ? "DirectoryOrCreate" : "Directory";
 }

@@ -34,14 +34,14 @@ export function isLabelValue(text: string): boolean {
 
 /** Converts a string to the closest valid DNS label of at most `max` characters. */
 export function dnsLabel(text: string, max: number = MAX_LABEL): string {
-  const plain = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
-  const trimmed = plain.replaceAll(/^-+|-+$/g, "");
-  const started = /^[a-z]/.test(trimmed) ? trimmed : `x-${trimmed}`;
-  return started.slice(0, max).replace(/-+$/, "");
+  const dashed = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
+  const trimmed = dashed.replaceAll(/^-+|-+$/g, "");
+  const withLeadingLetter = /^[a-z]/.test(trimmed) ? trimmed : `x-${trimmed}`;
+  return withLeadingLetter.slice(0, max).replace(/-+$/, "");
 }
 
 /** Allocates unique names. */
-export class Names {
+export class NameAllocator {
   readonly #taken = new Set<string>();
   readonly #max: number;
 
@@ -54,23 +54,23 @@ export class Names {
   }
 
   /** Allocates the valid form of `text` as a name. Appends a number if it is already taken. */
-  take(text: string): string {
+  allocate(text: string): string {
     const base = dnsLabel(text, this.#max);
     let name = base;
     for (let number = 2; this.#taken.has(name); number += 1) {
-      const end = `-${number}`;
-      name = base.slice(0, this.#max - end.length).replace(/-+$/, "") + end;
+      const suffix = `-${number}`;
+      name = base.slice(0, this.#max - suffix.length).replace(/-+$/, "") + suffix;
     }
     this.#taken.add(name);
     return name;
   }
 
   /** Allocates names for several strings. Those that are already valid keep their names, regardless of the order. */
-  takeAll(texts: readonly string[]): ReadonlyMap<string, string> {
+  allocateAll(texts: readonly string[]): ReadonlyMap<string, string> {
     const sorted = [...new Set(texts)].sort();
-    const isLegal = (text: string): boolean => dnsLabel(text, this.#max) === text;
-    const ordered = [...sorted.filter(isLegal), ...sorted.filter((text) => !isLegal(text))];
-    return new Map(ordered.map((text) => [text, this.take(text)]));
+    const isValid = (text: string): boolean => dnsLabel(text, this.#max) === text;
+    const ordered = [...sorted.filter(isValid), ...sorted.filter((text) => !isValid(text))];
+    return new Map(ordered.map((text) => [text, this.allocate(text)]));
   }
 }
 

@@ -3,13 +3,13 @@
 // isolation. Pure.
 
 import type { ServiceContext, StackContext } from "./context.ts";
-import { type Manifest, told, type Value } from "./manifest.ts";
-import { Names, shortName } from "./names.ts";
+import { type Manifest, formatValue, type Value } from "./manifest.ts";
+import { NameAllocator, shortName } from "./names.ts";
 import type { Exposure } from "./services.ts";
 
-const NAME = "app.kubernetes.io/name";
-const OWN_DRIVERS: ReadonlySet<string> = new Set(["davit", "overlay", "bridge", "default", ""]);
-const DNS = {
+const NAME_LABEL = "app.kubernetes.io/name";
+const SUPPORTED_DRIVERS: ReadonlySet<string> = new Set(["davit", "overlay", "bridge", "default", ""]);
+const DNS_EGRESS = {
   to: [{ namespaceSelector: { matchLabels: { "kubernetes.io/metadata.name": "kube-system" } } }],
   ports: [
     { port: 53, protocol: "UDP" },
@@ -24,22 +24,22 @@ export function networkPolicies(
   noteNetworks(context);
   const { options, services } = context;
   if (!options.networkPolicies) return [];
-  const names = new Names();
+  const names = new NameAllocator();
   const members = membersOf(services);
-  const within = [...members].map(([network, joined]) =>
-    policy(context, names.take(`network-${shortName(network, context.stack.name)}`), {
-      podSelector: podsOf(context, joined),
+  const memberPolicies = [...members].map(([network, networkServices]) =>
+    policy(context, names.allocate(`network-${shortName(network, context.stack.name)}`), {
+      podSelector: podSelectorFor(context, networkServices),
       policyTypes: ["Ingress"],
-      ingress: [{ from: [{ podSelector: podsOf(context, joined) }] }],
+      ingress: [{ from: [{ podSelector: podSelectorFor(context, networkServices) }] }],
     }),
   );
-  const open = services.flatMap((service) => {
+  const publishedPolicies = services.flatMap((service) => {
     const ports = openPorts(service, exposures.get(service));
     if (ports.length === 0) return [];
     const spec = { podSelector: { matchLabels: service.selector }, policyTypes: ["Ingress"], ingress: [{ ports }] };
-    return [policy(context, names.take(`published-${service.name}`), spec)];
+    return [policy(context, names.allocate(`published-${service.name}`), spec)];
   });
-  return [...within, ...open, ...internalPolicies(context, members, names)];
+  return [...memberPolicies, ...publishedPolicies, ...internalPolicies(context, members, names)];
 }
 
 function policy({ labels }: StackContext, name: string, spec: { readonly [key: string]: Value }): Manifest {
@@ -58,12 +58,12 @@ function networksOf({ spec }: ServiceContext): ReadonlySet<string> {
   return new Set(spec.template.networks.map(({ network }) => network));
 }
 
-function podsOf({ stack }: StackContext, services: readonly ServiceContext[]): Value {
+function podSelectorFor({ stack }: StackContext, services: readonly ServiceContext[]): Value {
   const [first] = services;
   const partOf = first?.selector["app.kubernetes.io/part-of"] ?? stack.name;
   return {
     matchLabels: { "app.kubernetes.io/part-of": partOf },
-    matchExpressions: [{ key: NAME, operator: "In", values: services.map(({ name }) => name).sort() }],
+    matchExpressions: [{ key: NAME_LABEL, operator: "In", values: services.map(({ name }) => name).sort() }],
   };
 }
 
@@ -73,18 +73,18 @@ function podsOf({ stack }: StackContext, services: readonly ServiceContext[]): V
  */
 function openPorts({ spec, options, short }: ServiceContext, exposure: Exposure | undefined): readonly Value[] {
   if (exposure === undefined || spec.template.networks.length === 0) return [];
-  const held = spec.template.ports.filter(({ mode }) => mode === "host");
-  const outside = options.publish === "cluster-ip" ? [] : exposure.published;
+  const hostPorts = spec.template.ports.filter(({ mode }) => mode === "host");
+  const externalPorts = options.publish === "cluster-ip" ? [] : exposure.published;
   const routes = options.ingress.filter(({ service }) => service === short || service === spec.name);
   const tcp = exposure.inside.filter(({ protocol }) => protocol === "tcp");
   const routed = routes.map(({ port }) => ({ target: port ?? tcp[0]?.port ?? 0, protocol: "tcp" as const }));
-  const keys = new Map(
-    [...outside, ...held, ...routed].map(({ target, protocol }) => [
+  const portsByKey = new Map(
+    [...externalPorts, ...hostPorts, ...routed].map(({ target, protocol }) => [
       `${target}/${protocol}`,
       { port: target, protocol: protocol.toUpperCase() },
     ]),
   );
-  return [...keys.values()].filter(({ port }) => port > 0);
+  return [...portsByKey.values()].filter(({ port }) => port > 0);
 }
 
 /**
@@ -94,15 +94,19 @@ function openPorts({ spec, options, short }: ServiceContext, exposure: Exposure 
 function internalPolicies(
   context: StackContext,
   members: ReadonlyMap<string, readonly ServiceContext[]>,
-  names: Names,
+  names: NameAllocator,
 ): readonly Manifest[] {
   const internal = new Set(context.stack.networks.flatMap((network) => (network.internal ? [network.name] : [])));
   return context.services.flatMap((service) => {
-    const joined = [...networksOf(service)].sort();
-    if (joined.length === 0 || !joined.every((network) => internal.has(network))) return [];
-    const to = joined.map((network) => ({ podSelector: podsOf(context, members.get(network) ?? []) }));
-    const spec = { podSelector: { matchLabels: service.selector }, policyTypes: ["Egress"], egress: [{ to }, DNS] };
-    return [policy(context, names.take(`internal-${service.name}`), spec)];
+    const networks = [...networksOf(service)].sort();
+    if (networks.length === 0 || !networks.every((network) => internal.has(network))) return [];
+    const to = networks.map((network) => ({ podSelector: podSelectorFor(context, members.get(network) ?? []) }));
+    const spec = {
+      podSelector: { matchLabels: service.selector },
+      policyTypes: ["Egress"],
+      egress: [{ to }, DNS_EGRESS],
+    };
+    return [policy(context, names.allocate(`internal-${service.name}`), spec)];
   });
 }
 
@@ -110,11 +114,15 @@ function noteNetworks({ stack, options, services, noteOn }: StackContext): void 
   for (const network of stack.networks) {
     const note = noteOn(`networks.${shortName(network.name, stack.name)}`);
     if (Object.keys(network.labels).length > 0)
-      note("labels", `${told(network.labels)}: Kubernetes has no networks that could have labels`, "remove them");
-    if (Object.keys(network.driverOpts ?? {}).length > 0 || !OWN_DRIVERS.has(network.driver))
+      note(
+        "labels",
+        `${formatValue(network.labels)}: Kubernetes has no networks that could have labels`,
+        "remove them",
+      );
+    if (Object.keys(network.driverOpts ?? {}).length > 0 || !SUPPORTED_DRIVERS.has(network.driver))
       note(
         "driver",
-        `${told({ driver: network.driver, ...network.driverOpts })}: the cluster's network plugin decides this`,
+        `${formatValue({ driver: network.driver, ...network.driverOpts })}: the cluster's network plugin decides this`,
         "remove the driver and its options",
       );
     if (network.external)
@@ -127,9 +135,11 @@ function noteNetworks({ stack, options, services, noteOn }: StackContext): void 
       note("internal", "its services can connect to everything", "export with --network-policies");
   }
   if (options.networkPolicies) return;
-  const joined = services.map(networksOf).filter((networks) => networks.size > 0);
-  const isApart = joined.some((some, at) => joined.slice(at + 1).some((other) => some.isDisjointFrom(other)));
-  if (isApart)
+  const networkSets = services.map(networksOf).filter((networks) => networks.size > 0);
+  const expectsIsolation = networkSets.some((networks, index) =>
+    networkSets.slice(index + 1).some((other) => networks.isDisjointFrom(other)),
+  );
+  if (expectsIsolation)
     noteOn("")(
       "networks",
       "services without a common network can connect to each other",

@@ -2,12 +2,12 @@
 // Kubernetes label or operator gets a note. Pure.
 
 import type { Constraint } from "../core/model/service-spec.ts";
-import type { Fields, Noting } from "./manifest.ts";
+import type { Fields, AddNote } from "./manifest.ts";
 import { isLabelValue, isQualifiedName } from "./names.ts";
 
-export const HOSTNAME = "kubernetes.io/hostname";
-const OS = "kubernetes.io/os";
-const ARCH = "kubernetes.io/arch";
+export const HOSTNAME_LABEL = "kubernetes.io/hostname";
+const OS_LABEL = "kubernetes.io/os";
+const ARCH_LABEL = "kubernetes.io/arch";
 const ARCHITECTURES: Readonly<Record<string, string>> = {
   x86_64: "amd64",
   aarch64: "arm64",
@@ -22,11 +22,11 @@ export type Requirement = {
   readonly values?: readonly string[];
 };
 
-export function requirementOf(constraint: Constraint, note: Noting): Requirement | undefined {
+export function requirementOf(constraint: Constraint, note: AddNote): Requirement | undefined {
   const { attribute, operator, value } = constraint;
   const key = labelOf(attribute);
-  const rest = operationOf(constraint);
-  if (key !== undefined && rest !== undefined) return { key, ...rest };
+  const operation = operationOf(constraint);
+  if (key !== undefined && operation !== undefined) return { key, ...operation };
   note(
     "deploy.placement.constraints",
     `'${[attribute, operator, value].join(" ").trim()}' cannot be checked in Kubernetes`,
@@ -42,7 +42,7 @@ function operationOf({ attribute, operator, value }: Constraint): Omit<Requireme
     return values.every(isLabelValue) ? { operator: name, values } : undefined;
   };
   // Kubernetes compares only integers and has no <= or >=, so the bound is shifted by `step`.
-  const compared = (name: "Gt" | "Lt", step: number): Omit<Requirement, "key"> | undefined =>
+  const comparison = (name: "Gt" | "Lt", step: number): Omit<Requirement, "key"> | undefined =>
     /^\d{1,15}$/.test(value) && Number(value) + step >= 0
       ? { operator: name, values: [String(Number(value) + step)] }
       : undefined;
@@ -60,13 +60,13 @@ function operationOf({ attribute, operator, value }: Constraint): Omit<Requireme
     case "!exists":
       return { operator: "DoesNotExist" };
     case "<":
-      return compared("Lt", 0);
+      return comparison("Lt", 0);
     case "<=":
-      return compared("Lt", 1);
+      return comparison("Lt", 1);
     case ">":
-      return compared("Gt", 0);
+      return comparison("Gt", 0);
     case ">=":
-      return compared("Gt", -1);
+      return comparison("Gt", -1);
   }
 }
 
@@ -74,11 +74,11 @@ function operationOf({ attribute, operator, value }: Constraint): Omit<Requireme
 export function labelOf(attribute: string): string | undefined {
   switch (attribute) {
     case "node.hostname":
-      return HOSTNAME;
+      return HOSTNAME_LABEL;
     case "node.platform.os":
-      return OS;
+      return OS_LABEL;
     case "node.platform.arch":
-      return ARCH;
+      return ARCH_LABEL;
     default: {
       const label = attribute.startsWith("node.labels.") ? attribute.slice("node.labels.".length) : "";
       return isQualifiedName(label) ? label : undefined;
@@ -87,10 +87,13 @@ export function labelOf(attribute: string): string | undefined {
 }
 
 /** Converts a platform such as "linux/arm64/v8". The variant is dropped, because no label holds it. */
-export function platformOf(platform: string): readonly Requirement[] {
+export function platformRequirements(platform: string): readonly Requirement[] {
   const [os = "", arch] = platform.split("/");
-  const one = (key: string, value: string): Requirement => ({ key, operator: "In", values: [value] });
-  return [one(OS, os), ...(arch === undefined ? [] : [one(ARCH, ARCHITECTURES[arch] ?? arch)])];
+  const labelEquals = (key: string, value: string): Requirement => ({ key, operator: "In", values: [value] });
+  return [
+    labelEquals(OS_LABEL, os),
+    ...(arch === undefined ? [] : [labelEquals(ARCH_LABEL, ARCHITECTURES[arch] ?? arch)]),
+  ];
 }
 
 /** Converts a requirement to an entry of `matchExpressions`. */

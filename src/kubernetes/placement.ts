@@ -3,13 +3,20 @@
 
 import type { Affinity } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
-import { type Fields, some, someOf, type Value } from "./manifest.ts";
-import { expressionOf, HOSTNAME, labelOf, platformOf, type Requirement, requirementOf } from "./node-requirements.ts";
+import { type Fields, nonEmpty, definedFields, type Value } from "./manifest.ts";
+import {
+  expressionOf,
+  HOSTNAME_LABEL,
+  labelOf,
+  platformRequirements,
+  type Requirement,
+  requirementOf,
+} from "./node-requirements.ts";
 
-const NAME = "app.kubernetes.io/name";
+const NAME_LABEL = "app.kubernetes.io/name";
 
 /** Each of the `colocationGroups` lists services whose pods must run on the same node. */
-export function placementOf(context: ServiceContext, together: readonly (readonly string[])[]): Fields {
+export function placementOf(context: ServiceContext, colocationGroups: readonly (readonly string[])[]): Fields {
   const { placement } = context.spec.template;
   if (placement.strategy === "binpack")
     context.note(
@@ -17,22 +24,26 @@ export function placementOf(context: ServiceContext, together: readonly (readonl
       "binpack: the cluster's scheduler decides",
       "give it a profile with MostAllocated",
     );
-  const wanted = placement.constraints.flatMap((constraint) => requirementOf(constraint, context.note) ?? []);
-  const platforms = placement.platforms.map(platformOf);
+  const constraints = placement.constraints.flatMap((constraint) => requirementOf(constraint, context.note) ?? []);
+  const platforms = placement.platforms.map(platformRequirements);
   const [platform] = platforms;
-  const all = platforms.length === 1 && platform !== undefined ? [...wanted, ...platform] : wanted;
+  const requirements = platforms.length === 1 && platform !== undefined ? [...constraints, ...platform] : constraints;
   // A nodeSelector holds one value per label. All other requirements become node affinity.
-  const isSelected = ({ key, operator, values = [] }: Requirement): boolean =>
+  const fitsNodeSelector = ({ key, operator, values = [] }: Requirement): boolean =>
     operator === "In" &&
     values.length === 1 &&
-    all.filter((other) => other.key === key && other.operator === "In").length === 1;
-  const selected = all.filter(isSelected);
-  const matched = all.filter((requirement) => !isSelected(requirement));
+    requirements.filter((other) => other.key === key && other.operator === "In").length === 1;
+  const forSelector = requirements.filter(fitsNodeSelector);
+  const forAffinity = requirements.filter((requirement) => !fitsNodeSelector(requirement));
   const terms =
-    platforms.length > 1 ? platforms.map((one) => [...matched, ...one]) : matched.length > 0 ? [matched] : [];
+    platforms.length > 1
+      ? platforms.map((platformTerms) => [...forAffinity, ...platformTerms])
+      : forAffinity.length > 0
+        ? [forAffinity]
+        : [];
   return {
-    nodeSelector: someOf(Object.fromEntries(selected.map(({ key, values }) => [key, values?.[0]]))),
-    affinity: someOf({
+    nodeSelector: definedFields(Object.fromEntries(forSelector.map(({ key, values }) => [key, values?.[0]]))),
+    affinity: definedFields({
       nodeAffinity:
         terms.length === 0
           ? undefined
@@ -43,10 +54,15 @@ export function placementOf(context: ServiceContext, together: readonly (readonl
                 })),
               },
             },
-      podAffinity: podsAt(context, "affinity", togetherOf(context, together), besides(context)),
-      podAntiAffinity: podsAt(context, "anti_affinity", apartOf(context), placement.antiAffinity ?? []),
+      podAffinity: podAffinityOf(
+        context,
+        "affinity",
+        colocationTerms(context, colocationGroups),
+        affinitiesOf(context),
+      ),
+      podAntiAffinity: podAffinityOf(context, "anti_affinity", onePerNodeTerms(context), placement.antiAffinity ?? []),
     }),
-    topologySpreadConstraints: some(spreadsOf(context)),
+    topologySpreadConstraints: nonEmpty(spreadConstraintsOf(context)),
   };
 }
 
@@ -54,25 +70,25 @@ export function placementOf(context: ServiceContext, together: readonly (readonl
  * Returns the affinities of the service, including `x-davit.with`. Kubernetes cannot pair replicas by number, so that
  * becomes a required affinity.
  */
-function besides({ spec, note }: ServiceContext): readonly Affinity[] {
-  const { affinity = [], with: mate } = spec.template.placement;
-  if (mate === undefined) return affinity;
+function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
+  const { affinity = [], with: colocatedService } = spec.template.placement;
+  if (colocatedService === undefined) return affinity;
   note(
     "x-davit.with",
-    `Kubernetes cannot pair replicas: each pod runs on a node with any pod of ${mate}`,
+    `Kubernetes cannot pair replicas: each pod runs on a node with any pod of ${colocatedService}`,
     "put both into one pod if they belong together",
   );
-  return [...affinity, { service: mate, required: true }];
+  return [...affinity, { service: colocatedService, required: true }];
 }
 
 /** Builds a podAffinity or podAntiAffinity from `requiredTerms` and the affinities to other services. */
-function podsAt(
+function podAffinityOf(
   { note, selectorOf }: ServiceContext,
   key: string,
-  given: readonly Value[],
+  requiredTerms: readonly Value[],
   affinities: readonly Affinity[],
 ): Value {
-  const known = affinities.flatMap(({ service, required }) => {
+  const terms = affinities.flatMap(({ service, required }) => {
     const matchLabels = selectorOf(service);
     if (matchLabels === undefined)
       note(
@@ -82,13 +98,13 @@ function podsAt(
       );
     return matchLabels === undefined
       ? []
-      : [{ required, term: { labelSelector: { matchLabels }, topologyKey: HOSTNAME } }];
+      : [{ required, term: { labelSelector: { matchLabels }, topologyKey: HOSTNAME_LABEL } }];
   });
-  const hard = [...given, ...known.flatMap(({ required, term }) => (required ? [term] : []))];
-  const soft = known.flatMap(({ required, term }) => (required ? [] : [{ weight: 100, podAffinityTerm: term }]));
-  return someOf({
-    requiredDuringSchedulingIgnoredDuringExecution: some(hard),
-    preferredDuringSchedulingIgnoredDuringExecution: some(soft),
+  const hard = [...requiredTerms, ...terms.flatMap(({ required, term }) => (required ? [term] : []))];
+  const soft = terms.flatMap(({ required, term }) => (required ? [] : [{ weight: 100, podAffinityTerm: term }]));
+  return definedFields({
+    requiredDuringSchedulingIgnoredDuringExecution: nonEmpty(hard),
+    preferredDuringSchedulingIgnoredDuringExecution: nonEmpty(soft),
   });
 }
 
@@ -96,20 +112,23 @@ function podsAt(
  * Builds affinity terms for shared volumes. Each pod matches its own term, so the first one can be scheduled on any
  * node.
  */
-function togetherOf({ selector }: ServiceContext, together: readonly (readonly string[])[]): readonly Value[] {
-  const { [NAME]: _, ...others } = selector;
-  return together.map((values) => ({
-    labelSelector: { matchLabels: others, matchExpressions: [{ key: NAME, operator: "In", values }] },
-    topologyKey: HOSTNAME,
+function colocationTerms(
+  { selector }: ServiceContext,
+  colocationGroups: readonly (readonly string[])[],
+): readonly Value[] {
+  const { [NAME_LABEL]: _, ...otherLabels } = selector;
+  return colocationGroups.map((values) => ({
+    labelSelector: { matchLabels: otherLabels, matchExpressions: [{ key: NAME_LABEL, operator: "In", values }] },
+    topologyKey: HOSTNAME_LABEL,
   }));
 }
 
-function apartOf({ spec, selector }: ServiceContext): readonly Value[] {
+function onePerNodeTerms({ spec, selector }: ServiceContext): readonly Value[] {
   if (spec.template.placement.maxPerNode !== 1 || spec.mode.kind === "global") return [];
-  return [{ labelSelector: { matchLabels: selector }, topologyKey: HOSTNAME }];
+  return [{ labelSelector: { matchLabels: selector }, topologyKey: HOSTNAME_LABEL }];
 }
 
-function spreadsOf({ spec, selector, note }: ServiceContext): readonly Value[] {
+function spreadConstraintsOf({ spec, selector, note }: ServiceContext): readonly Value[] {
   const { spreadOver, maxPerNode } = spec.template.placement;
   const labelSelector = { matchLabels: selector };
   const spreads: Value[] = [];
@@ -132,7 +151,12 @@ function spreadsOf({ spec, selector, note }: ServiceContext): readonly Value[] {
       `Kubernetes cannot limit the pods of a service on a node. Instead, their number differs by at most ${maxPerNode} between nodes`,
       "use 1, which is converted exactly",
     );
-    spreads.push({ maxSkew: maxPerNode, topologyKey: HOSTNAME, whenUnsatisfiable: "DoNotSchedule", labelSelector });
+    spreads.push({
+      maxSkew: maxPerNode,
+      topologyKey: HOSTNAME_LABEL,
+      whenUnsatisfiable: "DoNotSchedule",
+      labelSelector,
+    });
   }
   return spreads;
 }

@@ -3,7 +3,15 @@
 import { isClusterImage } from "../core/model/image.ts";
 import type { PullPolicy } from "../core/model/service-spec.ts";
 import { annotationsOf, type ServiceContext } from "./context.ts";
-import { type ExportedPort, escapeDollars, type Fields, seconds, some, someOf, type Value } from "./manifest.ts";
+import {
+  type ExportedPort,
+  escapeDollars,
+  type Fields,
+  toSeconds,
+  nonEmpty,
+  definedFields,
+  type Value,
+} from "./manifest.ts";
 import { lifecycleOf } from "./hooks.ts";
 import type { PodMounts } from "./mounts.ts";
 import { isDnsLabel, isSubdomain } from "./names.ts";
@@ -14,7 +22,11 @@ import { resourcesOf } from "./resources.ts";
 import { noteRuntime } from "./runtime.ts";
 import { containerSecurity, podSecurity } from "./security.ts";
 
-const PULL: Readonly<Record<PullPolicy, string>> = { missing: "IfNotPresent", always: "Always", never: "Never" };
+const PULL_POLICIES: Readonly<Record<PullPolicy, string>> = {
+  missing: "IfNotPresent",
+  always: "Always",
+  never: "Never",
+};
 const MAX_NAMESERVERS = 3;
 const MAX_SEARCHES = 32;
 
@@ -38,25 +50,25 @@ export function podTemplateOf(context: ServiceContext, input: PodInput): Fields 
       "push it to a registry, and name it in image:",
     );
   const annotations = annotationsOf({ ...container.labels, ...container.runtime.annotations }, "labels", note);
-  const { nodeSelector, affinity, topologySpreadConstraints } = placementOf(context, input.mounts.together);
+  const { nodeSelector, affinity, topologySpreadConstraints } = placementOf(context, input.mounts.colocationGroups);
   return {
     metadata: { labels, annotations },
     spec: {
       ...namespacesOf(context),
-      ...namesOf(context, input.isStateful),
+      ...dnsFieldsOf(context, input.isStateful),
       automountServiceAccountToken: false,
       enableServiceLinks: false,
       restartPolicy: input.restartPolicy === "Always" ? undefined : input.restartPolicy,
       runtimeClassName: runtimeClassOf(context),
       priorityClassName: priorityClassName(context),
-      imagePullSecrets: some(context.options.imagePullSecrets.map((name) => ({ name }))),
+      imagePullSecrets: nonEmpty(context.options.imagePullSecrets.map((name) => ({ name }))),
       securityContext: podSecurity(context, input.mounts.hasClaims),
-      terminationGracePeriodSeconds: seconds(container.stopGraceMs),
+      terminationGracePeriodSeconds: toSeconds(container.stopGraceMs),
       nodeSelector,
       affinity,
       topologySpreadConstraints,
       containers: [containerOf(context, input)],
-      volumes: some(input.mounts.volumes),
+      volumes: nonEmpty(input.mounts.volumes),
     },
   };
 }
@@ -66,42 +78,42 @@ function containerOf(context: ServiceContext, { env, mounts, inside }: PodInput)
   return {
     name: context.name,
     image: container.image,
-    imagePullPolicy: PULL[container.pullPolicy],
-    command: wordsOf(context, "entrypoint", container.entrypoint),
-    args: wordsOf(context, "command", container.command),
+    imagePullPolicy: PULL_POLICIES[container.pullPolicy],
+    command: commandLineOf(context, "entrypoint", container.entrypoint),
+    args: commandLineOf(context, "command", container.command),
     workingDir: container.workingDir,
-    env: some(env),
-    ports: some(portsOf(context, inside)),
+    env: nonEmpty(env),
+    ports: nonEmpty(portsOf(context, inside)),
     resources: resourcesOf(context),
     ...probesOf(context),
     lifecycle: lifecycleOf(context),
     securityContext: containerSecurity(context),
     stdin: container.openStdin,
     tty: container.tty,
-    volumeMounts: some(mounts.volumeMounts),
+    volumeMounts: nonEmpty(mounts.volumeMounts),
   };
 }
 
 /** Kubernetes treats an empty list as unset and uses the value from the image. */
-function wordsOf({ note }: ServiceContext, key: string, words: readonly string[] | undefined): Value {
-  if (words?.length === 0)
+function commandLineOf({ note }: ServiceContext, key: string, args: readonly string[] | undefined): Value {
+  if (args?.length === 0)
     note(key, `an empty ${key} is not possible: Kubernetes uses that of the image`, "write the full command");
-  return some((words ?? []).map(escapeDollars));
+  return nonEmpty((args ?? []).map(escapeDollars));
 }
 
 /** Sets hostPort only for ports with `mode: host`. With host networking, all ports are already ports of the node. */
 function portsOf({ spec, note }: ServiceContext, inside: readonly ExportedPort[]): readonly Value[] {
-  const isHost = spec.template.container.networkMode === "host";
+  const usesHostNetwork = spec.template.container.networkMode === "host";
   return inside.map(({ port, protocol }) => {
-    const plain = { containerPort: port, protocol: protocol.toUpperCase() };
-    const [held, ...more] = spec.template.ports.filter(
+    const containerPort = { containerPort: port, protocol: protocol.toUpperCase() };
+    const [hostPort, ...otherHostPorts] = spec.template.ports.filter(
       (other) => other.mode === "host" && other.target === port && other.protocol === protocol,
     );
-    if (held === undefined || isHost) return plain;
-    const { from, to } = held.published;
-    if (more.length > 0 || from !== to)
+    if (hostPort === undefined || usesHostNetwork) return containerPort;
+    const { from, to } = hostPort.published;
+    if (otherHostPorts.length > 0 || from !== to)
       note("ports", `${port} can use only one port of the node: ${from}`, "publish each port on a port of its own");
-    return { ...plain, hostPort: from, hostIP: held.hostIp };
+    return { ...containerPort, hostPort: from, hostIP: hostPort.hostIp };
   });
 }
 
@@ -121,17 +133,17 @@ function namespacesOf({ spec, note }: ServiceContext): Fields {
   };
 }
 
-function namesOf({ spec, note, name }: ServiceContext, isStateful: boolean): Fields {
+function dnsFieldsOf({ spec, note, name }: ServiceContext, isStateful: boolean): Fields {
   const { hostname, networkMode, runtime } = spec.template.container;
   const { dns = [], dnsSearch = [], dnsOptions = [] } = runtime;
-  const isName = hostname !== undefined && !isStateful && isDnsLabel(hostname);
+  const isValidName = hostname !== undefined && !isStateful && isDnsLabel(hostname);
   if (hostname !== undefined && isStateful)
     note(
       "hostname",
       `'${hostname}': the pod of a StatefulSet is called ${name}-0`,
       "pass the name in an environment variable",
     );
-  else if (hostname !== undefined && !isName)
+  else if (hostname !== undefined && !isValidName)
     note("hostname", `'${hostname}' is not a valid name of a pod`, "use letters, digits and -, the first a letter");
   if (dns.length > 0)
     note("dns", "is used only after the cluster's own DNS server", "forward its zones in the configuration of CoreDNS");
@@ -145,28 +157,30 @@ function namesOf({ spec, note, name }: ServiceContext, isStateful: boolean): Fie
   if (searches.length < dnsSearch.length)
     note("dns_search", "has a value that is not a valid domain in Kubernetes", "write domains in lower case");
   return {
-    hostname: isName ? hostname : undefined,
+    hostname: isValidName ? hostname : undefined,
     dnsPolicy: networkMode === "host" ? "ClusterFirstWithHostNet" : undefined,
-    dnsConfig: someOf({
-      nameservers: some(dns.slice(0, MAX_NAMESERVERS)),
-      searches: some(searches.slice(0, MAX_SEARCHES)),
-      options: some(dnsOptions.map(dnsOption)),
+    dnsConfig: definedFields({
+      nameservers: nonEmpty(dns.slice(0, MAX_NAMESERVERS)),
+      searches: nonEmpty(searches.slice(0, MAX_SEARCHES)),
+      options: nonEmpty(dnsOptions.map(dnsOption)),
     }),
-    hostAliases: some(hostAliasesOf(runtime.extraHosts ?? [], note)),
+    hostAliases: nonEmpty(hostAliasesOf(runtime.extraHosts ?? [], note)),
   };
 }
 
 function dnsOption(option: string): Value {
-  const cut = option.indexOf(":");
-  return cut === -1 ? { name: option } : { name: option.slice(0, cut), value: option.slice(cut + 1) };
+  const splitIndex = option.indexOf(":");
+  return splitIndex === -1
+    ? { name: option }
+    : { name: option.slice(0, splitIndex), value: option.slice(splitIndex + 1) };
 }
 
 /** Groups "name:address" entries by address. */
 function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): readonly Value[] {
   const byAddress = new Map<string, string[]>();
   for (const host of hosts) {
-    const cut = host.indexOf(":");
-    const [name, ip] = [host.slice(0, cut).toLowerCase(), host.slice(cut + 1)];
+    const splitIndex = host.indexOf(":");
+    const [name, ip] = [host.slice(0, splitIndex).toLowerCase(), host.slice(splitIndex + 1)];
     if (ip === "host-gateway" || !isSubdomain(name))
       note(
         "extra_hosts",
@@ -182,13 +196,13 @@ function runtimeClassOf({ spec, note }: ServiceContext): string | undefined {
   const { runtimeName } = spec.template.container.runtime;
   // runc is the default runtime, so it needs no RuntimeClass.
   if (runtimeName === undefined || runtimeName === "runc") return undefined;
-  const isName = isSubdomain(runtimeName);
+  const isValidName = isSubdomain(runtimeName);
   note(
     "runtime",
-    isName
+    isValidName
       ? `a RuntimeClass named ${runtimeName} must exist`
       : `'${runtimeName}' is not a valid name of a RuntimeClass`,
     "create a RuntimeClass with the runtime of the nodes as its handler",
   );
-  return isName ? runtimeName : undefined;
+  return isValidName ? runtimeName : undefined;
 }

@@ -5,37 +5,37 @@ import { Document, isScalar, type Pair, Scalar, visit } from "yaml";
 import type { Manifest, Note } from "./manifest.ts";
 
 /** The first line of every file that the export writes to a directory. */
-export const MARK = "# Made by davit export --kubernetes.";
+export const HEADER_LINE = "# Made by davit export --kubernetes.";
 
 /** Invisible characters that some YAML parsers treat as line breaks and others reject. */
 const UNPRINTABLE = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
 /** A multi-line string is printed as a block only if it does not start with whitespace. */
-const MARGIN = /^[^\s]/;
+const STARTS_UNINDENTED = /^[^\s]/;
 
 /** Prints one YAML document. */
 export function printManifest(manifest: Manifest): string {
   const document = new Document(manifest, { compat: "yaml-1.1", aliasDuplicateObjects: false });
   visit(document, {
     Scalar(_, node) {
-      if (isScalar(node) && typeof node.value === "string" && isQuoted(node.value)) node.type = Scalar.QUOTE_DOUBLE;
+      if (isScalar(node) && typeof node.value === "string" && needsQuotes(node.value)) node.type = Scalar.QUOTE_DOUBLE;
     },
-    Pair: (_, pair) => explainMode(pair),
+    Pair: (_, pair) => addOctalComment(pair),
   });
   // Unprintable characters now occur only in double-quoted strings, where \u escapes are valid.
-  return document.toString({ lineWidth: 0 }).replaceAll(UNPRINTABLE, numbered);
+  return document.toString({ lineWidth: 0 }).replaceAll(UNPRINTABLE, unicodeEscape);
 }
 
 /** Adds the octal form as a comment, because permission bits are printed as a decimal number. */
-function explainMode({ key, value }: Pair): void {
+function addOctalComment({ key, value }: Pair): void {
   if (isScalar(key) && key.value === "mode" && isScalar(value) && typeof value.value === "number")
     value.comment = ` ${value.value.toString(8).padStart(4, "0")}`;
 }
 
-function isQuoted(text: string): boolean {
-  return text.search(UNPRINTABLE) !== -1 || (text.includes("\n") && !MARGIN.test(text));
+function needsQuotes(text: string): boolean {
+  return text.search(UNPRINTABLE) !== -1 || (text.includes("\n") && !STARTS_UNINDENTED.test(text));
 }
 
-function numbered(character: string): string {
+function unicodeEscape(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
@@ -48,8 +48,8 @@ export function printManifests(manifests: readonly Manifest[], notes: readonly N
 
 /** Formats the notes as YAML comment lines. */
 export function printNotes(notes: readonly Note[]): readonly string[] {
-  if (notes.length === 0) return [MARK, "# Everything was converted."];
-  return [MARK, "# Not converted, or converted differently:", ...notes.map((note) => `# - ${printNote(note)}`)];
+  if (notes.length === 0) return [HEADER_LINE, "# Everything was converted."];
+  return [HEADER_LINE, "# Not converted, or converted differently:", ...notes.map((note) => `# - ${printNote(note)}`)];
 }
 
 /** Formats a note as one line of printable characters. */

@@ -9,8 +9,8 @@ export function priorityClassName({ spec, selector, options }: ServiceContext): 
   const { priority = 0, preempt = false } = spec.template.placement;
   if (priority === 0 && !preempt) return undefined;
   // PriorityClasses are cluster-scoped, so the name includes the namespace and the stack.
-  const owner = [options.namespace, selector["app.kubernetes.io/part-of"]].filter((part) => part !== undefined);
-  return dnsLabel(`${owner.join("-")}-priority-${priority}${preempt ? "-preempting" : ""}`, MAX_SUBDOMAIN);
+  const prefixParts = [options.namespace, selector["app.kubernetes.io/part-of"]].filter((part) => part !== undefined);
+  return dnsLabel(`${prefixParts.join("-")}-priority-${priority}${preempt ? "-preempting" : ""}`, MAX_SUBDOMAIN);
 }
 
 export function priorityClasses({ services, labels }: StackContext): readonly Manifest[] {

@@ -3,7 +3,7 @@
 
 import type { Probe, ProbeKind, ProbeOf } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
-import { escapeDollars, type Fields, seconds } from "./manifest.ts";
+import { escapeDollars, type Fields, toSeconds } from "./manifest.ts";
 
 export function probesOf({ spec, note }: ServiceContext): Fields {
   const { probe, intervalMs, timeoutMs, retries, startPeriodMs, startIntervalMs } = spec.template.health;
@@ -18,19 +18,24 @@ export function probesOf({ spec, note }: ServiceContext): Fields {
       );
     return {};
   }
-  const timeoutSeconds = atLeastOne(seconds(timeoutMs));
+  const timeoutSeconds = atLeastOne(toSeconds(timeoutMs));
   const failureThreshold = atLeastOne(retries);
-  const steady = { ...handler, periodSeconds: atLeastOne(seconds(intervalMs)), timeoutSeconds, failureThreshold };
-  const startSeconds = atLeastOne(seconds(startIntervalMs));
+  const periodicProbe = {
+    ...handler,
+    periodSeconds: atLeastOne(toSeconds(intervalMs)),
+    timeoutSeconds,
+    failureThreshold,
+  };
+  const startIntervalSeconds = atLeastOne(toSeconds(startIntervalMs));
   // Failures during the start period do not count, and the normal number of retries follows it.
-  const startMs = startPeriodMs + Math.max(1, retries) * intervalMs;
+  const startupLimitMs = startPeriodMs + Math.max(1, retries) * intervalMs;
   const startup = {
     ...handler,
-    periodSeconds: startSeconds,
+    periodSeconds: startIntervalSeconds,
     timeoutSeconds,
-    failureThreshold: atLeastOne(Math.ceil(startMs / (startSeconds * 1_000))),
+    failureThreshold: atLeastOne(Math.ceil(startupLimitMs / (startIntervalSeconds * 1_000))),
   };
-  return { startupProbe: startup, readinessProbe: steady, livenessProbe: steady };
+  return { startupProbe: startup, readinessProbe: periodicProbe, livenessProbe: periodicProbe };
 }
 
 /** Converts a spec field name to its Compose key: startPeriodMs → start_period. */

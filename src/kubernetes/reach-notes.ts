@@ -3,7 +3,7 @@
 
 import type { ServiceContext } from "./context.ts";
 
-export function noteReach({ spec, note }: ServiceContext): void {
+export function noteEndpoint({ spec, note }: ServiceContext): void {
   const { endpointMode, balance, drainMs, policy } = spec.reach ?? {};
   if (endpointMode === "dnsrr")
     note("deploy.endpoint_mode", "dnsrr: its Service has an address of its own", "set clusterIP: None in the Service");
@@ -31,8 +31,8 @@ export function noteReach({ spec, note }: ServiceContext): void {
     );
   if (policy === undefined) return;
   const callers = policy.map(({ from, ports }) => {
-    const written = ports.map(({ port, protocol }) => (protocol === "tcp" ? `${port}` : `${port}/${protocol}`));
-    return `${from} (${written.join(", ")})`;
+    const portTexts = ports.map(({ port, protocol }) => (protocol === "tcp" ? `${port}` : `${port}/${protocol}`));
+    return `${from} (${portTexts.join(", ")})`;
   });
   note(
     "x-davit.policy",

@@ -3,25 +3,25 @@
 
 import type { DeviceRequest } from "../contract/container.ts";
 import type { ServiceContext } from "./context.ts";
-import { type Fields, someOf, told, type Value } from "./manifest.ts";
+import { type Fields, definedFields, formatValue, type Value } from "./manifest.ts";
 import { isQualifiedName } from "./names.ts";
 import { byteQuantity, cpuQuantity } from "./quantities.ts";
 import { memorySize } from "./volumes.ts";
 
 const DEFAULT_PERIOD_US = 100_000;
-const NVIDIA = "nvidia.com/gpu";
+const NVIDIA_GPU = "nvidia.com/gpu";
 
 export function resourcesOf(context: ServiceContext): Value {
   const { spec, note } = context;
   const { limits, reservations } = spec.template.resources;
-  const counted = countedOf(context);
+  const extended = extendedResourcesOf(context);
   const cpuLimit = cpuLimitOf(context);
-  const requestOf = (key: string, wanted: number, limit: number): number | undefined => {
-    if (wanted <= 0) return undefined;
-    if (limit <= 0 || wanted <= limit) return wanted;
+  const requestOf = (key: string, reserved: number, limit: number): number | undefined => {
+    if (reserved <= 0) return undefined;
+    if (limit <= 0 || reserved <= limit) return reserved;
     note(
       `deploy.resources.reservations.${key}`,
-      `${wanted} is above the limit: the export uses the limit`,
+      `${reserved} is above the limit: the export uses the limit`,
       "raise the limit",
     );
     return limit;
@@ -34,17 +34,17 @@ export function resourcesOf(context: ServiceContext): Value {
       `${limits.pids}: a pod cannot limit its processes`,
       "set podPidsLimit in the configuration of the kubelets",
     );
-  return someOf({
-    limits: someOf({
+  return definedFields({
+    limits: definedFields({
       ...(cpuLimit > 0 ? { cpu: cpuQuantity(cpuLimit) } : {}),
       ...(limits.memoryBytes > 0 ? { memory: byteQuantity(limits.memoryBytes) } : {}),
       ...storageOf(context),
-      ...counted,
+      ...extended,
     }),
-    requests: someOf({
+    requests: definedFields({
       ...(cpus === undefined ? {} : { cpu: cpuQuantity(cpus) }),
       ...(memory === undefined ? {} : { memory: byteQuantity(memory) }),
-      ...counted,
+      ...extended,
     }),
   });
 }
@@ -67,17 +67,17 @@ function cpuLimitOf({ spec, note }: ServiceContext): number {
 function storageOf({ spec, note }: ServiceContext): Fields {
   const { size, ...others } = spec.template.container.runtime.storageOptions ?? {};
   const amount = size === undefined ? undefined : memorySize(size);
-  const refused = [...Object.keys(others), ...(size !== undefined && amount === undefined ? ["size"] : [])];
-  if (refused.length > 0)
-    note("storage_opt", `${refused.join(", ")}: Kubernetes has no such option`, "use only storage_opt: size");
+  const unsupported = [...Object.keys(others), ...(size !== undefined && amount === undefined ? ["size"] : [])];
+  if (unsupported.length > 0)
+    note("storage_opt", `${unsupported.join(", ")}: Kubernetes has no such option`, "use only storage_opt: size");
   return amount === undefined ? {} : { "ephemeral-storage": amount };
 }
 
-function countedOf({ spec, note }: ServiceContext): Readonly<Record<string, string>> {
-  const counted: Record<string, string> = {};
+function extendedResourcesOf({ spec, note }: ServiceContext): Readonly<Record<string, string>> {
+  const extended: Record<string, string> = {};
   for (const [kind, amount] of Object.entries(spec.template.resources.reservations.generic)) {
     if (amount <= 0) continue;
-    if (kind.includes("/") && isQualifiedName(kind)) counted[kind] = String(Math.ceil(amount));
+    if (kind.includes("/") && isQualifiedName(kind)) extended[kind] = String(Math.ceil(amount));
     else
       note(
         "deploy.resources.reservations.generic_resources",
@@ -87,30 +87,30 @@ function countedOf({ spec, note }: ServiceContext): Readonly<Record<string, stri
   }
   let gpus = 0;
   for (const request of spec.template.container.runtime.deviceRequests ?? []) gpus += gpusOf(request, note);
-  if (gpus > 0) counted[NVIDIA] = String(gpus + Number(counted[NVIDIA] ?? 0));
-  return counted;
+  if (gpus > 0) extended[NVIDIA_GPU] = String(gpus + Number(extended[NVIDIA_GPU] ?? 0));
+  return extended;
 }
 
 /** Returns the number of NVIDIA GPUs in a device request, or 0 for other devices. */
 function gpusOf({ driver, count, ids, capabilities, options }: DeviceRequest, note: ServiceContext["note"]): number {
-  const isGpu = capabilities.some((all) => all.some((name) => name === "gpu" || name === "nvidia"));
+  const isGpu = capabilities.some((group) => group.some((name) => name === "gpu" || name === "nvidia"));
   if (!isGpu || (driver !== undefined && driver !== "" && driver !== "nvidia")) {
     note(
       "gpus",
-      `devices of ${driver ?? `capabilities ${capabilities.map((all) => all.join(" and ")).join(" or ")}`} have no Kubernetes resource that davit knows`,
+      `devices of ${driver ?? `capabilities ${capabilities.map((group) => group.join(" and ")).join(" or ")}`} have no Kubernetes resource that davit knows`,
       "add the resource of its device plugin to limits",
     );
     return 0;
   }
-  const more = [...new Set(capabilities.flat())].filter((name) => name !== "gpu" && name !== "nvidia");
-  if (more.length > 0)
+  const otherCapabilities = [...new Set(capabilities.flat())].filter((name) => name !== "gpu" && name !== "nvidia");
+  if (otherCapabilities.length > 0)
     note(
       "gpus",
-      `the capabilities ${more.join(", ")} are not requested`,
+      `the capabilities ${otherCapabilities.join(", ")} are not requested`,
       "set NVIDIA_DRIVER_CAPABILITIES in environment",
     );
   if (Object.keys(options).length > 0)
-    note("gpus", `the options ${told(options)} are only for Docker`, "use the options of the device plugin");
+    note("gpus", `the options ${formatValue(options)} are only for Docker`, "use the options of the device plugin");
   if (ids !== undefined && ids.length > 0) {
     note(
       "gpus",

@@ -1,17 +1,21 @@
 // Converts the schedule of a job to the fields of a CronJob. Pure.
 
-import type { Overlap } from "../core/model/job.ts";
+import type { ConcurrencyPolicy } from "../core/model/job.ts";
 import type { ServiceContext } from "./context.ts";
-import { type Fields, seconds } from "./manifest.ts";
+import { type Fields, toSeconds } from "./manifest.ts";
 
-const CONCURRENCY: Readonly<Record<Overlap, string>> = { forbid: "Forbid", allow: "Allow", replace: "Replace" };
+const CONCURRENCY: Readonly<Record<ConcurrencyPolicy, string>> = {
+  forbid: "Forbid",
+  allow: "Allow",
+  replace: "Replace",
+};
 /** Kubernetes checks schedules at this interval, so a shorter deadline could miss runs. */
-const LOOK_S = 10;
+const CHECK_INTERVAL_S = 10;
 /** Cron syntax that the export cannot pass to Kubernetes: last day (L), nearest weekday (W), nth weekday (#) and ?. */
-const UNREAD = /[#?]|(^|[\s,\d])L|\dW/i;
-const FIELDS = 5;
+const UNSUPPORTED_SYNTAX = /[#?]|(^|[\s,\d])L|\dW/i;
+const CRON_FIELD_COUNT = 5;
 /** The placeholder schedule of a suspended CronJob, which the user has to replace. */
-const NEVER = "0 0 1 1 *";
+const PLACEHOLDER_SCHEDULE = "0 0 1 1 *";
 
 /** Returns undefined for a job without a schedule. */
 export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
@@ -24,23 +28,23 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
     );
   if (job?.schedule === undefined) return undefined;
   const { cron, timezone } = job.schedule;
-  const words = cron.trim().split(/\s+/);
-  if (words.length > FIELDS)
+  const fields = cron.trim().split(/\s+/);
+  if (fields.length > CRON_FIELD_COUNT)
     note("x-davit.schedule", `'${cron}': Kubernetes has no seconds: it runs at the full minute`, "remove them");
-  const rule = words.slice(-FIELDS).join(" ");
-  const isRead = words.length >= FIELDS && !UNREAD.test(rule);
-  if (!isRead)
+  const expression = fields.slice(-CRON_FIELD_COUNT).join(" ");
+  const isSupported = fields.length >= CRON_FIELD_COUNT && !UNSUPPORTED_SYNTAX.test(expression);
+  if (!isSupported)
     note(
       "x-davit.schedule",
       `'${cron}' is not a schedule that Kubernetes can read: the CronJob is suspended`,
       "write it with numbers, * , - and /",
     );
   return {
-    schedule: isRead ? rule : NEVER,
+    schedule: isSupported ? expression : PLACEHOLDER_SCHEDULE,
     timeZone: timezone,
-    suspend: isRead ? undefined : true,
+    suspend: isSupported ? undefined : true,
     concurrencyPolicy: CONCURRENCY[job.overlap],
-    startingDeadlineSeconds: Math.max(LOOK_S, seconds(job.startingDeadlineMs)),
+    startingDeadlineSeconds: Math.max(CHECK_INTERVAL_S, toSeconds(job.startingDeadlineMs)),
     successfulJobsHistoryLimit: job.keptRuns,
     failedJobsHistoryLimit: job.keptRuns,
   };

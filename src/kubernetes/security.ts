@@ -2,7 +2,7 @@
 // container. Pure.
 
 import type { ServiceContext } from "./context.ts";
-import { type Fields, some, someOf, type Value } from "./manifest.ts";
+import { type Fields, nonEmpty, definedFields, type Value } from "./manifest.ts";
 
 const MAX_ID = 2_147_483_647;
 /** Sysctls that every node allows. Others must be enabled in the kubelet configuration. */
@@ -20,16 +20,17 @@ const SAFE_SYSCTLS = new Set([
   "net.ipv4.tcp_syncookies",
   "net.ipv4.tcp_wmem",
 ]);
-const NAMESPACED = /^(kernel\.(shm|msg)[a-z_]*|kernel\.sem|fs\.mqueue\.[a-z_]+|net\.[A-Za-z0-9_./-]*[A-Za-z0-9_])$/;
+const NAMESPACED_SYSCTL =
+  /^(kernel\.(shm|msg)[a-z_]*|kernel\.sem|fs\.mqueue\.[a-z_]+|net\.[A-Za-z0-9_./-]*[A-Za-z0-9_])$/;
 
 export function containerSecurity(context: ServiceContext): Value {
   const { capAdd = [], capDrop = [], privileged } = context.spec.template.container.runtime;
   const { readOnly } = context.spec.template.container;
-  const plain = (name: string): string => name.toUpperCase().replace(/^CAP_/, "");
-  const add = capAdd.map(plain);
-  return someOf({
-    ...confinementOf(context, privileged === true || add.includes("SYS_ADMIN") || add.includes("ALL")),
-    capabilities: someOf({ add: some(add), drop: some(capDrop.map(plain)) }),
+  const normalize = (name: string): string => name.toUpperCase().replace(/^CAP_/, "");
+  const add = capAdd.map(normalize);
+  return definedFields({
+    ...securityOptionsOf(context, privileged === true || add.includes("SYS_ADMIN") || add.includes("ALL")),
+    capabilities: definedFields({ add: nonEmpty(add), drop: nonEmpty(capDrop.map(normalize)) }),
     privileged,
     readOnlyRootFilesystem: readOnly,
     ...userOf(context),
@@ -39,26 +40,26 @@ export function containerSecurity(context: ServiceContext): Value {
 /** A new volume belongs to root. So if `hasClaims` is set, fsGroup gives the group of a non-root user access to it. */
 export function podSecurity(context: ServiceContext, hasClaims: boolean): Value {
   const { groups = [] } = context.spec.template.container;
-  const named = groups.filter((group) => idOf(group) === undefined);
-  if (named.length > 0)
+  const nonNumericGroups = groups.filter((group) => parseId(group) === undefined);
+  if (nonNumericGroups.length > 0)
     context.note(
       "group_add",
-      `${named.join(", ")}: Kubernetes accepts only numbers`,
+      `${nonNumericGroups.join(", ")}: Kubernetes accepts only numbers`,
       "write the numbers of the groups",
     );
   const { runAsUser, runAsGroup } = readUser(context);
   const group = runAsGroup ?? runAsUser;
-  const owns = hasClaims && group !== undefined && group > 0;
-  return someOf({
+  const needsFsGroup = hasClaims && group !== undefined && group > 0;
+  return definedFields({
     // Docker applies a seccomp profile by default, but Kubernetes does not.
-    seccompProfile: isConfined(context) ? { type: "RuntimeDefault" } : undefined,
-    ...(owns ? { fsGroup: group, fsGroupChangePolicy: "OnRootMismatch" } : {}),
-    supplementalGroups: some(groups.flatMap((text) => idOf(text) ?? [])),
-    sysctls: some(sysctlsOf(context)),
+    seccompProfile: usesSeccomp(context) ? { type: "RuntimeDefault" } : undefined,
+    ...(needsFsGroup ? { fsGroup: group, fsGroupChangePolicy: "OnRootMismatch" } : {}),
+    supplementalGroups: nonEmpty(groups.flatMap((text) => parseId(text) ?? [])),
+    sysctls: nonEmpty(sysctlsOf(context)),
   });
 }
 
-function isConfined({ spec }: ServiceContext): boolean {
+function usesSeccomp({ spec }: ServiceContext): boolean {
   const { privileged, securityOpt = [] } = spec.template.container.runtime;
   return privileged !== true && !securityOpt.some((option) => /^seccomp[=:]unconfined$/.test(option));
 }
@@ -83,8 +84,8 @@ function readUser({ spec }: ServiceContext): {
   const { user } = spec.template.container;
   if (user === undefined || user === "") return { hasNames: false };
   const [name = "", group] = user.split(":");
-  const runAsUser = idOf(name);
-  const runAsGroup = group === undefined || runAsUser === undefined ? undefined : idOf(group);
+  const runAsUser = parseId(name);
+  const runAsGroup = group === undefined || runAsUser === undefined ? undefined : parseId(group);
   return {
     runAsUser,
     runAsGroup,
@@ -92,7 +93,7 @@ function readUser({ spec }: ServiceContext): {
   };
 }
 
-function idOf(text: string): number | undefined {
+function parseId(text: string): number | undefined {
   if (text === "root") return 0;
   return /^\d{1,10}$/.test(text) && Number(text) <= MAX_ID ? Number(text) : undefined;
 }
@@ -101,33 +102,33 @@ function idOf(text: string): number | undefined {
  * Converts `security_opt`. `hasAdminRights` means privileged or SYS_ADMIN, which Kubernetes does not allow together
  * with no-new-privileges.
  */
-function confinementOf({ spec, note }: ServiceContext, isMighty: boolean): Fields {
+function securityOptionsOf({ spec, note }: ServiceContext, hasAdminRights: boolean): Fields {
   const { securityOpt = [] } = spec.template.container.runtime;
   const fields: Record<string, Value> = {};
   const selinux: Record<string, string> = {};
-  const refuse = (option: string, reason: string, wayOut: string): void =>
+  const noteOption = (option: string, reason: string, wayOut: string): void =>
     note("security_opt", `'${option}': ${reason}`, wayOut);
   for (const option of securityOpt) {
-    const cut = option.search(/[=:]/);
-    const name = cut === -1 ? option : option.slice(0, cut);
-    const value = cut === -1 ? "" : option.slice(cut + 1);
+    const splitIndex = option.search(/[=:]/);
+    const name = splitIndex === -1 ? option : option.slice(0, splitIndex);
+    const value = splitIndex === -1 ? "" : option.slice(splitIndex + 1);
     const label = /^(user|role|type|level):(.+)$/.exec(value);
     if (name === "no-new-privileges" && value === "false") continue;
-    if (name === "no-new-privileges" && !isMighty) fields["allowPrivilegeEscalation"] = false;
+    if (name === "no-new-privileges" && !hasAdminRights) fields["allowPrivilegeEscalation"] = false;
     else if (name === "no-new-privileges")
-      refuse(option, "is not possible with these privileges in Kubernetes", "remove privileged or SYS_ADMIN");
+      noteOption(option, "is not possible with these privileges in Kubernetes", "remove privileged or SYS_ADMIN");
     else if (name === "seccomp" && value === "unconfined") fields["seccompProfile"] = { type: "Unconfined" };
     else if (name === "seccomp")
-      refuse(
+      noteOption(
         option,
         "the profile must be a file of the node",
         "put it there and set a seccompProfile of type Localhost",
       );
     else if (name === "apparmor" && value !== "") fields["appArmorProfile"] = appArmorOf(value);
     else if (name === "label" && label !== null) selinux[label[1] ?? ""] = label[2] ?? "";
-    else refuse(option, "Kubernetes has no such option", "set it on the nodes");
+    else noteOption(option, "Kubernetes has no such option", "set it on the nodes");
   }
-  return { ...fields, seLinuxOptions: someOf(selinux) };
+  return { ...fields, seLinuxOptions: definedFields(selinux) };
 }
 
 function appArmorOf(profile: string): Value {
@@ -137,14 +138,14 @@ function appArmorOf(profile: string): Value {
 
 function sysctlsOf({ spec, note }: ServiceContext): readonly Value[] {
   const { container } = spec.template;
-  const given = Object.entries(container.runtime.sysctls ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
-  return given.flatMap(([name, value]): readonly Value[] => {
+  const sysctls = Object.entries(container.runtime.sysctls ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
+  return sysctls.flatMap(([name, value]): readonly Value[] => {
     const dotted = name.replaceAll("/", ".");
     const isSafe = SAFE_SYSCTLS.has(dotted);
-    const isShared =
+    const usesHostNamespace =
       (dotted.startsWith("net.") && container.networkMode === "host") ||
       (!dotted.startsWith("net.") && container.runtime.ipcMode === "host");
-    if ((!isSafe && !NAMESPACED.test(dotted)) || isShared) {
+    if ((!isSafe && !NAMESPACED_SYSCTL.test(dotted)) || usesHostNamespace) {
       note("sysctls", `${name} belongs to the node and cannot be set for a pod`, "set it on the nodes");
       return [];
     }

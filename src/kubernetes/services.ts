@@ -12,28 +12,28 @@ import { isDnsLabel } from "./names.ts";
 const NODE_PORTS = { from: 30_000, to: 32_767 } as const;
 const LOOPBACK = /^(127\.|::1$|localhost$)/;
 
-type Published = ExportedPort & { readonly target: number; readonly nodePort?: number | undefined };
+type PublishedPort = ExportedPort & { readonly target: number; readonly nodePort?: number | undefined };
 
 export type Exposure = {
   /** The known container ports, sorted by number, TCP before UDP. */
   readonly inside: readonly ExportedPort[];
-  readonly published: readonly Published[];
+  readonly published: readonly PublishedPort[];
 };
 
 /** `routes` holds the Ingress routes to this service. A port that they cover is not published again. */
 export function exposureOf(context: ServiceContext, routes: readonly IngressRoute[]): Exposure {
   const { spec, options, note } = context;
   const { ports, health } = spec.template;
-  const probe = "port" in health.probe ? [health.probe.port] : [];
-  const known: readonly ExportedPort[] = [
+  const probePorts = "port" in health.probe ? [health.probe.port] : [];
+  const knownPorts: readonly ExportedPort[] = [
     ...ports.map(({ target, protocol }) => ({ port: target, protocol })),
     ...(options.exposed[spec.name] ?? []),
-    ...[...probe, ...(spec.exposed ?? []), ...routes.flatMap(({ port }) => port ?? [])].map((port) => ({
+    ...[...probePorts, ...(spec.exposed ?? []), ...routes.flatMap(({ port }) => port ?? [])].map((port) => ({
       port,
       protocol: "tcp" as const,
     })),
   ];
-  const inside = [...new Map(known.map((port) => [portKey(port), port])).values()].sort(
+  const inside = [...new Map(knownPorts.map((port) => [portKey(port), port])).values()].sort(
     (a, b) => a.port - b.port || (a.protocol < b.protocol ? -1 : 1),
   );
   for (const { target, names = [] } of ports)
@@ -51,10 +51,10 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
 }
 
 /** Removes duplicate ports. NodePort Services are keyed by target port, all others by published port. */
-function distinct({ options, note }: ServiceContext, published: readonly Published[]): readonly Published[] {
-  const keyOf = (port: Published): string =>
+function distinct({ options, note }: ServiceContext, published: readonly PublishedPort[]): readonly PublishedPort[] {
+  const keyOf = (port: PublishedPort): string =>
     options.publish === "node-port" ? portKey({ ...port, port: port.target }) : portKey(port);
-  const byKey = new Map<string, Published>();
+  const byKey = new Map<string, PublishedPort>();
   for (const port of published) {
     const key = keyOf(port);
     if (byKey.has(key)) note("ports", `${key} is published twice: the export does it once`, "publish it once");
@@ -73,7 +73,7 @@ function portKey({ port, protocol }: ExportedPort): string {
   return `${protocol}-${port}`;
 }
 
-function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): Published | undefined {
+function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): PublishedPort | undefined {
   const { target, published, protocol, hostIp = "" } = port;
   if (spec.template.container.networkMode !== undefined) return undefined;
   if (!isAnyAddress(hostIp)) {
@@ -86,8 +86,8 @@ function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): P
     );
     return undefined;
   }
-  const isChosen = published.from === NODE_PORTS.from && published.to === NODE_PORTS.to;
-  if (published.from !== published.to && !isChosen)
+  const isDynamic = published.from === NODE_PORTS.from && published.to === NODE_PORTS.to;
+  if (published.from !== published.to && !isDynamic)
     note(
       "ports",
       `${target} is published on one of ${published.from}–${published.to}: the export uses the first one`,
@@ -101,10 +101,10 @@ function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): P
       "publish a port of that range, or use --publish load-balancer",
     );
   return {
-    port: isChosen ? target : published.from,
+    port: isDynamic ? target : published.from,
     protocol,
     target,
-    nodePort: isNodePort && !isChosen ? published.from : undefined,
+    nodePort: isNodePort && !isDynamic ? published.from : undefined,
   };
 }
 
@@ -127,40 +127,41 @@ export function servicesOf(
     );
   const isNodePort = options.publish === "node-port";
   const isInCluster = options.publish === "cluster-ip";
-  const outer = isInCluster ? [] : published;
-  const isOne =
-    outer.length > 0 &&
+  const externalPorts = isInCluster ? [] : published;
+  const fitsOneService =
+    externalPorts.length > 0 &&
     !isStateful &&
-    outer.length === inside.length &&
-    outer.every(({ port, target }) => isNodePort || port === target);
-  const inner = insideSpec(context, inside, isStateful, isInCluster ? published : []);
-  const outerSpec = {
+    externalPorts.length === inside.length &&
+    externalPorts.every(({ port, target }) => isNodePort || port === target);
+  const internalSpec = internalSpecOf(context, inside, isStateful, isInCluster ? published : []);
+  const externalSpec = {
     type: isNodePort ? "NodePort" : "LoadBalancer",
     selector: context.selector,
-    ports: outer.map((port) => (isNodePort ? onNodes(stack, context, port) : servicePort(port))),
+    ports: externalPorts.map((port) => (isNodePort ? nodePortEntry(stack, context, port) : servicePort(port))),
   };
-  const made: Manifest[] = [];
-  if (isOne) made.push(serviceManifest(context, name, outerSpec));
-  else if (!isJob || inside.length > 0) made.push(serviceManifest(context, name, inner));
-  if (!isOne && outer.length > 0)
-    made.push(serviceManifest(context, stack.serviceNames.take(`${name}-published`), outerSpec));
-  if (made.length > 0) made.push(...aliasesOf(stack, context).map((alias) => serviceManifest(context, alias, inner)));
-  return made;
+  const manifests: Manifest[] = [];
+  if (fitsOneService) manifests.push(serviceManifest(context, name, externalSpec));
+  else if (!isJob || inside.length > 0) manifests.push(serviceManifest(context, name, internalSpec));
+  if (!fitsOneService && externalPorts.length > 0)
+    manifests.push(serviceManifest(context, stack.serviceNames.allocate(`${name}-published`), externalSpec));
+  if (manifests.length > 0)
+    manifests.push(...aliasesOf(stack, context).map((alias) => serviceManifest(context, alias, internalSpec)));
+  return manifests;
 }
 
 /**
  * Builds the cluster-internal Service spec. It is headless if no port is known, or for a StatefulSet, whose pods get
  * their DNS names from it.
  */
-function insideSpec(
+function internalSpecOf(
   { selector }: ServiceContext,
   inside: readonly ExportedPort[],
   isStateful: boolean,
-  more: readonly Published[],
+  extraPorts: readonly PublishedPort[],
 ): Fields {
-  const own = inside.map(({ port, protocol }) => ({ port, target: port, protocol }));
-  const taken = new Set(own.map(portKey));
-  const ports = [...own, ...more.filter((port) => !taken.has(portKey(port)))];
+  const containerPorts = inside.map(({ port, protocol }) => ({ port, target: port, protocol }));
+  const taken = new Set(containerPorts.map(portKey));
+  const ports = [...containerPorts, ...extraPorts.filter((port) => !taken.has(portKey(port)))];
   return {
     ...(isStateful || ports.length === 0 ? { clusterIP: "None" } : {}),
     selector,
@@ -168,24 +169,24 @@ function insideSpec(
   };
 }
 
-function servicePort(port: Published): Fields {
+function servicePort(port: PublishedPort): Fields {
   return { name: portKey(port), port: port.port, targetPort: port.target, protocol: port.protocol.toUpperCase() };
 }
 
-function onNodes({ nodePorts }: StackContext, { note }: ServiceContext, port: Published): Value {
+function nodePortEntry({ nodePorts }: StackContext, { note }: ServiceContext, port: PublishedPort): Value {
   const { nodePort, target } = port;
-  const plain = servicePort({ ...port, port: target });
-  if (nodePort === undefined) return plain;
+  const basePort = servicePort({ ...port, port: target });
+  if (nodePort === undefined) return basePort;
   if (nodePorts.has(nodePort)) {
     note(
       "ports",
       `${nodePort} belongs to another Service: Kubernetes chooses a port for ${target}`,
       "publish another port",
     );
-    return plain;
+    return basePort;
   }
   nodePorts.add(nodePort);
-  return { ...plain, nodePort };
+  return { ...basePort, nodePort };
 }
 
 function serviceManifest({ labels }: ServiceContext, name: string, spec: Fields): Manifest {
@@ -197,7 +198,7 @@ function aliasesOf(stack: StackContext, context: ServiceContext): readonly strin
   const aliases = new Set([...template.networks.flatMap((network) => network.aliases), ...(reach?.names ?? [])]);
   return [...aliases].sort().flatMap((alias) => {
     if (alias === context.name || alias === context.short) return [];
-    if (isDnsLabel(alias) && !stack.serviceNames.has(alias)) return [stack.serviceNames.take(alias)];
+    if (isDnsLabel(alias) && !stack.serviceNames.has(alias)) return [stack.serviceNames.allocate(alias)];
     context.note(
       "networks.aliases",
       isDnsLabel(alias) ? `'${alias}' is the name of another Service` : `'${alias}' is not a valid name of a Service`,

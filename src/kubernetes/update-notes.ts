@@ -1,16 +1,16 @@
 // Adds notes for the update, rollback and restart settings of a service that Kubernetes lacks or handles differently.
 // Pure.
 
-import { DEFAULT_OWN_LEASE_MS } from "../core/model/lease.ts";
+import { DEFAULT_TASK_LEASE_MS } from "../core/model/lease.ts";
 import type { ServiceSpec } from "../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../core/model/update-policy.ts";
 import type { ServiceContext } from "./context.ts";
-import { told } from "./manifest.ts";
+import { formatValue } from "./manifest.ts";
 
 /** davit's defaults, which need no note. */
-const USUAL_MONITOR_MS = 5_000;
-const USUAL_DELAY_MS = 1_000;
-const UNDO = "check it with kubectl rollout status, and return with kubectl rollout undo";
+const DEFAULT_MONITOR_MS = 5_000;
+const DEFAULT_RESTART_DELAY_MS = 1_000;
+const UNDO_HINT = "check it with kubectl rollout status, and return with kubectl rollout undo";
 
 /** `isPinned` means that the only pod writes data that a second pod must not use at the same time. */
 export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
@@ -23,13 +23,13 @@ export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
   if (spec.template.onLeaseLost === "stop")
     note(
       "x-davit.on_lease_lost",
-      `pods on a disconnected node keep running, also after ${spanOf(spec.template.leaseMs)}`,
+      `pods on a disconnected node keep running, also after ${formatSeconds(spec.template.leaseMs)}`,
       "fence the node",
     );
   if (spec.replaceAfterMs !== undefined)
     note(
       "x-davit.replace_after",
-      `pods of a lost node are replaced after five minutes, not after ${spanOf(spec.replaceAfterMs)}`,
+      `pods of a lost node are replaced after five minutes, not after ${formatSeconds(spec.replaceAfterMs)}`,
       "set tolerationSeconds for node.kubernetes.io/unreachable",
     );
   if (isJob) {
@@ -42,9 +42,9 @@ export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
       note("deploy.update_config", "a Job cannot be updated, only deleted and created again", "remove it");
     return;
   }
-  const takesPorts =
+  const usesHostPorts =
     spec.template.ports.some(({ mode }) => mode === "host") || spec.template.container.networkMode === "host";
-  if (spec.update.order === "start-first" && (isPinned || takesPorts))
+  if (spec.update.order === "start-first" && (isPinned || usesHostPorts))
     note(
       "deploy.update_config.order",
       `the old pod stops first, because ${isPinned ? "its data" : "a port of its node"} cannot be used twice`,
@@ -55,15 +55,15 @@ export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
 function noteFailures({ note }: ServiceContext, key: string, policy: UpdatePolicy): void {
   const { failureAction, maxFailureRatio, monitorMs } = policy;
   if (failureAction === "rollback")
-    note(`${key}.failure_action`, "there is no automatic rollback: a failed update stops", UNDO);
-  if (failureAction === "continue") note(`${key}.failure_action`, "a failed update stops", UNDO);
+    note(`${key}.failure_action`, "there is no automatic rollback: a failed update stops", UNDO_HINT);
+  if (failureAction === "continue") note(`${key}.failure_action`, "a failed update stops", UNDO_HINT);
   if (maxFailureRatio > 0)
     note(
       `${key}.max_failure_ratio`,
       `${maxFailureRatio}: an update stops at the first pod that does not become ready`,
-      UNDO,
+      UNDO_HINT,
     );
-  if (monitorMs !== USUAL_MONITOR_MS)
+  if (monitorMs !== DEFAULT_MONITOR_MS)
     note(
       `${key}.monitor`,
       `${monitorMs} ms: Kubernetes does not monitor an update after its end`,
@@ -79,17 +79,17 @@ function noteStrategy({ spec, note }: ServiceContext): void {
     note(
       `${key}.progress_deadline`,
       `${progressDeadlineMs} ms: a late update only gets a condition (in a Deployment), and continues`,
-      UNDO,
+      UNDO_HINT,
     );
   if (strategy === undefined) return;
   const { kind, ...rest } = strategy;
-  const what =
+  const reason =
     kind === "canary"
       ? "there are no canaries"
       : "there are no blue-green updates: new pods replace old ones one after the other";
   note(
     `${key}.strategy`,
-    `${kind} ${told(rest)}: ${what}`,
+    `${kind} ${formatValue(rest)}: ${reason}`,
     "create a second workload with other labels, then change the selector of the Service",
   );
 }
@@ -101,10 +101,10 @@ function noteRollback(context: ServiceContext): void {
   const differing = (["parallelism", "parallelismPercent", "delayMs", "order"] as const).filter(
     (name) => update[name] !== rollback[name],
   );
-  if (differing.length > 0 && !isUsual(rollback))
+  if (differing.length > 0 && !isDefaultPolicy(rollback))
     context.note(
       key,
-      `${told(Object.fromEntries(differing.map((name) => [written(name), rollback[name]])))}: a rollback works like an update`,
+      `${formatValue(Object.fromEntries(differing.map((name) => [displayName(name), rollback[name]])))}: a rollback works like an update`,
       "remove rollback_config",
     );
   const { progressDeadlineMs, strategy } = rollback;
@@ -112,18 +112,18 @@ function noteRollback(context: ServiceContext): void {
     context.note(
       "x-davit.rollback.progress_deadline",
       `${progressDeadlineMs} ms: a rollback has no deadline of its own`,
-      UNDO,
+      UNDO_HINT,
     );
   if (strategy !== undefined)
-    context.note("x-davit.rollback.strategy", `${told(strategy)}: a rollback has no strategy`, "remove it");
+    context.note("x-davit.rollback.strategy", `${formatValue(strategy)}: a rollback has no strategy`, "remove it");
   noteFailures(context, key, { ...rollback, failureAction: rollback.failureAction === "pause" ? "pause" : "continue" });
 }
 
-function isUsual({ parallelism, parallelismPercent, delayMs, order }: UpdatePolicy): boolean {
+function isDefaultPolicy({ parallelism, parallelismPercent, delayMs, order }: UpdatePolicy): boolean {
   return parallelism === 1 && parallelismPercent === undefined && delayMs === 0 && order === "stop-first";
 }
 
-function written(name: string): string {
+function displayName(name: string): string {
   if (name === "parallelismPercent") return "parallelism in percent";
   return name === "delayMs" ? "delay in ms" : name;
 }
@@ -132,19 +132,23 @@ function noteRestart({ spec, note }: ServiceContext, isJob: boolean): void {
   const { condition, delayMs, maxAttempts, windowMs } = spec.template.restart;
   const key = "deploy.restart_policy";
   if (!isJob && condition !== "any")
-    note(key, `condition ${condition}: the pods of a ${nameOf(spec)} are always restarted`, "make it a job if it ends");
+    note(
+      key,
+      `condition ${condition}: the pods of a ${workloadKindOf(spec)} are always restarted`,
+      "make it a job if it ends",
+    );
   if (!isJob && maxAttempts > 0)
     note(`${key}.max_attempts`, `${maxAttempts}: pods are restarted without a limit`, "watch for CrashLoopBackOff");
-  if (delayMs !== USUAL_DELAY_MS)
+  if (delayMs !== DEFAULT_RESTART_DELAY_MS)
     note(`${key}.delay`, `${delayMs} ms: the kubelets wait 10 s at first and up to 5 min`, "remove it");
   if (windowMs > 0)
     note(`${key}.window`, `${windowMs} ms: the kubelets reset the count after ten minutes`, "remove it");
 }
 
-function nameOf({ mode }: ServiceSpec): string {
+function workloadKindOf({ mode }: ServiceSpec): string {
   return mode.kind === "global" ? "DaemonSet" : "Deployment or StatefulSet";
 }
 
-function spanOf(ms: number = DEFAULT_OWN_LEASE_MS): string {
+function formatSeconds(ms: number = DEFAULT_TASK_LEASE_MS): string {
   return `${ms / 1_000} s`;
 }

@@ -2,8 +2,8 @@
 // the node, or memory. Pods that share a pinned volume are placed on one node, as davit does with their tasks. Pure.
 
 import { isPinnedVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "../core/model/service-spec.ts";
-import { type Noting, told } from "./manifest.ts";
-import { Names, shortName } from "./names.ts";
+import { type AddNote, formatValue } from "./manifest.ts";
+import { NameAllocator, shortName } from "./names.ts";
 
 export type VolumePlan =
   /**
@@ -15,12 +15,12 @@ export type VolumePlan =
       readonly name: string;
       readonly isTemplate: boolean;
       readonly isShared: boolean;
-      readonly isMade: boolean;
+      readonly isCreated: boolean;
       readonly isPinned: boolean;
-      readonly mates: readonly string[];
+      readonly colocatedServices: readonly string[];
     }
   | { readonly kind: "nfs"; readonly name: string; readonly share: NfsShare }
-  | { readonly kind: "directory"; readonly path: string; readonly isMade: boolean }
+  | { readonly kind: "directory"; readonly path: string; readonly isCreated: boolean }
   | { readonly kind: "memory"; readonly size: string | undefined };
 
 export type NfsShare = {
@@ -31,28 +31,28 @@ export type NfsShare = {
 };
 
 /** Returns a plan for each mounted volume, by full volume name. */
-export function planVolumes(stack: StackSpec, noteOn: (what: string) => Noting): ReadonlyMap<string, VolumePlan> {
-  const used = new Map<string, ServiceSpec[]>();
+export function planVolumes(stack: StackSpec, noteOn: (subject: string) => AddNote): ReadonlyMap<string, VolumePlan> {
+  const usersByVolume = new Map<string, ServiceSpec[]>();
   for (const service of stack.services)
     for (const mount of service.template.container.mounts)
       if (mount.kind === "volume") {
-        const users = used.get(mount.volume) ?? [];
-        if (!users.includes(service)) used.set(mount.volume, [...users, service]);
+        const users = usersByVolume.get(mount.volume) ?? [];
+        if (!users.includes(service)) usersByVolume.set(mount.volume, [...users, service]);
       }
   for (const volume of stack.volumes)
-    if (!used.has(volume.name))
+    if (!usersByVolume.has(volume.name))
       noteOn(`volumes.${shortName(volume.name, stack.name)}`)(
         "use",
         "no service mounts it, so no claim is made",
         "remove it from the file",
       );
-  const names = new Names().takeAll([...used.keys()].map((name) => shortName(name, stack.name)));
+  const names = new NameAllocator().allocateAll([...usersByVolume.keys()].map((name) => shortName(name, stack.name)));
   const declared = new Map(stack.volumes.map((volume) => [volume.name, volume]));
   return new Map(
-    [...used].map(([full, users]) => {
-      const short = shortName(full, stack.name);
-      const volume = declared.get(full) ?? { ...UNDECLARED, name: full };
-      return [full, planOf(volume, names.get(short) ?? short, users, noteOn(`volumes.${short}`))];
+    [...usersByVolume].map(([fullName, users]) => {
+      const short = shortName(fullName, stack.name);
+      const volume = declared.get(fullName) ?? { ...UNDECLARED, name: fullName };
+      return [fullName, planOf(volume, names.get(short) ?? short, users, noteOn(`volumes.${short}`))];
     }),
   );
 }
@@ -63,21 +63,25 @@ function shortId(id: string): string {
   return id.slice(0, 12);
 }
 
-function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: Noting): VolumePlan {
+function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: AddNote): VolumePlan {
   if (volume.copy !== undefined)
     note(
       "x-davit.copies",
-      `${told(volume.copy)}: Kubernetes keeps no second copy of a volume`,
+      `${formatValue(volume.copy)}: Kubernetes keeps no second copy of a volume`,
       "choose a --storage-class that replicates its volumes",
     );
   if (volume.folder !== undefined) {
     const { path, parts = [], isDevice = false } = volume.folder;
-    const means = isDevice ? "its device is" : "it replaces";
-    const begins = parts.length === 0 ? "" : `, and begins with its files (${parts.map(shortId).join(", ")})`;
-    note("folder", `${means} the folder '${path}' on this machine${begins}`, "copy the files into the volume");
+    const relation = isDevice ? "its device is" : "it replaces";
+    const initialFiles = parts.length === 0 ? "" : `, and begins with its files (${parts.map(shortId).join(", ")})`;
+    note("folder", `${relation} the folder '${path}' on this machine${initialFiles}`, "copy the files into the volume");
   }
   if (volume.backup !== undefined)
-    note("x-davit.backup", `Kubernetes makes no backups (${told(volume.backup)})`, "use a program such as Velero");
+    note(
+      "x-davit.backup",
+      `Kubernetes makes no backups (${formatValue(volume.backup)})`,
+      "use a program such as Velero",
+    );
   if (volume.external) {
     note("external", `a claim named ${name} must exist already`, "create the claim, or remove external:");
     const isPinned = isPinnedVolume(volume);
@@ -86,13 +90,13 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
       name,
       isTemplate: false,
       isShared: false,
-      isMade: false,
+      isCreated: false,
       isPinned,
-      mates: matesOf(volume, users),
+      colocatedServices: colocatedServicesOf(volume, users),
     };
   }
-  const special = volume.driver === "local" ? localPlan(volume, name, note) : undefined;
-  if (special !== undefined) return special;
+  const driverPlan = volume.driver === "local" ? localPlan(volume, name, note) : undefined;
+  if (driverPlan !== undefined) return driverPlan;
   if (volume.driver !== "local")
     note(
       "driver",
@@ -105,16 +109,16 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
       "a global service mounts it, so each node needs its own: it becomes a directory on the node",
       "use a driver for local volumes of your cluster, if it has one",
     );
-    return { kind: "directory", path: `/var/lib/davit/volumes/${volume.name}`, isMade: true };
+    return { kind: "directory", path: `/var/lib/davit/volumes/${volume.name}`, isCreated: true };
   }
-  return claimOf(volume, name, users, note);
+  return claimPlan(volume, name, users, note);
 }
 
 /**
  * A pinned volume with one pod becomes a StatefulSet's claim template. Several pods must either run on one node or use
  * a ReadWriteMany claim.
  */
-function claimOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: Noting): VolumePlan {
+function claimPlan(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: AddNote): VolumePlan {
   if (volume.perReplica === true) {
     if (users.length > 1)
       note(
@@ -122,35 +126,43 @@ function claimOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[]
         `${users.map((user) => shortName(user.name, volume.stack ?? "")).join(" and ")} share the data of each replica in davit: here each has its own`,
         "run them as containers of one pod",
       );
-    return { kind: "claim", name, isTemplate: true, isShared: false, isMade: true, isPinned: true, mates: [] };
+    return {
+      kind: "claim",
+      name,
+      isTemplate: true,
+      isShared: false,
+      isCreated: true,
+      isPinned: true,
+      colocatedServices: [],
+    };
   }
-  const pods = podsOfAll(users);
+  const podCount = totalPodCount(users);
   const isPinned = isPinnedVolume(volume);
-  const isTemplate = isPinned && pods === 1 && users[0]?.mode.kind === "replicated";
-  const mates = matesOf(volume, users);
-  const isShared = pods > 1 && mates.length === 0;
+  const isTemplate = isPinned && podCount === 1 && users[0]?.mode.kind === "replicated";
+  const colocatedServices = colocatedServicesOf(volume, users);
+  const isShared = podCount > 1 && colocatedServices.length === 0;
   if (isShared)
     note(
       "access",
-      `${pods === Infinity ? "pods on every node" : `${pods} pods on any node`} mount it: the claim needs ReadWriteMany`,
+      `${podCount === Infinity ? "pods on every node" : `${podCount} pods on any node`} mount it: the claim needs ReadWriteMany`,
       "choose a --storage-class that offers it, or use a separate volume for each service",
     );
-  return { kind: "claim", name, isTemplate, isShared, isMade: true, isPinned, mates };
+  return { kind: "claim", name, isTemplate, isShared, isCreated: true, isPinned, colocatedServices };
 }
 
 /**
  * Returns the services that must run on one node to share a pinned volume. This is impossible if one of them is global.
  */
-function matesOf(volume: VolumeSpec, users: readonly ServiceSpec[]): readonly string[] {
-  const pods = podsOfAll(users);
-  return isPinnedVolume(volume) && pods > 1 && pods < Infinity ? users.map(({ name }) => name) : [];
+function colocatedServicesOf(volume: VolumeSpec, users: readonly ServiceSpec[]): readonly string[] {
+  const podCount = totalPodCount(users);
+  return isPinnedVolume(volume) && podCount > 1 && podCount < Infinity ? users.map(({ name }) => name) : [];
 }
 
-function podsOfAll(users: readonly ServiceSpec[]): number {
-  return users.reduce((sum, { mode }) => sum + podsOf(mode), 0);
+function totalPodCount(users: readonly ServiceSpec[]): number {
+  return users.reduce((sum, { mode }) => sum + podCountOf(mode), 0);
 }
 
-function podsOf(mode: ServiceSpec["mode"]): number {
+function podCountOf(mode: ServiceSpec["mode"]): number {
   switch (mode.kind) {
     case "replicated":
       return Math.max(1, mode.replicas);
@@ -163,7 +175,7 @@ function podsOf(mode: ServiceSpec["mode"]): number {
 }
 
 /** Derives a plan from the options of the local driver. Returns undefined for an ordinary Docker volume. */
-function localPlan({ driverOpts }: VolumeSpec, name: string, note: Noting): VolumePlan | undefined {
+function localPlan({ driverOpts }: VolumeSpec, name: string, note: AddNote): VolumePlan | undefined {
   const { type = "", device = "", o = "", ...others } = driverOpts;
   const options = o.split(",").filter((option) => option !== "");
   if (Object.keys(others).length > 0)
@@ -173,7 +185,7 @@ function localPlan({ driverOpts }: VolumeSpec, name: string, note: Noting): Volu
       "set it in the storage class",
     );
   if (type.startsWith("nfs")) return nfsPlan(name, device, options, type, note);
-  if (options.includes("bind") && isSafePath(device)) return { kind: "directory", path: device, isMade: false };
+  if (options.includes("bind") && isSafePath(device)) return { kind: "directory", path: device, isCreated: false };
   if (type === "tmpfs") {
     const size = options.find((option) => option.startsWith("size="))?.slice("size=".length);
     note(
@@ -197,7 +209,7 @@ function nfsPlan(
   device: string,
   options: readonly string[],
   type: string,
-  note: Noting,
+  note: AddNote,
 ): VolumePlan | undefined {
   const server = options.find((option) => option.startsWith("addr="))?.slice("addr=".length) ?? "";
   const path = device.replace(/^[^:/]*:/, "");

@@ -4,7 +4,7 @@
 import type { ServiceSpec } from "../core/model/service-spec.ts";
 import { claimTemplate } from "./claims.ts";
 import { annotationsOf, type ServiceContext, type StackContext } from "./context.ts";
-import { type Fields, type Manifest, seconds, some } from "./manifest.ts";
+import { type Fields, type Manifest, toSeconds, nonEmpty } from "./manifest.ts";
 import type { PodMounts } from "./mounts.ts";
 import { type PodInput, podTemplateOf } from "./pod.ts";
 import { scheduleOf } from "./schedules.ts";
@@ -12,7 +12,7 @@ import { noteUpdate } from "./update-notes.ts";
 
 export type WorkloadInput = Omit<PodInput, "restartPolicy" | "isStateful">;
 
-const MAX_BACKOFF = 2_147_483_647;
+const MAX_BACKOFF_LIMIT = 2_147_483_647;
 const DEFAULT_DEADLINE_S = 600;
 
 export function workloadOf(stack: StackContext, context: ServiceContext, input: WorkloadInput): Manifest {
@@ -60,13 +60,14 @@ function deployment(context: ServiceContext, replicas: number, template: Fields)
 }
 
 function deadlineOf({ update }: ServiceSpec, minReadySeconds: number): number | undefined {
-  const asked = update.progressDeadlineMs === undefined ? DEFAULT_DEADLINE_S : seconds(update.progressDeadlineMs);
-  if (asked <= minReadySeconds) return minReadySeconds + asked;
-  return asked === DEFAULT_DEADLINE_S ? undefined : asked;
+  const deadlineSeconds =
+    update.progressDeadlineMs === undefined ? DEFAULT_DEADLINE_S : toSeconds(update.progressDeadlineMs);
+  if (deadlineSeconds <= minReadySeconds) return minReadySeconds + deadlineSeconds;
+  return deadlineSeconds === DEFAULT_DEADLINE_S ? undefined : deadlineSeconds;
 }
 
 /** Returns how many pods are updated at once, as a number or a percentage. */
-function shareOf({ parallelism, parallelismPercent }: ServiceSpec["update"]): string | number {
+function batchSizeOf({ parallelism, parallelismPercent }: ServiceSpec["update"]): string | number {
   if (parallelismPercent !== undefined) return `${parallelismPercent}%`;
   return parallelism === 0 ? "100%" : parallelism;
 }
@@ -76,15 +77,15 @@ function shareOf({ parallelism, parallelismPercent }: ServiceSpec["update"]): st
  * terminated.
  */
 function strategyOf({ update, template }: ServiceSpec, replicas: number): Fields {
-  const share = shareOf(update);
-  const all = typeof share === "string" ? share === "100%" : share >= Math.max(1, replicas);
-  if (update.order === "start-first" && !takesHostPorts(template))
-    return { type: "RollingUpdate", rollingUpdate: { maxSurge: share, maxUnavailable: 0 } };
-  if (all) return { type: "Recreate" };
-  return { type: "RollingUpdate", rollingUpdate: { maxSurge: 0, maxUnavailable: share } };
+  const batchSize = batchSizeOf(update);
+  const updatesAllAtOnce = typeof batchSize === "string" ? batchSize === "100%" : batchSize >= Math.max(1, replicas);
+  if (update.order === "start-first" && !usesHostPorts(template))
+    return { type: "RollingUpdate", rollingUpdate: { maxSurge: batchSize, maxUnavailable: 0 } };
+  if (updatesAllAtOnce) return { type: "Recreate" };
+  return { type: "RollingUpdate", rollingUpdate: { maxSurge: 0, maxUnavailable: batchSize } };
 }
 
-export function takesHostPorts({ ports, container }: ServiceSpec["template"]): boolean {
+export function usesHostPorts({ ports, container }: ServiceSpec["template"]): boolean {
   return container.networkMode === "host" || ports.some(({ mode }) => mode === "host");
 }
 
@@ -94,8 +95,8 @@ export function takesHostPorts({ ports, container }: ServiceSpec["template"]): b
  */
 function minReadyOf({ template, update }: ServiceSpec): number | undefined {
   const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";
-  const wait = Math.max(seconds(update.delayMs), hasCheck ? 0 : seconds(template.settleMs));
-  return wait === 0 ? undefined : wait;
+  const waitSeconds = Math.max(toSeconds(update.delayMs), hasCheck ? 0 : toSeconds(template.settleMs));
+  return waitSeconds === 0 ? undefined : waitSeconds;
 }
 
 function statefulSet(
@@ -105,11 +106,11 @@ function statefulSet(
   replicas: number,
   template: Fields,
 ): Manifest {
-  const share = shareOf(context.spec.update);
-  if (replicas > 1 && share !== 1)
+  const batchSize = batchSizeOf(context.spec.update);
+  if (replicas > 1 && batchSize !== 1)
     context.note(
       "deploy.update_config.parallelism",
-      `${share}: a StatefulSet updates its pods one after the other`,
+      `${batchSize}: a StatefulSet updates its pods one after the other`,
       "allow more time for an update",
     );
   return manifest(context, "apps/v1", "StatefulSet", {
@@ -120,19 +121,19 @@ function statefulSet(
     podManagementPolicy: replicas > 1 ? "Parallel" : undefined,
     minReadySeconds: minReadyOf(context.spec),
     template,
-    volumeClaimTemplates: some(mounts.templates.map(({ volume, name }) => claimTemplate(stack, volume, name))),
+    volumeClaimTemplates: nonEmpty(mounts.templates.map(({ volume, name }) => claimTemplate(stack, volume, name))),
   });
 }
 
 function daemonSet(context: ServiceContext, template: Fields): Manifest {
   const { update } = context.spec;
-  const share = shareOf(update);
-  const isSurge = update.order === "start-first" && !takesHostPorts(context.spec.template);
+  const batchSize = batchSizeOf(update);
+  const isSurge = update.order === "start-first" && !usesHostPorts(context.spec.template);
   return manifest(context, "apps/v1", "DaemonSet", {
     selector: { matchLabels: context.selector },
     updateStrategy: {
       type: "RollingUpdate",
-      rollingUpdate: isSurge ? { maxSurge: share, maxUnavailable: 0 } : { maxSurge: 0, maxUnavailable: share },
+      rollingUpdate: isSurge ? { maxSurge: batchSize, maxUnavailable: 0 } : { maxSurge: 0, maxUnavailable: batchSize },
     },
     minReadySeconds: minReadyOf(context.spec),
     template,
@@ -144,16 +145,16 @@ function job(context: ServiceContext, input: WorkloadInput, completions: number,
   const restartPolicy = condition === "none" ? "Never" : "OnFailure";
   if (condition === "any")
     context.note("deploy.restart_policy", "a successful Job is not started again", "use condition: on-failure");
-  const { job: asked } = context.spec;
-  const once = {
+  const { job: jobSpec } = context.spec;
+  const jobFields = {
     completions,
     parallelism,
-    backoffLimit: condition === "none" ? 0 : maxAttempts === 0 ? MAX_BACKOFF : maxAttempts,
-    activeDeadlineSeconds: asked === undefined || asked.timeoutMs <= 0 ? undefined : seconds(asked.timeoutMs),
+    backoffLimit: condition === "none" ? 0 : maxAttempts === 0 ? MAX_BACKOFF_LIMIT : maxAttempts,
+    activeDeadlineSeconds: jobSpec === undefined || jobSpec.timeoutMs <= 0 ? undefined : toSeconds(jobSpec.timeoutMs),
     template: podTemplateOf(context, { ...input, restartPolicy, isStateful: false }),
   };
   const schedule = scheduleOf(context);
   return schedule === undefined
-    ? manifest(context, "batch/v1", "Job", once)
-    : manifest(context, "batch/v1", "CronJob", { ...schedule, jobTemplate: { spec: once } });
+    ? manifest(context, "batch/v1", "Job", jobFields)
+    : manifest(context, "batch/v1", "CronJob", { ...schedule, jobTemplate: { spec: jobFields } });
 }

@@ -35,7 +35,7 @@ export type IssueRequest = {
 export type RenewalAdvice = { readonly fromMs: number; readonly untilMs: number; readonly goodForMs: number };
 
 /** The server refused the request. `retryAfterMs` is the delay before the next attempt, if the server named one. */
-export class IssueRefused extends DavitError {
+export class IssueRefusedError extends DavitError {
   readonly retryAfterMs: number | undefined;
 
   constructor(message: string, retryAfterMs: number | undefined) {
@@ -56,7 +56,7 @@ export interface CertificateIssuer {
 }
 
 /** Creates keys, and the certificates of the cluster's own CA. */
-export interface CertificateMaker {
+export interface CertificateFactory {
   newKey(): string;
   newAuthority(name: string, keyPem: string, nowMs: number, lifetimeMs: number): string;
   newCertificate(input: {

@@ -2,10 +2,10 @@
 // the simulator has its own implementation. All methods reject with EngineError and never retry.
 
 import type { ResourceSpec } from "../core/model/service-spec.ts";
-import type { TaskWork, VolumeWork } from "../core/model/work.ts";
+import type { TaskAssignment, VolumeAssignment } from "../core/model/work.ts";
 
 /** The kinds of engine errors that the agent needs to distinguish. */
-export type EngineFault =
+export type EngineErrorKind =
   | "unreachable"
   | "timeout"
   | "not_found"
@@ -21,9 +21,9 @@ export type EngineFault =
 /** A failed engine call. The message contains the request and the engine's response. */
 export class EngineError extends Error {
   override readonly name = "EngineError";
-  readonly fault: EngineFault;
+  readonly fault: EngineErrorKind;
 
-  constructor(fault: EngineFault, message: string, options: { readonly cause?: unknown } = {}) {
+  constructor(fault: EngineErrorKind, message: string, options: { readonly cause?: unknown } = {}) {
     super(message, options);
     this.fault = fault;
   }
@@ -61,7 +61,7 @@ export type EngineContainer = {
 export type ContainerRequest = {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  readonly task: TaskWork;
+  readonly task: TaskAssignment;
   /** The engine network to join with the task's address. Not used if the task has the host's network or no network. */
   readonly network: string;
 };
@@ -197,7 +197,7 @@ export interface ContainerEngine {
   removeNetwork(name: string): Promise<void>;
   volumeExists(name: string): Promise<boolean>;
   /** Returns the host path of the volume's data. */
-  createVolume(volume: VolumeWork): Promise<string>;
+  createVolume(volume: VolumeAssignment): Promise<string>;
   /** Returns undefined if the image is not on this host. */
   inspectImage(reference: string): Promise<EngineImage | undefined>;
   pullImage(reference: string, login: RegistryLogin | undefined, onProgress: (text: string) => void): Promise<void>;

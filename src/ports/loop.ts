@@ -41,7 +41,7 @@ export class Loop {
     this.#isWoken = true;
     if (this.#isRunning || this.#isStopped) return;
     this.#isRunning = true;
-    queueMicrotask(() => void this.#runAll());
+    queueMicrotask(() => void this.#runWhileWoken());
   }
 
   /** Schedules the next run, replacing any earlier timer. */
@@ -56,7 +56,7 @@ export class Loop {
     this.#timer?.cancel();
   }
 
-  async #runAll(): Promise<void> {
+  async #runWhileWoken(): Promise<void> {
     while (this.#isWoken && !this.#isStopped) {
       this.#isWoken = false;
       this.#timer?.cancel();

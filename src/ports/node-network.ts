@@ -11,14 +11,14 @@ import type {
   NetworkRoutes,
   ServiceRoutes,
 } from "../core/model/routes.ts";
-import type { NodeWork, TaskWork } from "../core/model/work.ts";
+import type { NodeAssignment, TaskAssignment } from "../core/model/work.ts";
 
 /**
  * The input of every network controller. The endpoints' `standing` already includes the readiness that peers reported
  * for their own tasks.
  */
 export type NetworkView = {
-  readonly node: NodeWork;
+  readonly node: NodeAssignment;
   readonly mesh: MeshRoutes;
   readonly services: readonly ServiceRoutes[];
   readonly networks: readonly NetworkRoutes[];
@@ -30,7 +30,7 @@ export type NetworkView = {
    */
   readonly activations?: ReadonlyMap<ServiceId, Activation>;
   /** The node's own tasks, including those that are to stop. */
-  readonly tasks: readonly TaskWork[];
+  readonly tasks: readonly TaskAssignment[];
 };
 
 /**
@@ -38,11 +38,11 @@ export type NetworkView = {
  */
 export type Activation = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
 
-export interface NetworkPart {
+export interface NetworkController {
   /** For messages: "mesh", "firewall", "resolver", "ingress". */
   readonly name: string;
   /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
-  readonly trouble?: string | undefined;
+  readonly error?: string | undefined;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly isForCallers?: true;
   /**
@@ -72,9 +72,9 @@ export type NetworkState = {
 };
 
 /** The host-side settings that containers need to join the cluster's network. */
-export type Wiring = {
+export type ContainerNetwork = {
   /** Returns the driver options with which the engine must create the bridge of this name. */
   readonly bridgeOptions: (name: string) => Promise<Readonly<Record<string, string>>>;
   /** Returns the path of the file to mount as the task's resolv.conf, or undefined if davit provides none. */
-  readonly resolvConf: (task: TaskWork) => string | undefined;
+  readonly resolvConf: (task: TaskAssignment) => string | undefined;
 };

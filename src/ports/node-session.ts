@@ -9,9 +9,9 @@ export interface ControlStream {
   /** True while a large frame is waiting to be written. Sending another large frame then closes the stream as stuck. */
   readonly isFull?: boolean;
   /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
-  onFrame(receive: (frame: AgentFrame) => void): void;
+  onFrame(listener: (frame: AgentFrame) => void): void;
   /** Sets the listener that is called once with the reason when the stream closes. */
-  onClose(closed: (reason: string) => void): void;
+  onClose(listener: (reason: string) => void): void;
   close(reason: string): void;
 }
 

@@ -10,9 +10,9 @@ import type { PeerFrame } from "../core/protocol/peer-frames.ts";
 export interface PeerStream {
   send(frame: PeerFrame): void;
   /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
-  onFrame(receive: (frame: { readonly type: string }) => void): void;
+  onFrame(listener: (frame: { readonly type: string }) => void): void;
   /** Sets the listener that is called once with the reason when the stream closes. */
-  onClose(closed: (reason: string) => void): void;
+  onClose(listener: (reason: string) => void): void;
   close(reason: string): void;
 }
 

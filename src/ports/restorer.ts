@@ -49,7 +49,7 @@ export interface Restorer {
    * Decrypts a state backup from a node and returns the backup archive in it. Throws `invalid_input` if the key is
    * wrong.
    */
-  openCopy(copy: Uint8Array, recoveryKey: string): Uint8Array;
+  decryptStateBackup(stateBackup: Uint8Array, recoveryKey: string): Uint8Array;
   /**
    * Queries the nodes without changing anything yet. Rejects with `conflict` if a coordinator is using the data or the
    * nodes, or if the directory has another cluster's data. Rejects with `out_of_sequence` if the directory's data is

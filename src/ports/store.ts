@@ -7,21 +7,21 @@ import type { MutableState } from "../core/model/world.ts";
 import type { Epoch, EpochChain } from "../core/model/lease.ts";
 
 /** The record must have this index (0: it must not exist). Otherwise the whole commit fails with `out_of_sequence`. */
-export type Guard = { readonly kind: RecordKind; readonly id: string; readonly index: number };
+export type Precondition = { readonly kind: RecordKind; readonly id: string; readonly index: number };
 
 export type Commit = {
   /** Must be the store's newest epoch. Otherwise the commit fails with `forked_history`. */
   readonly epoch: number;
   readonly atMs: number;
   readonly changes: readonly Change[];
-  readonly guards: readonly Guard[];
+  readonly guards: readonly Precondition[];
   readonly events: readonly EventDraft[];
   readonly audit: readonly AuditDraft[];
 };
 
-export type Committed = { readonly revision: number; readonly events: readonly DavitEvent[] };
+export type CommitResult = { readonly revision: number; readonly events: readonly DavitEvent[] };
 
-export type Loaded = {
+export type LoadedState = {
   readonly state: MutableState;
   readonly revision: number;
   readonly chain: EpochChain;
@@ -31,7 +31,7 @@ export type Loaded = {
 
 export interface Store {
   /** Loads the whole state. Called once, at start-up. */
-  load(): Promise<Loaded>;
+  load(): Promise<LoadedState>;
   /**
    * Appends an epoch to the stored chain. Rejects with `forked_history` if another coordinator has started in the
    * meantime.
@@ -41,7 +41,7 @@ export interface Store {
    * The commit is on disk when this resolves. After `out_of_sequence`, `forked_history` or DiskFullError, the store is
    * unchanged. After any other `storage_failed` the outcome is unknown, so the caller must end the process and reload.
    */
-  commit(commit: Commit): Promise<Committed>;
+  commit(commit: Commit): Promise<CommitResult>;
   putSetting(epoch: number, name: string, value: string): Promise<void>;
   /** Returns the events after `sinceSeq`, oldest first. `oldestSeq` shows whether some have already been deleted. */
   events(

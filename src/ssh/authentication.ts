@@ -13,15 +13,15 @@ import {
 } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { fingerprint } from "./host-keys.ts";
-import { type Credentials, showTarget, type SshTarget } from "./target.ts";
+import { type Credentials, formatTarget, type SshTarget } from "./target.ts";
 
 /** A key to offer: either a private key, or a public key with the ssh-agent that signs for it. */
-type Offer = { readonly label: string; readonly key: ParsedKey; readonly agent?: BaseAgent };
+type KeyOffer = { readonly label: string; readonly key: ParsedKey; readonly agent?: BaseAgent };
 
 export type Authentication = {
   readonly handler: AuthHandlerMiddleware;
   /** Builds the error to show when the server rejects the login. `reason` is the error message from ssh2. */
-  refusal(target: SshTarget, reason: string): DavitError;
+  loginError(target: SshTarget, reason: string): DavitError;
 };
 
 /**
@@ -29,38 +29,38 @@ export type Authentication = {
  * with `invalid_input` when a key was unreadable, and with `ssh_failed` otherwise.
  */
 export async function prepareAuthentication(target: SshTarget, credentials: Credentials): Promise<Authentication> {
-  const read = credentials.identities.map((text) => tryKey(text));
-  const named = read.flatMap((key) => (key instanceof DavitError ? [] : [key]));
-  const files = named
+  const parsedKeys = credentials.identities.map((text) => tryParseKey(text));
+  const namedKeys = parsedKeys.flatMap((key) => (key instanceof DavitError ? [] : [key]));
+  const fileOffers = namedKeys
     .filter((key) => key.isPrivateKey())
-    .map((key): Offer => ({ key, label: `key file ${labelOf(key)}` }));
-  const held = await agentOffers(credentials, named);
-  const offers = [...files, ...held.offers];
+    .map((key): KeyOffer => ({ key, label: `key file ${labelOf(key)}` }));
+  const fromAgent = await agentOffers(credentials, namedKeys);
+  const offers = [...fileOffers, ...fromAgent.offers];
   if (offers.length === 0)
-    throw read.find((key) => key instanceof DavitError) ?? noKeys(target, credentials, held.problem);
+    throw parsedKeys.find((key) => key instanceof DavitError) ?? noKeysError(target, credentials, fromAgent.problem);
   return {
-    handler: handlerOf(target, offers),
-    refusal: (to, reason) => refusal(to, reason, offers, credentials),
+    handler: createAuthHandler(target, offers),
+    loginError: (to, reason) => loginError(to, reason, offers, credentials),
   };
 }
 
-function tryKey(text: string): ParsedKey | DavitError {
+function tryParseKey(text: string): ParsedKey | DavitError {
   try {
-    return readKey(text);
+    return parseKey(text);
   } catch (error) {
     if (error instanceof DavitError) return error;
     throw error;
   }
 }
 
-function readKey(text: string): ParsedKey {
+function parseKey(text: string): ParsedKey {
   const parsed = utils.parseKey(text);
   const key = Array.isArray(parsed) ? parsed[0] : parsed;
   if (key === undefined || key instanceof Error) {
     const reason = key?.message ?? "the file is empty";
-    const locked = /passphrase|encrypted/i.test(reason);
+    const isEncrypted = /passphrase|encrypted/i.test(reason);
     throw new DavitError("invalid_input", `cannot read the SSH key: ${reason}`, {
-      wayOut: locked
+      wayOut: isEncrypted
         ? "load the key into ssh-agent (ssh-add), and do not name its file"
         : "use a private key in PEM or OpenSSH format",
     });
@@ -70,19 +70,19 @@ function readKey(text: string): ParsedKey {
 
 async function agentOffers(
   credentials: Credentials,
-  named: readonly ParsedKey[],
-): Promise<{ readonly offers: readonly Offer[]; readonly problem: string }> {
+  namedKeys: readonly ParsedKey[],
+): Promise<{ readonly offers: readonly KeyOffer[]; readonly problem: string }> {
   if (credentials.agentSocket === undefined) return { offers: [], problem: "" };
   const agent = createAgent(credentials.agentSocket);
-  const inFiles = new Set(named.filter((key) => key.isPrivateKey()).map((key) => blobOf(key)));
-  const wanted = new Set(named.map((key) => blobOf(key)));
+  const privateKeyBlobs = new Set(namedKeys.filter((key) => key.isPrivateKey()).map((key) => blobOf(key)));
+  const namedBlobs = new Set(namedKeys.map((key) => blobOf(key)));
   try {
     const keys = await identitiesOf(agent);
     const offers = keys
-      .filter((key) => !inFiles.has(blobOf(key)))
-      .filter((key) => credentials.identitiesOnly !== true || wanted.has(blobOf(key)))
-      .toSorted((left, right) => Number(wanted.has(blobOf(right))) - Number(wanted.has(blobOf(left))))
-      .map((key): Offer => ({ key, agent, label: `agent key ${labelOf(key)}` }));
+      .filter((key) => !privateKeyBlobs.has(blobOf(key)))
+      .filter((key) => credentials.identitiesOnly !== true || namedBlobs.has(blobOf(key)))
+      .toSorted((left, right) => Number(namedBlobs.has(blobOf(right))) - Number(namedBlobs.has(blobOf(left))))
+      .map((key): KeyOffer => ({ key, agent, label: `agent key ${labelOf(key)}` }));
     return { offers, problem: "" };
   } catch (error) {
     return { offers: [], problem: `the ssh-agent did not answer: ${reasonOf(error)}` };
@@ -100,7 +100,7 @@ function identitiesOf(agent: BaseAgent): Promise<readonly ParsedKey[]> {
 }
 
 /** Wraps an ssh-agent and exposes only one of its keys, so that keys are offered one at a time. */
-class OneKeyAgent extends BaseAgent<ParsedKey> {
+class SingleKeyAgent extends BaseAgent<ParsedKey> {
   readonly #agent: BaseAgent;
   readonly #key: ParsedKey;
 
@@ -125,7 +125,7 @@ class OneKeyAgent extends BaseAgent<ParsedKey> {
   }
 }
 
-function handlerOf(target: SshTarget, offers: readonly Offer[]): AuthHandlerMiddleware {
+function createAuthHandler(target: SshTarget, offers: readonly KeyOffer[]): AuthHandlerMiddleware {
   const queue = [...offers];
   return (methodsLeft, _partial, next) => {
     const offer = methodsLeft === null || methodsLeft.includes("publickey") ? queue.shift() : undefined;
@@ -133,26 +133,31 @@ function handlerOf(target: SshTarget, offers: readonly Offer[]): AuthHandlerMidd
     if (offer === undefined) return next(false as never);
     const username = target.user;
     if (offer.agent === undefined) return next({ type: "publickey", username, key: offer.key as never });
-    return next({ type: "agent", username, agent: new OneKeyAgent(offer.agent, offer.key) });
+    return next({ type: "agent", username, agent: new SingleKeyAgent(offer.agent, offer.key) });
   };
 }
 
-function refusal(target: SshTarget, reason: string, offers: readonly Offer[], credentials: Credentials): DavitError {
+function loginError(
+  target: SshTarget,
+  reason: string,
+  offers: readonly KeyOffer[],
+  credentials: Credentials,
+): DavitError {
   const tried = offers.map((offer) => offer.label).join(", ");
   if (/too many authentication failures/i.test(reason)) {
     return new DavitError(
       "ssh_failed",
-      `cannot connect to ${showTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${tried}`,
+      `cannot connect to ${formatTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${tried}`,
       {
         wayOut:
           "name the right key with --identity FILE, or set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config",
       },
     );
   }
-  const where = credentials.agentSocket === undefined ? "without an ssh-agent" : "with the keys of the ssh-agent";
+  const agentNote = credentials.agentSocket === undefined ? "without an ssh-agent" : "with the keys of the ssh-agent";
   return new DavitError(
     "ssh_failed",
-    `cannot connect to ${showTarget(target)}: the server took none of the ${offers.length} keys: ${tried} (${where})`,
+    `cannot connect to ${formatTarget(target)}: the server took none of the ${offers.length} keys: ${tried} (${agentNote})`,
     {
       kind: "ssh_keys_refused",
       wayOut: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key with --identity FILE`,
@@ -160,10 +165,12 @@ function refusal(target: SshTarget, reason: string, offers: readonly Offer[], cr
   );
 }
 
-function noKeys(target: SshTarget, credentials: Credentials, problem: string): DavitError {
-  const only = credentials.identitiesOnly === true ? "; IdentitiesOnly excludes other keys of the ssh-agent" : "";
-  const reason = problem === "" ? `there is no key to offer${only}` : `there is no key to offer, ${problem}`;
-  return new DavitError("ssh_failed", `cannot connect to ${showTarget(target)}: ${reason}`, {
+function noKeysError(target: SshTarget, credentials: Credentials, problem: string): DavitError {
+  const identitiesOnlyNote =
+    credentials.identitiesOnly === true ? "; IdentitiesOnly excludes other keys of the ssh-agent" : "";
+  const reason =
+    problem === "" ? `there is no key to offer${identitiesOnlyNote}` : `there is no key to offer, ${problem}`;
+  return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${reason}`, {
     kind: "no_ssh_key",
     wayOut: "name a key with --identity FILE, or load one into ssh-agent (ssh-add)",
   });

@@ -7,8 +7,8 @@ import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { prepareAuthentication } from "./authentication.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
-import { hostKeyLine, refusalOfHostKey, wantedKeyAlgorithms } from "./host-keys.ts";
-import { type Credentials, type HostKeyRule, showTarget, type SshTarget } from "./target.ts";
+import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
+import { type Credentials, type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
 
 /** A jump host or the final host. */
 export type Hop = {
@@ -97,7 +97,7 @@ function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
     function fail(error: Error): void {
       clearTimeout(timer);
       socket.destroy();
-      reject(unreachable(target, error, timeoutMs));
+      reject(unreachableError(target, error, timeoutMs));
     }
     socket.once("error", fail);
     socket.once("connect", () => {
@@ -116,11 +116,11 @@ async function forward(from: Connection, target: SshTarget, timeoutMs: number): 
     );
   });
   try {
-    return await within(opening, timeoutMs, (late) => late.destroy());
+    return await withTimeout(opening, timeoutMs, (lateStream) => lateStream.destroy());
   } catch (error) {
     throw new DavitError(
       "ssh_failed",
-      `cannot connect to ${showTarget(target)} through ${showTarget(from.target)}: ${reasonOf(error)}`,
+      `cannot connect to ${formatTarget(target)} through ${formatTarget(from.target)}: ${reasonOf(error)}`,
       {
         wayOut: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that its sshd allows it (AllowTcpForwarding)`,
         cause: error,
@@ -130,7 +130,7 @@ async function forward(from: Connection, target: SshTarget, timeoutMs: number): 
 }
 
 /** Rejects after `timeoutMs`. A value that arrives later is passed to `discard`. */
-async function within<Value>(
+async function withTimeout<Value>(
   promise: Promise<Value>,
   timeoutMs: number,
   discard: (value: Value) => void,
@@ -158,23 +158,26 @@ async function handshake(
   const { target, hostKeyRule } = hop;
   const authentication = await prepareAuthentication(target, hop.credentials);
   const client = new Client();
-  const algorithms = wantedKeyAlgorithms(hostKeyRule, target);
+  const algorithms = hostKeyAlgorithms(hostKeyRule, target);
   return await new Promise((resolve, reject) => {
     let hostKey = "";
-    let refused: DavitError | undefined;
+    let hostKeyFailure: DavitError | undefined;
     let lastError = "the host closed the connection";
-    const closed = new Promise<string>((ended) => client.once("close", () => ended(lastError)));
+    const closed = new Promise<string>((resolveClosed) => client.once("close", () => resolveClosed(lastError)));
     client.on("error", (error: Error & { level?: string }) => {
-      lastError = inWords(error.message);
-      const keys = error.level === "client-authentication" || /too many authentication/i.test(error.message);
-      reject(refused ?? (keys ? authentication.refusal(target, error.message) : handshakeFailed(target, error)));
+      lastError = describeSshError(error.message);
+      const isAuthError = error.level === "client-authentication" || /too many authentication/i.test(error.message);
+      reject(
+        hostKeyFailure ??
+          (isAuthError ? authentication.loginError(target, error.message) : handshakeError(target, error)),
+      );
       client.destroy();
     });
     // A tunnelled stream stays half-open until this side closes it too, and keep-alives no longer run on it.
     client.once("end", () => socket.destroy());
     client.once("close", () => {
-      reject(refused ?? handshakeFailed(target, new Error(lastError)));
-      for (const hopBefore of jump.toReversed()) hopBefore.close();
+      reject(hostKeyFailure ?? handshakeError(target, new Error(lastError)));
+      for (const jumpHost of jump.toReversed()) jumpHost.close();
     });
     client.once("ready", () =>
       resolve({
@@ -202,27 +205,27 @@ async function handshake(
             } satisfies Algorithms,
           }),
       hostVerifier: (blob: Buffer) => {
-        refused = refusalOfHostKey(hostKeyRule, target, blob);
+        hostKeyFailure = hostKeyError(hostKeyRule, target, blob);
         hostKey = hostKeyLine(blob);
-        return refused === undefined;
+        return hostKeyFailure === undefined;
       },
     });
   });
 }
 
-function inWords(message: string): string {
+function describeSshError(message: string): string {
   if (/keepalive timeout/i.test(message)) return "the host stopped answering";
   if (/ECONNRESET/.test(message)) return "the connection was reset by the host or by a device in between";
   return message;
 }
 
-function unreachable(target: SshTarget, error: Error, timeoutMs: number): DavitError {
+function unreachableError(target: SshTarget, error: Error, timeoutMs: number): DavitError {
   const code = (error as NodeJS.ErrnoException).code ?? "";
-  const where = `cannot connect to ${showTarget(target)}`;
+  const prefix = `cannot connect to ${formatTarget(target)}`;
   if (code === "ECONNREFUSED") {
     return new DavitError(
       "ssh_failed",
-      `${where}: connection refused: the host responds, but has no SSH server on port ${target.port}`,
+      `${prefix}: connection refused: the host responds, but has no SSH server on port ${target.port}`,
       {
         wayOut: "start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
         cause: error,
@@ -230,23 +233,23 @@ function unreachable(target: SshTarget, error: Error, timeoutMs: number): DavitE
     );
   }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
-    return new DavitError("ssh_failed", `${where}: the name ${target.host} cannot be resolved`, {
+    return new DavitError("ssh_failed", `${prefix}: the name ${target.host} cannot be resolved`, {
       wayOut: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
       cause: error,
     });
   }
   const reason = error.message === "timed out" ? `no answer within ${timeoutMs / 1000} s` : error.message;
-  return new DavitError("ssh_failed", `${where}: the host cannot be reached: ${reason}`, {
+  return new DavitError("ssh_failed", `${prefix}: the host cannot be reached: ${reason}`, {
     wayOut: "check that the host is running, that the address is right, and that no firewall blocks SSH",
     cause: error,
   });
 }
 
-function handshakeFailed(target: SshTarget, error: Error): DavitError {
+function handshakeError(target: SshTarget, error: Error): DavitError {
   if (/no matching host key/i.test(error.message)) {
     return new DavitError(
       "ssh_failed",
-      `cannot connect to ${showTarget(target)}: the host no longer has a host key of the known type`,
+      `cannot connect to ${formatTarget(target)}: the host no longer has a host key of the known type`,
       {
         wayOut:
           "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
@@ -254,7 +257,7 @@ function handshakeFailed(target: SshTarget, error: Error): DavitError {
       },
     );
   }
-  return new DavitError("ssh_failed", `cannot connect to ${showTarget(target)}: ${inWords(error.message)}`, {
+  return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${describeSshError(error.message)}`, {
     wayOut:
       "see the log of the SSH server on the host (journalctl -u ssh). If it limits parallel logins (MaxStartups), try again",
     cause: error,

@@ -3,10 +3,16 @@
 // replica when it is complete. A host that fails during a sync therefore still has a complete replica.
 
 import type { VolumeId } from "../core/model/ids.ts";
-import { DIFFER, LIST, SAME, volumeScript, SINCE } from "./volume-scripts.ts";
+import {
+  COMPARE_LISTS_SCRIPT,
+  LIST_FUNCTION,
+  ASSERT_SAME_LISTS_SCRIPT,
+  volumeScript,
+  SYNC_TIME_FILE,
+} from "./volume-scripts.ts";
 
 /** Returns the name of the Docker volume in which the next replica is staged. */
-export function growingName(id: VolumeId): string {
+export function stagingVolumeName(id: VolumeId): string {
   return `davit-copying-${id}`;
 }
 
@@ -14,32 +20,32 @@ export function growingName(id: VolumeId): string {
  * Link counts are left out, because files in the staging volume have extra hard links. New links are still found by
  * ctime.
  */
-const LIST_WITHOUT_LINKS = LIST.replace("%n", "-");
+const LIST_WITHOUT_LINKS = LIST_FUNCTION.replace("%n", "-");
 /** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */
-const COPY = `copy() { place "$1" 2>/dev/null | { read -r path && [ -e "\${path%/*}/${SINCE}" ] && echo "$path"; }; }`;
+const REPLICA_PATH_FUNCTION = `copy() { place "$1" 2>/dev/null | { read -r path && [ -e "\${path%/*}/${SYNC_TIME_FILE}" ] && echo "$path"; }; }`;
 
-export type CopyPlaces = { readonly growing: string; readonly volume: string };
+export type ReplicaVolumes = { readonly staging: string; readonly volume: string };
 
 /**
  * Prints the last sync time and the file list of the staging volume, or of the complete replica if there is no staging
  * volume.
  */
-export function listCopyArgv({ growing, volume }: CopyPlaces): readonly string[] {
+export function listReplicaArgv({ staging, volume }: ReplicaVolumes): readonly string[] {
   return volumeScript(
-    `${LIST_WITHOUT_LINKS}${COPY}
+    `${LIST_WITHOUT_LINKS}${REPLICA_PATH_FUNCTION}
 if path=$(place "$1" 2>/dev/null) || path=$(copy "$2"); then
-  cat "\${path%/*}/${SINCE}" 2>/dev/null || printf '0 -\\0'
+  cat "\${path%/*}/${SYNC_TIME_FILE}" 2>/dev/null || printf '0 -\\0'
   cd "$path"
   list
 else
   printf '0 -\\0'
 fi`,
-    growing,
+    staging,
     volume,
   );
 }
 
-export type CopyPass = {
+export type ReplicaSyncPass = {
   readonly volume: string;
   /** A working directory on the host, for file lists. */
   readonly work: string;
@@ -50,7 +56,7 @@ export type CopyPass = {
 };
 
 /** Reads the output of `listReplicaArgv`, records the files that differ, and prints their number. */
-export function compareCopyArgv({ volume, work, nodeId, isPaused }: CopyPass): readonly string[] {
+export function compareReplicaArgv({ volume, work, nodeId, isPaused }: ReplicaSyncPass): readonly string[] {
   return volumeScript(
     `${LIST_WITHOUT_LINKS}
 volume=$1 work=$2 last=$4
@@ -62,7 +68,7 @@ cat >"$work/there"
 touch -d "@$since" "$work/since"
 touch "$work/next"
 cd "$path"
-${DIFFER} >"$work/gone"
+${COMPARE_LISTS_SCRIPT} >"$work/gone"
 # the directory itself is always sent, but it counts only if the copy lacks it or differs
 same=0; if cmp -s "$work/there" "$work/here"; then same=1; fi
 echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - same))`,
@@ -74,24 +80,24 @@ echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - same))`,
 }
 
 /** Creates the staging volume from hard links to the complete replica, unless it already exists. */
-export function growArgv({ growing, volume }: CopyPlaces, clusterId: string): readonly string[] {
+export function createStagingArgv({ staging, volume }: ReplicaVolumes, clusterId: string): readonly string[] {
   return volumeScript(
-    `${COPY}
+    `${REPLICA_PATH_FUNCTION}
 if ! place "$1" >/dev/null 2>&1; then
   path=$(open "$1" "$3")
   if from=$(copy "$2"); then
     cp -al "$from/." "$path/"
-    cp "\${from%/*}/${SINCE}" "\${path%/*}/${SINCE}"
+    cp "\${from%/*}/${SYNC_TIME_FILE}" "\${path%/*}/${SYNC_TIME_FILE}"
   fi
 fi`,
-    growing,
+    staging,
     volume,
     clusterId,
   );
 }
 
 /** Prints the names of the files that have been deleted from the source volume. */
-export function goneArgv(work: string): readonly string[] {
+export function deletedFilesArgv(work: string): readonly string[] {
   return volumeScript('cat "$1/gone"', work);
 }
 
@@ -99,27 +105,27 @@ export function goneArgv(work: string): readonly string[] {
  * Prints the start time of the last comparison; later changes are not in the replica. Call it after a pass has been
  * transferred.
  */
-export function sinceArgv(work: string, nodeId: string): readonly string[] {
+export function syncTimeArgv(work: string, nodeId: string): readonly string[] {
   return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, work, nodeId);
 }
 
 /** Reads the output of `syncTimeArgv` and stores it next to the staging volume's data. */
-export function keepSinceArgv(growing: string): readonly string[] {
+export function saveSyncTimeArgv(staging: string): readonly string[] {
   return volumeScript(
     `path=$(place "$1")
-cat >"\${path%/*}/${SINCE}.new"
-mv "\${path%/*}/${SINCE}.new" "\${path%/*}/${SINCE}"`,
-    growing,
+cat >"\${path%/*}/${SYNC_TIME_FILE}.new"
+mv "\${path%/*}/${SYNC_TIME_FILE}.new" "\${path%/*}/${SYNC_TIME_FILE}"`,
+    staging,
   );
 }
 
 /** Reads the output of `listReplicaArgv`, and fails unless it matches the source volume at the last comparison. */
-export function verifyCopyArgv(work: string): readonly string[] {
+export function verifyReplicaArgv(work: string): readonly string[] {
   return volumeScript(
     `work=$1
 read -r -d '' since
 cat >"$work/there"
-${SAME}`,
+${ASSERT_SAME_LISTS_SCRIPT}`,
     work,
   );
 }

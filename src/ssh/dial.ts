@@ -9,7 +9,7 @@ import type { Connection } from "./connection.ts";
 import { Semaphore } from "./handshake-limits.ts";
 import { AGENT_BINARY, BULK_SOCKET, CONTROL_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
-import { showTarget } from "./target.ts";
+import { formatTarget } from "./target.ts";
 
 /** The argument of `davit agent dial` for each socket. */
 const DIAL_NAMES: Readonly<Record<string, string>> = {
@@ -22,19 +22,20 @@ const DIAL_NAMES: Readonly<Record<string, string>> = {
  * sessions.
  */
 const MAX_DIAL_SESSIONS = 8;
-const sessionGates = new WeakMap<Connection, Semaphore>();
+const sessionLimits = new WeakMap<Connection, Semaphore>();
 /** Connections on which forwarding has worked. There, a failure is caused by the socket, so the fallback is skipped. */
-const forwards = new WeakSet<Connection>();
+const forwardingConnections = new WeakSet<Connection>();
 
 /** Opens the stream. Rejects with `ssh_failed`, or with `too_many` if all sessions for the fallback are in use. */
 export async function dialSocket(connection: Connection, path: string): Promise<Duplex> {
   try {
     const channel = await forwardTo(connection, path);
-    forwards.add(connection);
+    forwardingConnections.add(connection);
     return channel;
   } catch (error) {
     const name = DIAL_NAMES[path];
-    if (name === undefined || forwards.has(connection)) throw notThere(connection, path, reasonOf(error));
+    if (name === undefined || forwardingConnections.has(connection))
+      throw socketUnreachableError(connection, path, reasonOf(error));
     return await dialByCommand(connection, path, name);
   }
 }
@@ -48,12 +49,12 @@ function forwardTo(connection: Connection, path: string): Promise<Duplex> {
 }
 
 async function dialByCommand(connection: Connection, path: string, name: string): Promise<Duplex> {
-  const gate = sessionGates.get(connection) ?? new Semaphore(MAX_DIAL_SESSIONS);
-  sessionGates.set(connection, gate);
-  if (!gate.tryEnter()) {
+  const semaphore = sessionLimits.get(connection) ?? new Semaphore(MAX_DIAL_SESSIONS);
+  sessionLimits.set(connection, semaphore);
+  if (!semaphore.tryAcquire()) {
     throw new DavitError(
       "too_many",
-      `cannot reach ${path} on ${showTarget(connection.target)}: ${MAX_DIAL_SESSIONS} streams are already open`,
+      `cannot reach ${path} on ${formatTarget(connection.target)}: ${MAX_DIAL_SESSIONS} streams are already open`,
       {
         wayOut:
           "close some logs or exec sessions of this node, or allow forwarding in its sshd (AllowStreamLocalForwarding)",
@@ -62,11 +63,11 @@ async function dialByCommand(connection: Connection, path: string, name: string)
   }
   try {
     const channel = await execDial(connection, name);
-    channel.once("close", () => gate.leave());
+    channel.once("close", () => semaphore.release());
     return channel;
   } catch (error) {
-    gate.leave();
-    throw notThere(connection, path, reasonOf(error));
+    semaphore.release();
+    throw socketUnreachableError(connection, path, reasonOf(error));
   }
 }
 
@@ -75,22 +76,23 @@ function execDial(connection: Connection, name: string): Promise<ClientChannel> 
   return new Promise((resolve, reject) => {
     connection.client.exec(quoteArgv([AGENT_BINARY, "agent", "dial", name]), (error, channel) => {
       if (error) return reject(error);
-      let said = "";
+      let stderrTail = "";
       channel.stderr.on("data", (chunk: Buffer) => {
-        said = (said + chunk.toString()).slice(-500);
+        stderrTail = (stderrTail + chunk.toString()).slice(-500);
       });
       // An `error` event without a listener would crash the process.
       channel.on("error", () => undefined);
       channel.on("exit", (code: number | null) => {
-        if (code !== 0) channel.emit("error", new Error(`davit agent dial ended with code ${code}: ${said.trim()}`));
+        if (code !== 0)
+          channel.emit("error", new Error(`davit agent dial ended with code ${code}: ${stderrTail.trim()}`));
       });
       return resolve(channel);
     });
   });
 }
 
-function notThere(connection: Connection, path: string, reason: string): DavitError {
-  return new DavitError("ssh_failed", `cannot reach ${path} on ${showTarget(connection.target)}: ${reason}`, {
+function socketUnreachableError(connection: Connection, path: string, reason: string): DavitError {
+  return new DavitError("ssh_failed", `cannot reach ${path} on ${formatTarget(connection.target)}: ${reason}`, {
     wayOut: "check that the agent is running there (systemctl status davit-agent)",
   });
 }

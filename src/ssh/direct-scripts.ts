@@ -5,7 +5,7 @@
 import { RUNTIME_DIR, USER, USER_HOME } from "./paths.ts";
 
 /** On tmpfs. Each script has a folder here whose name starts with its process ID. */
-const PLACE = `${RUNTIME_DIR}/direct`;
+const DIRECT_DIR = `${RUNTIME_DIR}/direct`;
 /** Separate from the file with the cluster's key, so that a bug here cannot lock the coordinator out. */
 const KEYS_FILE = ".ssh/authorized_keys2";
 
@@ -13,25 +13,25 @@ const KEYS_FILE = ".ssh/authorized_keys2";
  * `list_keys` rebuilds the keys file and deletes the folders of killed scripts. Until then, their keys only reach pipes
  * without a reader, and they expire.
  */
-const COMMON = `set -euo pipefail
+const SCRIPT_PREAMBLE = `set -euo pipefail
 shopt -s nullglob
-install -d -m 750 -g ${USER} ${PLACE}
-work=$(mktemp -d ${PLACE}/$$.XXXXXXXX)
+install -d -m 750 -g ${USER} ${DIRECT_DIR}
+work=$(mktemp -d ${DIRECT_DIR}/$$.XXXXXXXX)
 list_keys() (
   flock 9
-  for folder in ${PLACE}/[0-9]*; do
+  for folder in ${DIRECT_DIR}/[0-9]*; do
     name=\${folder##*/}
     [ -d "/proc/\${name%.*}" ] || rm -rf "$folder"
   done
-  cat /dev/null ${PLACE}/*/authorized >${PLACE}/keys.new 2>/dev/null || true
-  chmod 644 ${PLACE}/keys.new
-  mv ${PLACE}/keys.new ${PLACE}/keys
-) 9>${PLACE}/lock
+  cat /dev/null ${DIRECT_DIR}/*/authorized >${DIRECT_DIR}/keys.new 2>/dev/null || true
+  chmod 644 ${DIRECT_DIR}/keys.new
+  mv ${DIRECT_DIR}/keys.new ${DIRECT_DIR}/keys
+) 9>${DIRECT_DIR}/lock
 tidy() { rm -rf "$work"; list_keys; }
 trap tidy EXIT`;
 
-function script(text: string, ...words: readonly string[]): readonly string[] {
-  return ["bash", "--norc", "-c", `${COMMON}\n${text}`, "davit-direct", ...words];
+function scriptArgv(text: string, ...args: readonly string[]): readonly string[] {
+  return ["bash", "--norc", "-c", `${SCRIPT_PREAMBLE}\n${text}`, "davit-direct", ...args];
 }
 
 /**
@@ -39,10 +39,10 @@ function script(text: string, ...words: readonly string[]): readonly string[] {
  * with that connection as its input and output.
  */
 export function acceptArgv(publicKey: string, argv: readonly string[]): readonly string[] {
-  return script(
+  return scriptArgv(
     `# a login that must fail is not tried: programs such as fail2ban count it
 [[ $(sshd -T -C user=${USER}) == *" ${KEYS_FILE}"* ]] || { echo "its sshd does not read ${KEYS_FILE} (AuthorizedKeysFile)" >&2; exit 1; }
-[ -L ${USER_HOME}/${KEYS_FILE} ] || ln -s ${PLACE}/keys ${USER_HOME}/${KEYS_FILE}
+[ -L ${USER_HOME}/${KEYS_FILE} ] || ln -s ${DIRECT_DIR}/keys ${USER_HOME}/${KEYS_FILE}
 mkfifo -m 660 "$work/in" "$work/out"
 chgrp -R ${USER} "$work"
 chmod 710 "$work"
@@ -66,7 +66,7 @@ export type Peer = {
 };
 
 /** AES is preferred to OpenSSH's default cipher, because most processors accelerate it. */
-const OPTIONS = [
+const SSH_OPTIONS = [
   "BatchMode=yes",
   "IdentitiesOnly=yes",
   "StrictHostKeyChecking=yes",
@@ -86,7 +86,7 @@ const OPTIONS = [
  * because the program could otherwise wait forever for a response.
  */
 export function connectArgv({ host, port, hostKey }: Peer, argv: readonly string[]): readonly string[] {
-  return script(
+  return scriptArgv(
     `IFS= read -r -d '' key
 (umask 077; printf %s "$key" >"$work/key")
 echo "peer $3" >"$work/known"
@@ -98,7 +98,7 @@ exec 4>&1 5<&0
   echo >&4
   "\${@:4}" < <(cat <&5; exec cat <&3)
 } 3<"$work/answers" | {
-  ssh -F none -T ${OPTIONS.map((option) => `-o ${option}`).join(" ")} \\
+  ssh -F none -T ${SSH_OPTIONS.map((option) => `-o ${option}`).join(" ")} \\
     -o "UserKnownHostsFile=$work/known" -i "$work/key" -p "$2" -l ${USER} -- "$1" davit >"$work/answers" ||
     { echo "the connection to $1 failed" >&2; tidy; kill -KILL 0; }
 }`,

@@ -26,22 +26,22 @@ class FrameStream implements ControlStream {
    */
   readonly #queue: Uint8Array[] = [];
   #queuedBytes = 0;
-  #isLargeWaiting = false;
+  #hasLargeFrameQueued = false;
   #isWriting = false;
   #closeReason: string | undefined;
-  #closed: ((reason: string) => void) | undefined;
+  #closeListener: ((reason: string) => void) | undefined;
 
   constructor(duplex: Duplex, connectionClosed: Promise<string>, release: () => void) {
     this.#duplex = duplex;
     this.#release = release;
     duplex.on("error", (error) => this.close(reasonOf(error)));
-    duplex.once("end", () => this.#endedBelow(connectionClosed));
-    duplex.once("close", () => this.#endedBelow(connectionClosed));
+    duplex.once("end", () => this.#handleDuplexEnd(connectionClosed));
+    duplex.once("close", () => this.#handleDuplexEnd(connectionClosed));
     void connectionClosed.then((reason) => this.close(reason));
   }
 
   get isFull(): boolean {
-    return this.#isLargeWaiting;
+    return this.#hasLargeFrameQueued;
   }
 
   send(frame: CoordinatorFrame): void {
@@ -49,11 +49,11 @@ class FrameStream implements ControlStream {
     const bytes = encodeFrame(frame);
     if (!this.#isWriting) return this.#write(bytes);
     const isLarge = bytes.length > MAX_QUEUED_BYTES;
-    if (isLarge ? this.#isLargeWaiting : this.#queuedBytes + bytes.length > MAX_QUEUED_BYTES) {
+    if (isLarge ? this.#hasLargeFrameQueued : this.#queuedBytes + bytes.length > MAX_QUEUED_BYTES) {
       return this.close(`stuck: ${this.#queuedBytes} bytes wait to be read by the agent`);
     }
     this.#queue.push(bytes);
-    if (isLarge) this.#isLargeWaiting = true;
+    if (isLarge) this.#hasLargeFrameQueued = true;
     else this.#queuedBytes += bytes.length;
   }
 
@@ -70,9 +70,9 @@ class FrameStream implements ControlStream {
     });
   }
 
-  onClose(closed: (reason: string) => void): void {
-    this.#closed = closed;
-    if (this.#closeReason !== undefined) closed(this.#closeReason);
+  onClose(listener: (reason: string) => void): void {
+    this.#closeListener = listener;
+    if (this.#closeReason !== undefined) listener(this.#closeReason);
   }
 
   close(reason: string): void {
@@ -82,13 +82,13 @@ class FrameStream implements ControlStream {
     this.#duplex.end();
     this.#duplex.destroy();
     this.#release();
-    this.#closed?.(reason);
+    this.#closeListener?.(reason);
   }
 
   /** Closes with the underlying connection's close reason if there is one, because it is more specific. */
-  #endedBelow(connectionClosed: Promise<string>): void {
-    const stream = new Promise<string>((resolve) => setImmediate(() => resolve("the agent closed the stream")));
-    void Promise.race([connectionClosed, stream]).then((reason) => this.close(reason));
+  #handleDuplexEnd(connectionClosed: Promise<string>): void {
+    const fallbackReason = new Promise<string>((resolve) => setImmediate(() => resolve("the agent closed the stream")));
+    void Promise.race([connectionClosed, fallbackReason]).then((reason) => this.close(reason));
   }
 
   #write(bytes: Uint8Array): void {
@@ -97,7 +97,7 @@ class FrameStream implements ControlStream {
       this.#isWriting = false;
       const next = this.#queue.shift();
       if (next === undefined || this.#closeReason !== undefined) return;
-      if (next.length > MAX_QUEUED_BYTES) this.#isLargeWaiting = false;
+      if (next.length > MAX_QUEUED_BYTES) this.#hasLargeFrameQueued = false;
       else this.#queuedBytes -= next.length;
       this.#write(next);
     });

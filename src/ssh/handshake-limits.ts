@@ -6,31 +6,31 @@
 export class Semaphore {
   readonly #limit: number;
   readonly #waiting: (() => void)[] = [];
-  #held = 0;
+  #inUse = 0;
 
   constructor(limit: number) {
     this.#limit = limit;
   }
 
   /** Acquires a permit without waiting. If it returns true, the caller must call `release`. */
-  tryEnter(): boolean {
-    if (this.#held >= this.#limit) return false;
-    this.#held += 1;
+  tryAcquire(): boolean {
+    if (this.#inUse >= this.#limit) return false;
+    this.#inUse += 1;
     return true;
   }
 
-  leave(): void {
+  release(): void {
     const next = this.#waiting.shift();
-    if (next === undefined) this.#held -= 1;
+    if (next === undefined) this.#inUse -= 1;
     else next();
   }
 
-  async run<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (!this.tryEnter()) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+  async run<Result>(action: () => Promise<Result>): Promise<Result> {
+    if (!this.tryAcquire()) await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
-      return await work();
+      return await action();
     } finally {
-      this.leave();
+      this.release();
     }
   }
 }
@@ -45,16 +45,16 @@ const MAX_HANDSHAKES_PER_HOST = 4;
 
 /** Applies a coordinator's two handshake limits: per SSH server and in total. */
 export class HandshakeLimits {
-  readonly #all = new Semaphore(MAX_HANDSHAKES);
+  readonly #total = new Semaphore(MAX_HANDSHAKES);
   readonly #perHost = new Map<string, { readonly semaphore: Semaphore; users: number }>();
 
   /** Runs a handshake with `host` once both limits allow it. */
-  async run<Result>(host: string, work: () => Promise<Result>): Promise<Result> {
+  async run<Result>(host: string, action: () => Promise<Result>): Promise<Result> {
     const entry = this.#perHost.get(host) ?? { semaphore: new Semaphore(MAX_HANDSHAKES_PER_HOST), users: 0 };
     this.#perHost.set(host, entry);
     entry.users += 1;
     try {
-      return await entry.semaphore.run(() => this.#all.run(work));
+      return await entry.semaphore.run(() => this.#total.run(action));
     } finally {
       entry.users -= 1;
       if (entry.users === 0) this.#perHost.delete(host);

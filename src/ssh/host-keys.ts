@@ -3,8 +3,8 @@
 import { createHash } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
 import { assertNever } from "../core/model/invariant.ts";
-import { judgeHostKey, knownHostsLine, knownKeyTypes, parseKnownHosts } from "./config/known-hosts.ts";
-import { type HostKeyRule, showTarget, type SshTarget } from "./target.ts";
+import { verifyHostKey, knownHostsLine, knownKeyTypes, parseKnownHosts } from "./config/known-hosts.ts";
+import { type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
 
 /** Returns the "SHA256:…" fingerprint of a key blob, as `ssh-keygen -l` prints it. */
 export function fingerprint(blob: Uint8Array): string {
@@ -25,7 +25,7 @@ export function hostKeyLine(blob: Uint8Array): string {
 /**
  * Returns the host key algorithms to request, so that the host presents a key of a known type. Undefined allows any.
  */
-export function wantedKeyAlgorithms(rule: HostKeyRule, target: SshTarget): readonly string[] | undefined {
+export function hostKeyAlgorithms(rule: HostKeyRule, target: SshTarget): readonly string[] | undefined {
   const types =
     rule.kind === "pinned"
       ? [rule.hostKey.split(" ")[0] ?? ""]
@@ -35,41 +35,41 @@ export function wantedKeyAlgorithms(rule: HostKeyRule, target: SshTarget): reado
 }
 
 /** Returns the error for a rejected host key, or undefined if the key is accepted. */
-export function refusalOfHostKey(rule: HostKeyRule, target: SshTarget, blob: Uint8Array): DavitError | undefined {
-  const shown = Buffer.from(blob).toString("base64");
+export function hostKeyError(rule: HostKeyRule, target: SshTarget, blob: Uint8Array): DavitError | undefined {
+  const presented = Buffer.from(blob).toString("base64");
   if (rule.kind === "pinned") {
     const pinned = rule.hostKey.split(" ")[1] ?? "";
-    return pinned === shown ? undefined : changed(target, [fingerprintOf(rule.hostKey)], fingerprint(blob));
+    return pinned === presented ? undefined : changedKeyError(target, [fingerprintOf(rule.hostKey)], fingerprint(blob));
   }
-  const verdict = judgeHostKey(parseKnownHosts(rule.knownHosts.join("\n")), target, shown);
-  switch (verdict.kind) {
+  const result = verifyHostKey(parseKnownHosts(rule.knownHosts.join("\n")), target, presented);
+  switch (result.kind) {
     case "known":
       return undefined;
     case "revoked":
       return new DavitError(
         "ssh_failed",
-        `cannot connect to ${showTarget(target)}: its host key ${fingerprint(blob)} is marked @revoked in known_hosts`,
+        `cannot connect to ${formatTarget(target)}: its host key ${fingerprint(blob)} is marked @revoked in known_hosts`,
         {
           wayOut: "do not use this host until its owner has given it a new host key",
         },
       );
     case "changed":
-      return changed(
+      return changedKeyError(
         target,
-        verdict.expected.map((key) => fingerprint(Buffer.from(key, "base64"))),
+        result.expected.map((key) => fingerprint(Buffer.from(key, "base64"))),
         fingerprint(blob),
       );
     case "unknown":
-      return rule.acceptNew ? undefined : unknown(target, blob);
+      return rule.acceptNew ? undefined : unknownKeyError(target, blob);
     default:
-      return assertNever(verdict);
+      return assertNever(result);
   }
 }
 
-function changed(target: SshTarget, expected: readonly string[], shown: string): DavitError {
+function changedKeyError(target: SshTarget, expected: readonly string[], presented: string): DavitError {
   return new DavitError(
     "ssh_failed",
-    `cannot connect to ${showTarget(target)}: the host key changed: expected ${expected.join(" or ")}, got ${shown}`,
+    `cannot connect to ${formatTarget(target)}: the host key changed: expected ${expected.join(" or ")}, got ${presented}`,
     {
       kind: "host_key_changed",
       wayOut:
@@ -78,12 +78,12 @@ function changed(target: SshTarget, expected: readonly string[], shown: string):
   );
 }
 
-function unknown(target: SshTarget, blob: Uint8Array): DavitError {
+function unknownKeyError(target: SshTarget, blob: Uint8Array): DavitError {
   const hostKey = hostKeyLine(blob);
   const type = hostKey.split(" ")[0] ?? "";
   return new DavitError(
     "ssh_failed",
-    `cannot connect to ${showTarget(target)}: its host key is not known: ${type} ${fingerprint(blob)}`,
+    `cannot connect to ${formatTarget(target)}: its host key is not known: ${type} ${fingerprint(blob)}`,
     {
       kind: "host_key_unknown",
       wayOut:

@@ -9,12 +9,12 @@ import type { ExecOptions, ExecResult, HostShell } from "../ports/host-shell.ts"
 import type { Connection } from "./connection.ts";
 import { dialSocket } from "./dial.ts";
 import { quoteArgv, type RootAccess, rootArgv } from "./quote.ts";
-import { showTarget } from "./target.ts";
+import { formatTarget } from "./target.ts";
 
 /** The default timeout, long enough for quick bootstrap commands. Installation steps set their own. */
 export const EXEC_TIMEOUT_MS = 60_000;
 const MAX_OUTPUT_BYTES = 1024 * 1024;
-const SEND_PART_BYTES = 256 * 1024;
+const SEND_CHUNK_BYTES = 256 * 1024;
 
 export type ShellOptions = { readonly rootAccess: RootAccess; readonly sudoPassword?: string };
 
@@ -28,7 +28,7 @@ export class SshHostShell implements HostShell {
   constructor(connection: Connection, options: ShellOptions) {
     this.#connection = connection;
     this.#options = options;
-    this.target = showTarget(connection.target);
+    this.target = formatTarget(connection.target);
     this.closed = connection.closed;
   }
 
@@ -37,8 +37,8 @@ export class SshHostShell implements HostShell {
     const input = bytesOf(options.stdin ?? "");
     const stdin =
       access === "sudo-password" ? Buffer.concat([bytesOf(`${this.#options.sudoPassword ?? ""}\n`), input]) : input;
-    const what = `run ${argv[0] ?? ""} on ${this.target}`;
-    return await runCommand(this.#connection, quoteArgv(rootArgv(access, argv)), stdin, what, options);
+    const description = `run ${argv[0] ?? ""} on ${this.target}`;
+    return await runCommand(this.#connection, quoteArgv(rootArgv(access, argv)), stdin, description, options);
   }
 
   dial(socketPath: string): Promise<Duplex> {
@@ -67,32 +67,32 @@ function runCommand(
   connection: Connection,
   command: string,
   stdin: Uint8Array,
-  what: string,
+  description: string,
   options: ExecOptions,
 ): Promise<ExecResult> {
   return new Promise((resolve, reject) => {
-    const failed = (error: unknown): void => {
-      void lostReason(connection, reasonOf(error)).then((reason) =>
-        reject(new DavitError("ssh_failed", `${what}: ${reason}`, { cause: error })),
+    const fail = (error: unknown): void => {
+      void failureReason(connection, reasonOf(error)).then((reason) =>
+        reject(new DavitError("ssh_failed", `${description}: ${reason}`, { cause: error })),
       );
     };
     try {
       // Listeners are attached synchronously in the callback, because the whole response of a quick command can arrive
       // in one packet.
       connection.client.exec(command, (error, channel) => {
-        if (error) failed(error);
-        else collect(channel, stdin, what, connection, options).then(resolve, reject);
+        if (error) fail(error);
+        else collectResult(channel, stdin, description, connection, options).then(resolve, reject);
       });
     } catch (error) {
-      failed(error);
+      fail(error);
     }
   });
 }
 
-function collect(
+function collectResult(
   channel: ClientChannel,
   stdin: Uint8Array,
-  what: string,
+  description: string,
   connection: Connection,
   options: ExecOptions,
 ): Promise<ExecResult> {
@@ -104,15 +104,15 @@ function collect(
     const timer = setTimeout(() => {
       channel.signal("KILL");
       channel.close();
-      reject(new DavitError("timeout", `${what}: not finished after ${timeoutMs / 1000} s`));
+      reject(new DavitError("timeout", `${description}: not finished after ${timeoutMs / 1000} s`));
     }, timeoutMs);
     for (const [stream, text] of [
       [channel, stdout],
       [channel.stderr, stderr],
     ] as const) {
       stream.on("data", (chunk: Buffer) => {
-        const piece = text.add(chunk);
-        options.onOutput?.(piece);
+        const decoded = text.add(chunk);
+        options.onOutput?.(decoded);
       });
     }
     channel.on("exit", (code: number | null, signal?: NodeJS.Signals) => {
@@ -123,13 +123,13 @@ function collect(
     channel.on("close", () => {
       clearTimeout(timer);
       if (exitCode !== undefined) return resolve({ exitCode, stdout: stdout.end(), stderr: stderr.end() });
-      return void lostReason(connection, "the session ended without an exit code").then((reason) =>
-        reject(new DavitError("ssh_failed", `${what}: ${reason}`)),
+      return void failureReason(connection, "the session ended without an exit code").then((reason) =>
+        reject(new DavitError("ssh_failed", `${description}: ${reason}`)),
       );
     });
     const { onSent } = options;
     if (onSent === undefined) return void channel.end(stdin);
-    sendInParts(channel, stdin, onSent).catch((error: unknown) => {
+    sendInChunks(channel, stdin, onSent).catch((error: unknown) => {
       channel.close();
       reject(error);
     });
@@ -137,25 +137,25 @@ function collect(
 }
 
 /** Writes standard input in chunks, each when the remote side has room for it. Rejects if `onSent` throws. */
-async function sendInParts(
+async function sendInChunks(
   channel: ClientChannel,
   stdin: Uint8Array,
   onSent: NonNullable<ExecOptions["onSent"]>,
 ): Promise<void> {
-  for (let start = 0; start < stdin.length; start += SEND_PART_BYTES) {
-    const part = stdin.subarray(start, start + SEND_PART_BYTES);
-    const isSent = await new Promise<boolean>((resolve) => channel.write(part, (error) => resolve(!error)));
+  for (let start = 0; start < stdin.length; start += SEND_CHUNK_BYTES) {
+    const chunk = stdin.subarray(start, start + SEND_CHUNK_BYTES);
+    const isSent = await new Promise<boolean>((resolve) => channel.write(chunk, (error) => resolve(!error)));
     // The command has exited, and its exit code reports the failure.
     if (!isSent) return;
-    onSent(start + part.length);
+    onSent(start + chunk.length);
   }
   channel.end();
 }
 
 /** Returns the reason for a failed session. Prefers the connection's close reason, which is more specific. */
-async function lostReason(connection: Connection, otherwise: string): Promise<string> {
-  const settled = new Promise<string>((resolve) => setImmediate(() => resolve(otherwise)));
-  return await Promise.race([connection.closed.then((reason) => `the connection ended: ${reason}`), settled]);
+async function failureReason(connection: Connection, fallback: string): Promise<string> {
+  const delayedFallback = new Promise<string>((resolve) => setImmediate(() => resolve(fallback)));
+  return await Promise.race([connection.closed.then((reason) => `the connection ended: ${reason}`), delayedFallback]);
 }
 
 /** Collects text up to a size limit and discards the rest. */

@@ -67,13 +67,13 @@ export type DeletionRequest = {
  */
 export async function deleteVolume(shell: HostCommands, request: DeletionRequest): Promise<boolean> {
   const { volume, clusterId, wasUsed } = request;
-  const maker = (await listVolumes(shell)).get(volume);
-  if (maker === undefined || (!wasUsed && maker !== clusterId)) return false;
+  const ownerClusterId = (await listVolumes(shell)).get(volume);
+  if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
   const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
   if (exitCode === 0) return true;
   const filter = ["--filter", `volume=${volume}`, "--format", "{{.Names}}"];
-  const users = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
-  const names = users.stdout.split("\n").filter((name) => name !== "");
+  const containers = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
+  const names = containers.stdout.split("\n").filter((name) => name !== "");
   if (names.length > 0)
     throw new DavitError("in_use", `container ${names.join(", ")} has it`, { wayOut: "remove that container" });
   throw new DavitError("unavailable", lastLine(stderr));

@@ -11,7 +11,7 @@ export type SshKeyPair = {
   readonly privateKey: string;
 };
 
-const TYPE = "ssh-ed25519";
+const KEY_TYPE = "ssh-ed25519";
 const LINE_LENGTH = 70;
 /** The private section of an unencrypted key is padded to a multiple of this size. */
 const BLOCK_BYTES = 8;
@@ -21,7 +21,7 @@ export function createKeyPair(comment: string): SshKeyPair {
   const publicBytes = Buffer.from(x ?? "", "base64url");
   const seed = Buffer.from(d ?? "", "base64url");
   return {
-    publicKey: `${TYPE} ${publicBlobOf(publicBytes).toString("base64")} ${comment}`.trimEnd(),
+    publicKey: `${KEY_TYPE} ${publicBlobOf(publicBytes).toString("base64")} ${comment}`.trimEnd(),
     privateKey: renderPrivateKey(publicBytes, seed, comment),
   };
 }
@@ -29,41 +29,44 @@ export function createKeyPair(comment: string): SshKeyPair {
 /** Encodes an Ed25519 key as unencrypted PEM text in OpenSSH's format. `publicBytes` and `seed` are 32 bytes each. */
 export function renderPrivateKey(publicBytes: Uint8Array, seed: Uint8Array, comment: string): string {
   const publicBlob = publicBlobOf(publicBytes);
-  const check = randomBytes(4);
-  const inner = Buffer.concat([
-    check,
-    check,
+  const checkBytes = randomBytes(4);
+  const privateSection = Buffer.concat([
+    checkBytes,
+    checkBytes,
     publicBlob,
-    field(Buffer.concat([seed, publicBytes])),
-    field(Buffer.from(comment)),
+    encodeString(Buffer.concat([seed, publicBytes])),
+    encodeString(Buffer.from(comment)),
   ]);
   const padding = Buffer.from(
-    Array.from({ length: (BLOCK_BYTES - (inner.length % BLOCK_BYTES)) % BLOCK_BYTES }, (_, at) => at + 1),
+    Array.from(
+      { length: (BLOCK_BYTES - (privateSection.length % BLOCK_BYTES)) % BLOCK_BYTES },
+      (_, index) => index + 1,
+    ),
   );
   const body = Buffer.concat([
     Buffer.from("openssh-key-v1\0"),
-    field("none"),
-    field("none"),
-    field(""),
-    number(1),
-    field(publicBlob),
-    field(Buffer.concat([inner, padding])),
+    encodeString("none"),
+    encodeString("none"),
+    encodeString(""),
+    encodeUint32(1),
+    encodeString(publicBlob),
+    encodeString(Buffer.concat([privateSection, padding])),
   ]);
   const lines = body.toString("base64").match(new RegExp(`.{1,${LINE_LENGTH}}`, "g")) ?? [];
   return `-----BEGIN OPENSSH PRIVATE KEY-----\n${lines.join("\n")}\n-----END OPENSSH PRIVATE KEY-----\n`;
 }
 
 function publicBlobOf(publicBytes: Uint8Array): Buffer {
-  return Buffer.concat([field(TYPE), field(publicBytes)]);
+  return Buffer.concat([encodeString(KEY_TYPE), encodeString(publicBytes)]);
 }
 
 /** Encodes an SSH string: a four-byte length, then the bytes. */
-function field(value: string | Uint8Array): Buffer {
+function encodeString(value: string | Uint8Array): Buffer {
   const bytes = Buffer.from(value);
-  return Buffer.concat([number(bytes.length), bytes]);
+  return Buffer.concat([encodeUint32(bytes.length), bytes]);
 }
 
-function number(value: number): Buffer {
+function encodeUint32(value: number): Buffer {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(value);
   return bytes;

@@ -30,7 +30,7 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** Opening a socket stream on a responsive host takes one round trip. */
 const DIAL_TIMEOUT_MS = 5_000;
 
-type Link = { readonly address: string; readonly opening: Promise<Connection> };
+type BulkConnection = { readonly address: string; readonly opening: Promise<Connection> };
 
 export type NodeLinksInput = {
   /** PEM text of the cluster's private key. */
@@ -41,8 +41,8 @@ export type NodeLinksInput = {
 /** Opens and caches connections to nodes. It does not reconnect automatically: callers retry with their own backoff. */
 export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #input: NodeLinksInput;
-  readonly #bulk = new Map<string, Link>();
-  readonly #control = new Map<string, Connection>();
+  readonly #bulkConnections = new Map<string, BulkConnection>();
+  readonly #controlConnections = new Map<string, Connection>();
   #isClosed = false;
 
   constructor(input: NodeLinksInput) {
@@ -54,8 +54,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     const connection = await this.#open(target, CONTROL_KEEP_ALIVE, via);
     try {
       const duplex = await this.#dial(connection, CONTROL_SOCKET, target);
-      this.#control.set(target.id, connection);
-      void this.#forgetControl(target.id, connection);
+      this.#controlConnections.set(target.id, connection);
+      void this.#removeControlOnClose(target.id, connection);
       return openFrameStream(duplex, connection.closed, () => connection.close());
     } catch (error) {
       connection.close();
@@ -82,26 +82,26 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   /** Closes the connections to a removed node. */
   forget(id: string): void {
-    this.#control.get(id)?.close();
-    this.#drop(id);
+    this.#controlConnections.get(id)?.close();
+    this.#closeBulk(id);
   }
 
   /** Closes all connections and prevents new ones. */
   close(): void {
     this.#isClosed = true;
-    for (const connection of this.#control.values()) connection.close();
-    for (const id of this.#bulk.keys()) this.#drop(id);
+    for (const connection of this.#controlConnections.values()) connection.close();
+    for (const id of this.#bulkConnections.keys()) this.#closeBulk(id);
   }
 
-  async #forgetControl(id: string, connection: Connection): Promise<void> {
+  async #removeControlOnClose(id: string, connection: Connection): Promise<void> {
     await connection.closed;
-    if (this.#control.get(id) === connection) this.#control.delete(id);
+    if (this.#controlConnections.get(id) === connection) this.#controlConnections.delete(id);
   }
 
-  #drop(id: string): void {
-    const link = this.#bulk.get(id);
-    this.#bulk.delete(id);
-    link?.opening.then(
+  #closeBulk(id: string): void {
+    const entry = this.#bulkConnections.get(id);
+    this.#bulkConnections.delete(id);
+    entry?.opening.then(
       (connection) => connection.close(),
       () => undefined,
     );
@@ -109,16 +109,16 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   async #bulkConnection(target: NodeTarget): Promise<Connection> {
     const address = JSON.stringify([target.address, target.hostKey, target.jump]);
-    const known = this.#bulk.get(target.id);
-    if (known?.address === address) return await known.opening;
-    this.#drop(target.id);
+    const cached = this.#bulkConnections.get(target.id);
+    if (cached?.address === address) return await cached.opening;
+    this.#closeBulk(target.id);
     const opening = this.#openBulk(target);
-    const link: Link = { address, opening };
-    this.#bulk.set(target.id, link);
-    const forget = (): void => {
-      if (this.#bulk.get(target.id) === link) this.#bulk.delete(target.id);
+    const entry: BulkConnection = { address, opening };
+    this.#bulkConnections.set(target.id, entry);
+    const evict = (): void => {
+      if (this.#bulkConnections.get(target.id) === entry) this.#bulkConnections.delete(target.id);
     };
-    opening.then((connection) => connection.closed.then(forget), forget);
+    opening.then((connection) => connection.closed.then(evict), evict);
     return await opening;
   }
 
@@ -127,13 +127,13 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * would only time out.
    */
   async #openBulk(target: NodeTarget): Promise<Connection> {
-    const through = this.#control.get(target.id)?.through;
+    const through = this.#controlConnections.get(target.id)?.through;
     return await this.#connect(target, BULK_KEEP_ALIVE, through);
   }
 
   async #open(target: NodeTarget, keepAlive: KeepAlive, via: NodeTarget | undefined): Promise<Connection> {
     if (via === undefined) return await this.#connect(target, keepAlive, undefined);
-    const through = this.#control.get(via.id) ?? (await this.#bulkConnection(via));
+    const through = this.#controlConnections.get(via.id) ?? (await this.#bulkConnection(via));
     return await this.#connect(target, keepAlive, through);
   }
 
@@ -148,13 +148,13 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       credentials,
       hostKeyRule: { kind: "pinned", hostKey: hop.hostKey },
     }));
-    const last: Hop = {
+    const nodeHop: Hop = {
       target: { user: USER, ...target.address },
       credentials,
       hostKeyRule: { kind: "pinned", hostKey: target.hostKey },
     };
     const [first, ...rest] = hops;
-    return await connect(first === undefined ? [last] : [first, ...rest, last], {
+    return await connect(first === undefined ? [nodeHop] : [first, ...rest, nodeHop], {
       handshakeLimits: this.#input.handshakeLimits,
       keepAlive,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
@@ -169,7 +169,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
         dialling.then(
-          (late) => late.destroy(),
+          (lateStream) => lateStream.destroy(),
           () => undefined,
         );
         reject(

@@ -2,14 +2,14 @@
 
 import { assertNever } from "../core/model/invariant.ts";
 
-const PLAIN = /^[A-Za-z0-9_@%+=:,./-]+$/;
+const SAFE_WORD = /^[A-Za-z0-9_@%+=:,./-]+$/;
 
 /** How to get root access: logged in as root, sudo without a password, or sudo with a password on standard input. */
 export type RootAccess = "is-root" | "sudo" | "sudo-password";
 
 /** Quotes one word for a POSIX shell. Handles every character except NUL, which an argv cannot contain. */
 export function quoteWord(word: string): string {
-  return PLAIN.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`;
+  return SAFE_WORD.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`;
 }
 
 /** Returns a command line that a POSIX shell splits into exactly this argv. */

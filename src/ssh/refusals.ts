@@ -6,13 +6,13 @@ import { DavitError, type ErrorKind } from "../core/model/errors.ts";
  * `no-access`: the right host no longer accepts the key. `other-host`: the host at this address has a different host
  * key.
  */
-export type FinalRefusal = "no-access" | "other-host";
+export type PermanentLoginFailure = "no-access" | "other-host";
 
-const FINAL: Partial<Readonly<Record<ErrorKind, FinalRefusal>>> = {
+const FAILURE_BY_ERROR_KIND: Partial<Readonly<Record<ErrorKind, PermanentLoginFailure>>> = {
   ssh_keys_refused: "no-access",
   host_key_changed: "other-host",
 };
 
-export function finalRefusal(error: unknown): FinalRefusal | undefined {
-  return error instanceof DavitError && error.kind !== undefined ? FINAL[error.kind] : undefined;
+export function permanentLoginFailure(error: unknown): PermanentLoginFailure | undefined {
+  return error instanceof DavitError && error.kind !== undefined ? FAILURE_BY_ERROR_KIND[error.kind] : undefined;
 }

@@ -6,10 +6,10 @@
 import { SSH_KEY_VARIABLE } from "../core/model/volume-backup.ts";
 import { RUNTIME_DIR, STATE_DIR } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
-import { CHECKED, volumeScript } from "./volume-scripts.ts";
+import { CHECKED_FUNCTION, volumeScript } from "./volume-scripts.ts";
 
 /** The settings with which restic on a host accesses a repository. */
-export type ResticPlace = {
+export type ResticTarget = {
   /** The volume's ID. It names the working files that a run leaves on the host. */
   readonly volumeId: string;
   /** The value for restic's --repo option. */
@@ -27,7 +27,7 @@ export type ResticPlace = {
 };
 
 /** Returns the volume's working directory on the host, which is kept between runs. */
-function workOf(volumeId: string): string {
+function workDirOf(volumeId: string): string {
   return `${STATE_DIR}/backups/${volumeId}`;
 }
 
@@ -35,8 +35,8 @@ function workOf(volumeId: string): string {
  * Returns the path of a script's result file. Each call has its own number, because the next script can start as soon
  * as this one has ended.
  */
-export function resultFile(volumeId: string, call: number): string {
-  return `${workOf(volumeId)}/result-${call}`;
+export function resultFile(volumeId: string, callNumber: number): string {
+  return `${workDirOf(volumeId)}/result-${callNumber}`;
 }
 
 /**
@@ -44,7 +44,7 @@ export function resultFile(volumeId: string, call: number): string {
  * until the first has ended, so that the first cannot consume its data.
  */
 export function connectThroughScript(volumeId: string): string {
-  return `flock ${workOf(volumeId)}/connection sh -c 'cat <&3 & reader=$!; cat >&4; kill $reader'`;
+  return `flock ${workDirOf(volumeId)}/connection sh -c 'cat <&3 & reader=$!; cat >&4; kill $reader'`;
 }
 
 export type SftpServer = {
@@ -59,8 +59,8 @@ export type SftpServer = {
  */
 export function connectToServer(volumeId: string, { host, user = "root", port = 22 }: SftpServer): string {
   const options = ["IdentitiesOnly=yes", "BatchMode=yes", "StrictHostKeyChecking=accept-new", "ServerAliveInterval=30"];
-  const known = `UserKnownHostsFile=${STATE_DIR}/backups/known_hosts`;
-  const flags = [...options, known].map((option) => `-o ${option}`).join(" ");
+  const knownHostsOption = `UserKnownHostsFile=${STATE_DIR}/backups/known_hosts`;
+  const flags = [...options, knownHostsOption].map((option) => `-o ${option}`).join(" ");
   return `ssh -F none -i ${keyFile(volumeId)} ${flags} -p ${port} -l ${user} ${host} -s sftp`;
 }
 
@@ -73,7 +73,7 @@ function keyFile(volumeId: string): string {
  * The preamble of every restic script. `run` runs restic on the repository. `tell` prints restic's last error lines and
  * exits with a failure.
  */
-const RESTIC = `while IFS= read -r line && [ -n "$line" ]; do export "\${line%%=*}=$(printf %s "\${line#*=}" | base64 -d)"; done
+const RESTIC_PREAMBLE = `while IFS= read -r line && [ -n "$line" ]; do export "\${line%%=*}=$(printf %s "\${line#*=}" | base64 -d)"; done
 exec 3<&0 4>&1 </dev/null >&2
 work=$1 key=$2 repository=$3 connect=$4 lock_name=$5 label=$6 result=$7
 shift 7
@@ -110,10 +110,10 @@ tell() {
   exit 1
 }`;
 
-function resticScript(place: ResticPlace, text: string, ...words: readonly string[]): readonly string[] {
-  const { volumeId, repository, connect, lockName, label, result } = place;
-  const first = [workOf(volumeId), keyFile(volumeId), repository, connect, lockName, label, result];
-  return volumeScript(`${RESTIC}\n${text}`, ...first, ...words);
+function resticScript(target: ResticTarget, text: string, ...args: readonly string[]): readonly string[] {
+  const { volumeId, repository, connect, lockName, label, result } = target;
+  const commonArgs = [workDirOf(volumeId), keyFile(volumeId), repository, connect, lockName, label, result];
+  return volumeScript(`${RESTIC_PREAMBLE}\n${text}`, ...commonArgs, ...args);
 }
 
 /** Commands that run before and after the backup, in a container that mounts the volume. */
@@ -136,7 +136,7 @@ export type BackupOptions = ContainerCommands & {
  * Runs the `before` command and schedules the `after` command. A systemd unit runs `after` as soon as this script ends,
  * even if it is killed, so that a database is never left in backup mode.
  */
-const AROUND = `unit=davit-backup-\${work##*/}
+const BACKUP_HOOKS_SCRIPT = `unit=davit-backup-\${work##*/}
 systemctl stop "$unit" 2>/dev/null || true
 container=$(docker ps -q --filter "volume=$volume" \${service:+--filter "label=davit.service=$service"} | tail -n 1)
 if [ -n "$container" ] && [ -n "$after" ]; then
@@ -152,10 +152,10 @@ fi`;
  * Backs up a volume. The result file has one line with restic's exit code and the start time in seconds, one line with
  * restic's summary, and then its errors.
  */
-export function backupArgv(place: ResticPlace, options: BackupOptions): readonly string[] {
+export function backupArgv(target: ResticTarget, options: BackupOptions): readonly string[] {
   const { volume, newFormat, service = "", before = [], after = [] } = options;
   return resticScript(
-    place,
+    target,
     `volume=$1 format=$2 service=$3 before=$4 after=$5
 path=$(place "$volume")
 cd "\${path%/*}"
@@ -164,7 +164,7 @@ if [ -n "$format" ]; then
   version=$(restic init --help | grep -q -e --repository-version && echo "--repository-version=$format" || true)
   restic_here init $version >/dev/null 2>"$work/said" || grep -qE 'already (exists|initialized)' "$work/said" || tell
 fi
-${AROUND}
+${BACKUP_HOOKS_SCRIPT}
 code=0 started=$(date +%s.%N)
 run backup --json --host "$label" "\${path##*/}" >"$work/out" || code=$?
 # 3: there is a snapshot, but it lacks files
@@ -192,19 +192,19 @@ export function fileTimesArgv(volume: string): readonly string[] {
 }
 
 /** The tag of a snapshot from which unreadable files are missing. */
-export const INCOMPLETE = "davit-incomplete";
+export const INCOMPLETE_TAG = "davit-incomplete";
 
-export function markIncompleteArgv(place: ResticPlace, snapshot: string): readonly string[] {
-  return resticScript(place, `run tag --add ${INCOMPLETE} "$1" >/dev/null || tell\n: >"$result"`, snapshot);
+export function markIncompleteArgv(target: ResticTarget, snapshot: string): readonly string[] {
+  return resticScript(target, `run tag --add ${INCOMPLETE_TAG} "$1" >/dev/null || tell\n: >"$result"`, snapshot);
 }
 
 /**
  * Removes old snapshots. `keep` holds the options for `restic forget`. Incomplete snapshots are grouped separately, so
  * that they never displace a complete one.
  */
-export function forgetBackupsArgv(place: ResticPlace, keep: readonly string[]): readonly string[] {
+export function forgetBackupsArgv(target: ResticTarget, keep: readonly string[]): readonly string[] {
   return resticScript(
-    place,
+    target,
     `# freeing space takes long: once a week is enough
 prune=--prune
 [ -z "$(find "$work/pruned" -mtime -7 2>/dev/null)" ] || prune=
@@ -216,12 +216,15 @@ run forget --host "$label" --group-by host,tags $prune "$@" >/dev/null || tell
 }
 
 /** Lists the backups of a volume as JSON. */
-export function snapshotsArgv(place: ResticPlace): readonly string[] {
-  return resticScript(place, `run snapshots --json --host "$label" >"$result.new" || tell\nmv "$result.new" "$result"`);
+export function snapshotsArgv(target: ResticTarget): readonly string[] {
+  return resticScript(
+    target,
+    `run snapshots --json --host "$label" >"$result.new" || tell\nmv "$result.new" "$result"`,
+  );
 }
 
 /** Fails the script unless the disk has enough free space for the volume's current data. */
-const CHECK_ROOM = `room=$(df --output=avail -B1 "$path" | tail -n 1)
+const CHECK_FREE_SPACE_SCRIPT = `room=$(df --output=avail -B1 "$path" | tail -n 1)
 if [ "$needed" -ge "$room" ]; then echo "the disk has room for $((room / 1048576)) MiB, and the data needs $((needed / 1048576)) MiB" >&2; exit 1; fi`;
 
 export type RestoreOptions = {
@@ -234,24 +237,24 @@ export type RestoreOptions = {
   readonly bytes: number;
 };
 
-const unpack = (options: string): string => `into=$1 cluster=$2 snapshot=$3 needed=$4
+const restoreScript = (options: string): string => `into=$1 cluster=$2 snapshot=$3 needed=$4
 trap 'rm -f "$key" "$work/running"; is_kept || docker volume rm "$into" >/dev/null 2>&1' EXIT
 docker volume rm "$into" >/dev/null 2>&1 || true
 path=$(open "$into" "$cluster")
-${CHECK_ROOM}
+${CHECK_FREE_SPACE_SCRIPT}
 run restore "$snapshot" ${options} --host "$label" --target "\${path%/*}" >/dev/null || tell`;
 
 /**
  * Restores a snapshot into a separate volume. An incomplete restore is deleted, because it may have filled the disk.
  */
 export function restoreArgv(
-  place: ResticPlace,
+  target: ResticTarget,
   { into, clusterId, snapshot, bytes }: RestoreOptions,
 ): readonly string[] {
   return resticScript(
-    place,
+    target,
     `is_kept() { [ -e "$result" ]; }
-${unpack("")}
+${restoreScript("")}
 sync -f "$path"
 : >"$result"`,
     into,
@@ -265,10 +268,10 @@ sync -f "$path"
  * Defines `sums`, which prints "CHECKSUM  ./PATH", and `sizes`, which prints "TYPE SIZE ./PATH". Both accept `find`
  * tests as arguments.
  */
-const RECORDS = `sums() { find . -ignore_readdir_race -type f "$@" -print0 | xargs -0 -r b2sum -z -l 128; }
+const FILE_LIST_FUNCTIONS = `sums() { find . -ignore_readdir_race -type f "$@" -print0 | xargs -0 -r b2sum -z -l 128; }
 sizes() { find . -ignore_readdir_race -mindepth 1 ! -type s "$@" \\( -type d -printf 'd - %p\\0' -o -printf '%y %s %p\\0' \\); }`;
 
-export type TrialOptions = RestoreOptions & {
+export type VerifyBackupOptions = RestoreOptions & {
   readonly volume: string;
   /** Files that changed after this time are not compared. */
   readonly unchangedSinceMs: number;
@@ -278,13 +281,13 @@ export type TrialOptions = RestoreOptions & {
  * Restores a snapshot temporarily, lists its files and those of the volume, and deletes the restored data. The result
  * file has a record "FILES BYTES", followed by the lists from which the coordinator computes the differences.
  */
-export function verifyBackupArgv(place: ResticPlace, options: TrialOptions): readonly string[] {
+export function verifyBackupArgv(target: ResticTarget, options: VerifyBackupOptions): readonly string[] {
   const { into, clusterId, snapshot, bytes, volume, unchangedSinceMs } = options;
   return resticScript(
-    place,
+    target,
     `is_kept() { false; }
-${unpack("--verify")}
-${CHECKED}${RECORDS}
+${restoreScript("--verify")}
+${CHECKED_FUNCTION}${FILE_LIST_FUNCTIONS}
 cd "$path"
 { sums; sizes; } | sort -z >"$work/restored"
 volume=$(place "$5") last=no
@@ -309,8 +312,8 @@ rm "$work"/{restored,sums,sizes,unchanged}`,
 
 /** Runs an SFTP server on standard input and output, for a repository on this host. */
 export function sftpServerArgv(): readonly string[] {
-  const places = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
-  const text = `for folder in ${places.join(" ")}; do if [ -x "$folder/sftp-server" ]; then exec "$folder/sftp-server" -u 077; fi; done
+  const folders = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
+  const text = `for folder in ${folders.join(" ")}; do if [ -x "$folder/sftp-server" ]; then exec "$folder/sftp-server" -u 077; fi; done
 echo "the program sftp-server is missing: install openssh-sftp-server" >&2
 exit 1`;
   return volumeScript(text);

@@ -5,35 +5,35 @@ import { lastLine, SshHostShell } from "./host-shell.ts";
 import type { Connection } from "./connection.ts";
 import type { RootAccess } from "./quote.ts";
 
-export type RootAccessFound =
+export type RootAccessResult =
   | { readonly access: RootAccess }
   | { readonly access?: undefined; readonly problem: DavitError };
 
 /** The first match wins. These are the English messages of sudo and of sudo-rs (Ubuntu 25.10 and later). */
-const ANSWERS = [
+const SUDO_ERROR_PATTERNS = [
   { text: /not in the sudoers|not allowed|may not run|can't do that/i, answer: "refused" },
   { text: /incorrect|try again|no password/i, answer: "wrong-password" },
   { text: /password is required|authentication is required/i, answer: "password-needed" },
 ] as const;
 
 /** Classifies sudo's error output. An unrecognised message counts as `refused`. */
-export function sudoAnswer(said: string): (typeof ANSWERS)[number]["answer"] {
-  return ANSWERS.find(({ text }) => text.test(said))?.answer ?? "refused";
+export function classifySudoError(stderr: string): (typeof SUDO_ERROR_PATTERNS)[number]["answer"] {
+  return SUDO_ERROR_PATTERNS.find(({ text }) => text.test(stderr))?.answer ?? "refused";
 }
 
 /** Tries in this order: the user is root, sudo without a password, sudo with the given password. */
 export async function findRootAccess(
   connection: Connection,
   sudoPassword: string | undefined,
-): Promise<RootAccessFound> {
-  const plain = new SshHostShell(connection, { rootAccess: "is-root" });
+): Promise<RootAccessResult> {
+  const userShell = new SshHostShell(connection, { rootAccess: "is-root" });
   const probe =
     "[ $(id -u) = 0 ] && echo is-root && exit; command -v sudo >/dev/null || { echo none; exit; }; LC_ALL=C sudo -k -n true && echo sudo || echo refused";
-  const first = await plain.exec(["sh", "-c", probe]);
-  const answer = first.stdout.trim();
-  if (answer === "is-root" || answer === "sudo") return { access: answer };
+  const probeResult = await userShell.exec(["sh", "-c", probe]);
+  const probeOutput = probeResult.stdout.trim();
+  if (probeOutput === "is-root" || probeOutput === "sudo") return { access: probeOutput };
   const user = connection.target.user;
-  if (answer === "none") {
+  if (probeOutput === "none") {
     return {
       problem: new DavitError("preflight_failed", `sudo is not installed, and ${user} is not root`, {
         wayOut: "join as root, or install sudo and allow this user to use it",
@@ -41,11 +41,11 @@ export async function findRootAccess(
     };
   }
   if (sudoPassword === undefined) {
-    const needsPassword = sudoAnswer(first.stderr) === "password-needed";
+    const needsPassword = classifySudoError(probeResult.stderr) === "password-needed";
     return {
       problem: new DavitError(
         "preflight_failed",
-        needsPassword ? `sudo asks ${user} for a password` : `sudo refuses ${user}: ${lastLine(first.stderr)}`,
+        needsPassword ? `sudo asks ${user} for a password` : `sudo refuses ${user}: ${lastLine(probeResult.stderr)}`,
         {
           kind: needsPassword ? "sudo_password_needed" : undefined,
           wayOut: needsPassword
@@ -56,16 +56,18 @@ export async function findRootAccess(
     };
   }
   const shell = new SshHostShell(connection, { rootAccess: "sudo-password", sudoPassword });
-  const second = await shell.exec(["true"], { root: true, timeoutMs: 20_000 });
-  if (second.exitCode === 0) return { access: "sudo-password" };
-  const wrong = sudoAnswer(second.stderr) !== "refused";
+  const sudoResult = await shell.exec(["true"], { root: true, timeoutMs: 20_000 });
+  if (sudoResult.exitCode === 0) return { access: "sudo-password" };
+  const isWrongPassword = classifySudoError(sudoResult.stderr) !== "refused";
   return {
     problem: new DavitError(
       "preflight_failed",
-      wrong ? `sudo did not accept ${user}'s password` : `sudo refuses ${user}: ${lastLine(second.stderr)}`,
+      isWrongPassword
+        ? `sudo did not accept ${user}'s password`
+        : `sudo refuses ${user}: ${lastLine(sudoResult.stderr)}`,
       {
-        kind: wrong ? "sudo_password_wrong" : undefined,
-        wayOut: wrong
+        kind: isWrongPassword ? "sudo_password_wrong" : undefined,
+        wayOut: isWrongPassword
           ? "use the right password with --sudo-password-stdin"
           : "allow this user to use sudo, or join as root",
       },

@@ -24,7 +24,7 @@ export type HostKeyRule =
   | { readonly kind: "known"; readonly knownHosts: readonly string[]; readonly acceptNew: boolean };
 
 /** Formats a target as "user@host:port". Port 22 is omitted. */
-export function showTarget(target: SshTarget): string {
+export function formatTarget(target: SshTarget): string {
   const host = target.host.includes(":") ? `[${target.host}]` : target.host;
   return `${target.user}@${host}${target.port === 22 ? "" : `:${target.port}`}`;
 }

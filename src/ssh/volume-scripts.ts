@@ -5,7 +5,7 @@
 import type { VolumeId } from "../core/model/ids.ts";
 
 /** Returns the name of the incoming volume: the Docker volume that collects a volume's new data. */
-export function incomingName(id: VolumeId): string {
+export function incomingVolumeName(id: VolumeId): string {
   return `davit-incoming-${id}`;
 }
 
@@ -14,7 +14,7 @@ export function incomingName(id: VolumeId): string {
  * creates it if needed. `extras` makes tar copy the extended attributes that programs set, but not those of the host's
  * security policies.
  */
-const COMMON = `set -euo pipefail
+const SCRIPT_PREAMBLE = `set -euo pipefail
 export LC_ALL=C
 place() { docker volume inspect --format '{{.Mountpoint}}' "$1"; }
 open() { place "$1" 2>/dev/null | grep . || { docker volume create --label "davit.cluster=$2" "$1" >/dev/null && place "$1"; }; }
@@ -22,17 +22,17 @@ extras="--numeric-owner --acls --xattrs --xattrs-include=user.* --xattrs-include
 set -f`;
 
 /** Returns the argv that runs a bash script after the preamble, with `args` as $1, $2 and so on. */
-export function volumeScript(text: string, ...words: readonly string[]): readonly string[] {
+export function volumeScript(text: string, ...args: readonly string[]): readonly string[] {
   // Standard input is a socket. Without --norc, bash would take that for a remote login and run the user's .bashrc.
-  return ["bash", "--norc", "-c", `${COMMON}\n${text}`, "davit-volume", ...words];
+  return ["bash", "--norc", "-c", `${SCRIPT_PREAMBLE}\n${text}`, "davit-volume", ...args];
 }
 
 /** Matches the end of the harmless message that a file system does not support extended attributes. */
-const UNSUPPORTED = "xattr(at)?: Operation not supported";
+const XATTR_UNSUPPORTED_PATTERN = "xattr(at)?: Operation not supported";
 /**
  * Matches the ends of the messages that tar, find and b2sum print if a file is deleted or changed while they read it.
  */
-const CHANGED = [
+const FILE_CHANGED_PATTERN = [
   "No such file or directory",
   "Not a directory",
   "Is a directory",
@@ -49,10 +49,10 @@ const CHANGED = [
  * an error. The messages decide, because exit codes do not distinguish a read error from a deleted file. With
  * `last=yes`, a deleted or changed file is an error too. Errors are written to LOG immediately.
  */
-export const CHECKED = `checked() {
-  local log=$1 allowed='${UNSUPPORTED}' faults code=0
+export const CHECKED_FUNCTION = `checked() {
+  local log=$1 allowed='${XATTR_UNSUPPORTED_PATTERN}' faults code=0
   shift
-  [ "$last" = yes ] || allowed="$allowed|${CHANGED}"
+  [ "$last" = yes ] || allowed="$allowed|${FILE_CHANGED_PATTERN}"
   { faults=$("$@" 2>&1 >&6 | sed -E -e "/($allowed)\\$/d" -e "w $log") || code=$?; } 6>&1
   if [ -n "$faults" ]; then printf '%s\\n' "$faults" | sed -n 's/: Warning: /: /; 1,3p' >&2; exit 1; fi
   # higher codes mean that it was killed
@@ -64,7 +64,7 @@ export const CHECKED = `checked() {
  * Defines `pack`, which runs `tar -c` with /etc/passwd and /etc/group hidden. Otherwise tar writes user names into ACLs
  * despite --numeric-owner, and other hosts map these names to other IDs.
  */
-const PACK = `${CHECKED}pack() {
+const PACK_FUNCTION = `${CHECKED_FUNCTION}pack() {
   set -- tar -c $extras --ignore-failed-read --warning=no-file-ignored "$@"
   unshare --mount true 2>/dev/null || { "$@"; return; }
   unshare --mount sh -c 'for file in /etc/passwd /etc/group; do mount -n --bind /dev/null $file 2>/dev/null; done; exec "$@"' sh "$@"
@@ -77,7 +77,7 @@ const PACK = `${CHECKED}pack() {
  */
 export function exportArgv(volume: string): readonly string[] {
   return volumeScript(
-    `${PACK}
+    `${PACK_FUNCTION}
 path=$(place "$1") last=no
 checked /dev/null pack --pax-option=delete=atime,delete=ctime,delete=mtime -C "$path" .`,
     volume,
@@ -108,7 +108,7 @@ sync -f "$path"
  * mtime is cut to whole seconds, because not every file system stores fractions, and is omitted for directories.
  * Sockets are skipped, because they belong to running programs.
  */
-export const LIST = `list() {
+export const LIST_FUNCTION = `list() {
   find . -ignore_readdir_race ! -type s \\( -type d -printf '%y %m %U %G - - - %p\\0' -o -printf '%y %m %U %G %n %s %T@ %p\\0' \\) |
     sed -z 's/^\\([^ ]* [^ ]* [^ ]* [^ ]* [^ ]* [^ ]* -\\{0,1\\}[0-9]*\\)\\.[0-9]* /\\1 /' | sort -z
 }
@@ -117,7 +117,7 @@ export const LIST = `list() {
 /** Lists the files that the incoming volume has received so far. */
 export function listArgv(incoming: string, clusterId: string): readonly string[] {
   return volumeScript(
-    `${LIST}
+    `${LIST_FUNCTION}
 path=$(open "$1" "$2")
 cd "$path"
 list`,
@@ -126,7 +126,7 @@ list`,
   );
 }
 
-export type Pass = {
+export type TransferPass = {
   readonly volume: string;
   /** A working directory on the host for file lists. It is kept between passes. */
   readonly work: string;
@@ -134,7 +134,7 @@ export type Pass = {
   readonly isLast: boolean;
 };
 
-function passWords({ volume, work, isLast }: Pass): readonly string[] {
+function passArgs({ volume, work, isLast }: TransferPass): readonly string[] {
   return [volume, work, isLast ? "yes" : "no"];
 }
 
@@ -142,7 +142,7 @@ function passWords({ volume, work, isLast }: Pass): readonly string[] {
  * Compares the target's file list (`there`) with the source's (`here`). Records the files to send, and prints the names
  * to delete on the target.
  */
-export const DIFFER = `${CHECKED}
+export const COMPARE_LISTS_SCRIPT = `${CHECKED_FUNCTION}
 # after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again
 if [ -s "$work/faults" ]; then cp "$work/send" "$work/suspect"; rm "$work/faults"; fi
 touch "$work/suspect"
@@ -162,9 +162,9 @@ comm -z -23 "$work/there.names" "$work/here.names" | cut -z -d' ' -f2-`;
  * Reads the target's file list, records the files to send, and prints the names to delete on the target. It selects the
  * files that differ and all that changed since the last pass began, because a changed file can keep its size and mtime.
  */
-export function compareArgv(pass: Pass): readonly string[] {
+export function compareArgv(pass: TransferPass): readonly string[] {
   return volumeScript(
-    `${LIST}
+    `${LIST_FUNCTION}
 volume=$1 work=$2 last=$3
 if [ "$last" = yes ]; then
   users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
@@ -177,8 +177,8 @@ cat >"$work/there"
 [ -e "$work/since" ] || { cut -z -d' ' -f8- "$work/there" | sort -z >"$work/suspect"; touch "$work/since"; }
 touch "$work/next"
 cd "$path"
-${DIFFER}`,
-    ...passWords(pass),
+${COMPARE_LISTS_SCRIPT}`,
+    ...passArgs(pass),
   );
 }
 
@@ -188,14 +188,14 @@ export function removeArgv(incoming: string, clusterId: string): readonly string
 }
 
 /** Writes the files that the last comparison selected to standard output, as a tar archive. */
-export function sendArgv(pass: Pass): readonly string[] {
+export function sendArgv(pass: TransferPass): readonly string[] {
   return volumeScript(
-    `${PACK}
+    `${PACK_FUNCTION}
 volume=$1 work=$2 last=$3
 path=$(place "$volume")
 checked "$work/faults" pack --sparse --format=posix --pax-option=delete=atime,delete=ctime \\
   -C "$path" --no-recursion --null --verbatim-files-from -T "$work/send"`,
-    ...passWords(pass),
+    ...passArgs(pass),
   );
 }
 
@@ -205,36 +205,36 @@ export function unpackArgv(incoming: string): readonly string[] {
 }
 
 /** Records that a pass is complete. The next pass sends the files that changed since this one began. */
-export function arrivedArgv(work: string): readonly string[] {
+export function completePassArgv(work: string): readonly string[] {
   return volumeScript('rm -f "$1/suspect"; mv "$1/next" "$1/since"', work);
 }
 
 /** Fails unless the source's and the target's file lists are identical. */
-export const SAME = `if ! cmp -s "$work/there" "$work/here"; then
+export const ASSERT_SAME_LISTS_SCRIPT = `if ! cmp -s "$work/there" "$work/here"; then
   echo "the copy differs from the volume:" $(comm -z -3 "$work/there" "$work/here" | tr '\\0\\n' '\\n?' | cut -d' ' -f8- | sort -u | head -3) >&2
   exit 1
 fi`;
 
 /** Reads the target's file list, and fails unless it matches the source volume. */
-export function verifyArgv({ volume, work }: Omit<Pass, "isLast">): readonly string[] {
+export function verifyArgv({ volume, work }: Omit<TransferPass, "isLast">): readonly string[] {
   return volumeScript(
-    `${LIST}
+    `${LIST_FUNCTION}
 path=$(place "$1") work=$2
 cat >"$work/there"
 cd "$path"
 list >"$work/here"
-${SAME}`,
+${ASSERT_SAME_LISTS_SCRIPT}`,
     volume,
     work,
   );
 }
 
 /** Deletes a move's working directory with its file lists. */
-export function forgetArgv(work: string): readonly string[] {
+export function removeWorkDirArgv(work: string): readonly string[] {
   return volumeScript('rm -rf "$1"', work);
 }
 
-export type Placing = {
+export type SwapOptions = {
   readonly incoming: string;
   readonly volume: string;
   /** Lets a retry detect that an earlier run has already completed. */
@@ -253,16 +253,16 @@ export type Placing = {
 };
 
 /** The name of a file next to a replica's data. It records the time of the last sync and the source node. */
-export const SINCE = "davit-since";
+export const SYNC_TIME_FILE = "davit-since";
 
 /** The name of a file next to a volume's data. It holds the ID of the transfer that delivered the data. */
-export const TRANSFER_MARK = "davit-transfer";
+export const TRANSFER_MARKER_FILE = "davit-transfer";
 
 /** The script's error message if the incoming data is missing. */
-export const DATA_GONE = "the new data is not there any more";
+export const INCOMING_DATA_MISSING_MESSAGE = "the new data is not there any more";
 
 /** Puts incoming data in the place of a volume. Until the last renaming the old data is there. Prints the path of `keepAs` if it exists. */
-export function placeArgv({
+export function swapInArgv({
   incoming,
   volume,
   transferId,
@@ -270,14 +270,14 @@ export function placeArgv({
   labels,
   isOptional = false,
   keepAs = "",
-}: Placing): readonly string[] {
+}: SwapOptions): readonly string[] {
   return volumeScript(
     `${isOptional ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4 keep=$5
 shift 5
 users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
 if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
 target=$(place "$volume" 2>/dev/null) || { docker volume create "$@" "$volume" >/dev/null; target=$(place "$volume"); }
-mark=\${target%/*}/${TRANSFER_MARK}
+mark=\${target%/*}/${TRANSFER_MARKER_FILE}
 aside=\${target%/*}/davit-old
 if source=$(place "$incoming" 2>/dev/null) && [ -d "$source" ]; then
   if [ -d "$target" ]; then
@@ -295,10 +295,10 @@ if source=$(place "$incoming" 2>/dev/null) && [ -d "$source" ]; then
   fi
   printf %s "$transfer" >"$mark"
   mv -T "$source" "$target"
-  if [ -e "\${source%/*}/${SINCE}" ]; then cp "\${source%/*}/${SINCE}" "\${target%/*}/${SINCE}"; fi
+  if [ -e "\${source%/*}/${SYNC_TIME_FILE}" ]; then cp "\${source%/*}/${SYNC_TIME_FILE}" "\${target%/*}/${SYNC_TIME_FILE}"; fi
   sync -f "$target"
 elif [ "$(cat "$mark" 2>/dev/null)" != "$transfer" ]; then
-  echo "${DATA_GONE}" >&2; exit 1
+  echo "${INCOMING_DATA_MISSING_MESSAGE}" >&2; exit 1
 fi
 rm -rf "$aside"
 docker volume rm "$incoming" >/dev/null 2>&1 || true

@@ -23,7 +23,7 @@ export type StoreCall =
 export type StoreRequest = StoreCall & { readonly id: number };
 
 /** The whole database as one file, and the revision of its last change. */
-export type DatabaseCopy = { readonly bytes: Uint8Array; readonly revision: number };
+export type DatabaseSnapshot = { readonly bytes: Uint8Array; readonly revision: number };
 
 export type StoreReply =
   | { readonly id: number; readonly ok: true; readonly value: unknown }

@@ -7,14 +7,14 @@ import type { EpochChain } from "../core/model/lease.ts";
 import type { RecordKind } from "../core/model/records.ts";
 import { emptyState } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
-import type { Committed, Loaded, Store } from "../ports/store.ts";
+import type { CommitResult, LoadedState, Store } from "../ports/store.ts";
 import type { AuditEntry } from "../core/model/records.ts";
-import type { DatabaseCopy, StoreCall, StoreReply } from "./messages.ts";
+import type { DatabaseSnapshot, StoreCall, StoreReply } from "./messages.ts";
 
 type LoadedRows = {
   readonly records: readonly (readonly [RecordKind, readonly { readonly id: string }[]])[];
   readonly revision: number;
-  readonly chain: Loaded["chain"];
+  readonly chain: LoadedState["chain"];
   readonly settings: readonly (readonly [string, string])[];
 };
 
@@ -27,7 +27,7 @@ export type OpenedStore = {
    * Returns a snapshot of the database that needs no write-ahead log. Writes are blocked meanwhile, for a few
    * milliseconds.
    */
-  readonly copy: () => Promise<DatabaseCopy>;
+  readonly snapshot: () => Promise<DatabaseSnapshot>;
   /**
    * Adds epochs (coordinator starts) that nodes have accepted but that are missing from this database. Returns the
    * newest epoch number.
@@ -59,8 +59,8 @@ export async function openStore(input: {
   try {
     const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, acceptsLoss });
     return {
-      store: storeOn(worker, input.clock),
-      copy: () => worker.call({ call: "copy" }),
+      store: createStore(worker, input.clock),
+      snapshot: () => worker.call({ call: "copy" }),
       adoptEpochs: (epochs) => worker.call({ call: "adoptEpochs", epochs, atMs: input.clock.nowMs() }),
       pragmas,
     };
@@ -74,8 +74,8 @@ export async function openStore(input: {
  * Downgrades the database of a stopped coordinator to an earlier schema version, for an older davit. Rejects like
  * `openStore`.
  */
-export async function takeStoreBack(dataDir: string, toVersion: number): Promise<void> {
-  await callOnce({ call: "takeBack", dataDir, toVersion });
+export async function downgradeStore(dataDir: string, toVersion: number): Promise<void> {
+  await callInTemporaryWorker({ call: "takeBack", dataDir, toVersion });
 }
 
 /**
@@ -83,11 +83,11 @@ export async function takeStoreBack(dataDir: string, toVersion: number): Promise
  * folder `keepIn`. Returns whether any old files were kept. After an interruption, call it again.
  */
 export async function replaceStoreData(dataDir: string, from: string, keepIn: string): Promise<boolean> {
-  return await callOnce<boolean>({ call: "replaceData", dataDir, from, keepIn });
+  return await callInTemporaryWorker<boolean>({ call: "replaceData", dataDir, from, keepIn });
 }
 
 /** Runs one call in a temporary worker. Used for operations on a database that no coordinator has open. */
-async function callOnce<Value>(call: StoreCall): Promise<Value> {
+async function callInTemporaryWorker<Value>(call: StoreCall): Promise<Value> {
   const worker = new StoreWorker();
   try {
     return await worker.call<Value>(call);
@@ -96,11 +96,11 @@ async function callOnce<Value>(call: StoreCall): Promise<Value> {
   }
 }
 
-function storeOn(worker: StoreWorker, clock: Pick<Clock, "nowMs">): Store {
+function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): Store {
   return {
     load: async () => toLoaded(await worker.call<LoadedRows>({ call: "load" })),
     beginEpoch: (next) => worker.call({ call: "beginEpoch", next, atMs: clock.nowMs() }),
-    commit: (commit) => worker.call<Committed>({ call: "commit", commit }),
+    commit: (commit) => worker.call<CommitResult>({ call: "commit", commit }),
     putSetting: (epoch, name, value) => worker.call({ call: "putSetting", epoch, name, value }),
     events: (sinceSeq, limit) => worker.call({ call: "events", sinceSeq, limit }),
     audit: (sinceSeq, limit) => worker.call<readonly AuditEntry[]>({ call: "audit", sinceSeq, limit }),
@@ -115,7 +115,7 @@ function storeOn(worker: StoreWorker, clock: Pick<Clock, "nowMs">): Store {
   };
 }
 
-function toLoaded(rows: LoadedRows): Loaded {
+function toLoaded(rows: LoadedRows): LoadedState {
   const state = emptyState();
   for (const [kind, records] of rows.records)
     for (const record of records) (state[kind] as Map<string, unknown>).set(record.id, record);
@@ -131,15 +131,15 @@ function workerUrl(): URL {
   return new URL(isCompiled ? "./workers/store/main.js" : "../../workers/store/main.ts", import.meta.url);
 }
 
-type Pending = { readonly resolve: (value: never) => void; readonly reject: (error: unknown) => void };
+type PendingCall = { readonly resolve: (value: never) => void; readonly reject: (error: unknown) => void };
 
 class StoreWorker {
   readonly #worker = new Worker(workerUrl());
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new Map<number, PendingCall>();
   #nextId = 1;
 
   constructor() {
-    this.#worker.onmessage = (event: MessageEvent<StoreReply>) => this.#settle(event.data);
+    this.#worker.onmessage = (event: MessageEvent<StoreReply>) => this.#handleReply(event.data);
     this.#worker.onerror = (event) => this.#failAll(event.message);
     this.#worker.addEventListener("close", () => this.#failAll("its worker ended"));
   }
@@ -156,7 +156,7 @@ class StoreWorker {
     this.#worker.terminate();
   }
 
-  #settle(reply: StoreReply): void {
+  #handleReply(reply: StoreReply): void {
     const pending = this.#pending.get(reply.id);
     this.#pending.delete(reply.id);
     if (pending === undefined) return;
@@ -169,12 +169,12 @@ class StoreWorker {
   }
 
   /** Rejects all pending calls. Their changes may or may not have reached the disk. */
-  #failAll(why: string): void {
+  #failAll(reason: string): void {
     for (const pending of this.#pending.values()) {
       pending.reject(
         new DavitError(
           "storage_failed",
-          `the database is not available: ${why}. It is unknown whether the last change was saved`,
+          `the database is not available: ${reason}. It is unknown whether the last change was saved`,
           {
             wayOut: "start the coordinator again: it reads the state from the disk",
           },

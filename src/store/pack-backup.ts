@@ -8,10 +8,10 @@ const COMPRESSION_LEVEL = 1;
 
 /** Builds the archive. `files` is keyed by file name in the data directory. */
 export async function packBackup(
-  about: Omit<BackupManifest, "format" | "files">,
+  metadata: Omit<BackupManifest, "format" | "files">,
   files: Readonly<Record<string, Uint8Array>>,
 ): Promise<PackedBackup> {
-  const described = await Promise.all(
+  const fileEntries = await Promise.all(
     Object.entries(files).map(async ([name, bytes]) => {
       const sha256 = Buffer.from(await crypto.subtle.digest("SHA-256", bytes as Uint8Array<ArrayBuffer>)).toString(
         "hex",
@@ -19,7 +19,7 @@ export async function packBackup(
       return [name, { sizeBytes: bytes.length, sha256 }] as const;
     }),
   );
-  const manifest: BackupManifest = { format: BACKUP_FORMAT, ...about, files: Object.fromEntries(described) };
+  const manifest: BackupManifest = { format: BACKUP_FORMAT, ...metadata, files: Object.fromEntries(fileEntries) };
   const archive = new Bun.Archive(
     {
       [MANIFEST_NAME]: `${JSON.stringify(manifest, undefined, 2)}\n`,

@@ -25,20 +25,20 @@ export function createLog(name: string): Log {
 
 function wrap(logger: Logger): Log {
   return {
-    debug: (message, fields) => logger.debug(escape(message), plain(fields)),
-    info: (message, fields) => logger.info(escape(message), plain(fields)),
-    warn: (message, fields) => logger.warn(escape(message), plain(fields)),
-    error: (message, fields) => logger.error(escape(message), plain(fields)),
-    with: (fields) => wrap(logger.with(plain(fields))),
+    debug: (message, fields) => logger.debug(escapeBraces(message), toProperties(fields)),
+    info: (message, fields) => logger.info(escapeBraces(message), toProperties(fields)),
+    warn: (message, fields) => logger.warn(escapeBraces(message), toProperties(fields)),
+    error: (message, fields) => logger.error(escapeBraces(message), toProperties(fields)),
+    with: (fields) => wrap(logger.with(toProperties(fields))),
   };
 }
 
 /** Escapes braces, because LogTape treats {name} in a message as a placeholder and davit's messages are plain text. */
-function escape(message: string): string {
+function escapeBraces(message: string): string {
   return message.replaceAll("{", "{{").replaceAll("}", "}}");
 }
 
-function plain(fields: LogFields | undefined): Record<string, unknown> {
+function toProperties(fields: LogFields | undefined): Record<string, unknown> {
   return { ...fields };
 }
 
@@ -46,7 +46,7 @@ function plain(fields: LogFields | undefined): Record<string, unknown> {
  * Escapes a control character, so that an entry stays on one line and terminals do not interpret escape sequences from
  * untrusted input.
  */
-function escaped(character: string): string {
+function escapeControlCharacter(character: string): string {
   return character === "\n" ? "\\n" : `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`;
 }
 
@@ -58,12 +58,12 @@ function renderLine(record: LogRecord): string {
         `${name}=${typeof value === "string" && /[\s"]/.test(value) ? JSON.stringify(value) : String(value)}`,
     );
   const time = new Date(record.timestamp).toISOString();
-  const words = [
+  const parts = [
     time,
     record.level,
     record.category.slice(1).join("."),
     record.message.map(String).join(""),
     ...fields,
   ];
-  return `${words.join(" ").replaceAll(/\p{Cc}/gu, escaped)}\n`;
+  return `${parts.join(" ").replaceAll(/\p{Cc}/gu, escapeControlCharacter)}\n`;
 }

@@ -4,14 +4,14 @@
 import type { AgentFrame } from "../../src/core/protocol/frames.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
-import type { NodeWork, TaskWork, Work, WorkSection } from "../../src/core/model/work.ts";
-import type { ConnectionCounter, NetworkPart } from "../../src/ports/node-network.ts";
+import type { NodeAssignment, TaskAssignment, Assignments, AssignmentSection } from "../../src/core/model/work.ts";
+import type { ConnectionCounter, NetworkController } from "../../src/ports/node-network.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { AgentCore } from "../../workers/agent/agent-core.ts";
 import { bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
 import type { ProbeResult } from "../../workers/agent/tasks/prober.ts";
-import type { PeerPorts } from "../../workers/agent/peers/peers.ts";
+import type { PeerDeps } from "../../workers/agent/peers/peers.ts";
 import { createSealer } from "../../workers/agent/held/secret-key.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
@@ -24,7 +24,7 @@ export const CLUSTER_ID = "c".repeat(25);
 export const NODE_ID = asId<"node">("n".repeat(25));
 export const IMAGE = "registry.lab/web:v1";
 
-export const NODE: NodeWork = {
+export const NODE: NodeAssignment = {
   kind: "node",
   nodeId: NODE_ID,
   nodeName: "n1",
@@ -49,7 +49,7 @@ export function taskId(number: number): TaskId {
 }
 
 /** Builds the assignment of one task. By default it runs IMAGE, has no health check and restarts after one second. */
-export function workOf(number: number, changes: Partial<TaskWork> = {}): TaskWork {
+export function taskAssignmentOf(number: number, changes: Partial<TaskAssignment> = {}): TaskAssignment {
   const { container, resources, health, restart, settleMs } = template({ image: IMAGE });
   return {
     kind: "task",
@@ -74,7 +74,7 @@ export function workOf(number: number, changes: Partial<TaskWork> = {}): TaskWor
 }
 
 /** Splits assignments into sections as the coordinator does. The serialised content serves as the hash. */
-export function sectionsOf(contents: readonly WorkSection[]): Work["sections"] {
+export function sectionsOf(contents: readonly AssignmentSection[]): Assignments["sections"] {
   return Object.fromEntries(
     contents.map((content) => [
       content.kind === "task" ? `task/${content.taskId}` : content.kind,
@@ -109,9 +109,9 @@ export class AgentWorld {
   bootId = "boot-1";
   engineVersion = "20.10.24";
   /** The agent's network controllers. */
-  parts: readonly NetworkPart[] = [];
+  parts: readonly NetworkController[] = [];
   /** The ports for talking to peers. Without them the agent contacts no peer. */
-  peers: PeerPorts | undefined;
+  peers: PeerDeps | undefined;
   /** Counts open connections. Without it the agent does not drain tasks. */
   connections: ConnectionCounter | undefined;
   #generation = 1;
@@ -153,12 +153,12 @@ export class AgentWorld {
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, answer: "" } },
         liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
         portOwners: () => (port) => this.portOwners.get(port),
-        wiring: {
+        containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, this.engineVersion, 1_420),
           resolvConf: (task) => this.resolvConfs.get(task.taskId),
         },
         nodeFacts: async () => ({ ...FACTS, bootId: this.bootId }),
-        parts: this.parts,
+        networkControllers: this.parts,
         ...(this.peers === undefined ? {} : { peers: this.peers }),
         ...(this.connections === undefined ? {} : { connections: this.connections }),
       },
@@ -186,21 +186,21 @@ export class AgentWorld {
   /** Reboots the host: all containers exit, then the agent starts again. */
   async reboot(exitCode = 255): Promise<void> {
     await this.stop();
-    for (const container of this.engine.running) this.engine.exitUnseen(container.id, exitCode);
+    for (const container of this.engine.running) this.engine.exitWithoutEvent(container.id, exitCode);
     this.disk.reboot();
     this.bootId = `${this.bootId}+`;
     await this.start();
   }
 
   /** Sends the agent these assignments and lets it act on them. */
-  async give(...contents: readonly WorkSection[]): Promise<void> {
-    const receipt = await this.core.held.receive({
+  async assign(...contents: readonly AssignmentSection[]): Promise<void> {
+    const receipt = await this.core.assignments.receive({
       epoch: 1,
       generation: this.#generation++,
       put: sectionsOf([NODE, ...contents]),
       drop: [],
     });
-    this.core.workReceived(receipt.kind === "kept" ? receipt.changed : []);
+    this.core.onAssignmentsReceived(receipt.kind === "kept" ? receipt.changed : []);
     await this.clock.advance(5);
   }
 
@@ -209,7 +209,7 @@ export class AgentWorld {
   }
 
   /** The number of `createContainer` calls so far. */
-  get made(): number {
+  get createCalls(): number {
     return this.engine.calls.filter((call) => call.startsWith("createContainer")).length;
   }
 }

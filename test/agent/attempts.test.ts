@@ -2,12 +2,12 @@
 // Covers retries, attempt limits and the adoption of running containers.
 
 import { describe, expect, test } from "vitest";
-import { AgentWorld, IMAGE, taskId, workOf } from "./agent-world.ts";
+import { AgentWorld, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 describe("task exits and retries", () => {
   test("a crashed task reports its last output and is restarted after its delay", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     world.engine.exit("c1", 3, { output: "cannot open /etc/web.conf\n" });
     await world.clock.advance(500);
     expect(world.status(1)).toMatchObject({
@@ -22,19 +22,19 @@ describe("task exits and retries", () => {
 
   test("a task that crashes immediately for an hour gets fewer than 75 attempts, even with a restart delay of 0", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { restart: { condition: "any", delayMs: 0, maxAttempts: 0, windowMs: 0 } }));
+    await world.assign(taskAssignmentOf(1, { restart: { condition: "any", delayMs: 0, maxAttempts: 0, windowMs: 0 } }));
     for (let second = 0; second < 3_600; second++) {
       for (const container of world.engine.running) world.engine.exit(container.id, 1);
       await world.clock.advance(1_000);
     }
-    expect(world.made).toBeGreaterThan(50);
-    expect(world.made).toBeLessThan(75);
+    expect(world.createCalls).toBeGreaterThan(50);
+    expect(world.createCalls).toBeLessThan(75);
     expect(world.engine.containersById.size, "old containers are taken away").toBeLessThanOrEqual(3);
   });
 
   test("a rejected task is retried with the same backoff as a crashing task", async () => {
     const world = await new AgentWorld([]).start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(3_600_000);
     const pulls = world.engine.calls.filter((call) => call.startsWith("pullImage")).length;
     expect(pulls).toBeGreaterThan(50);
@@ -46,33 +46,35 @@ describe("task exits and retries", () => {
 
   test("a task that has used all its attempts stays failed and is marked as exhausted", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { restart: { condition: "on-failure", delayMs: 0, maxAttempts: 2, windowMs: 0 } }));
+    await world.assign(
+      taskAssignmentOf(1, { restart: { condition: "on-failure", delayMs: 0, maxAttempts: 2, windowMs: 0 } }),
+    );
     for (let time = 0; time < 10; time++) {
       for (const container of world.engine.running) world.engine.exit(container.id, 1);
       await world.clock.advance(10_000);
     }
     expect(world.status(1)).toMatchObject({ state: "failed", attempt: 3, exhausted: true });
     expect(world.status(1)?.reason).toContain("no attempts left");
-    expect(world.made).toBe(3);
+    expect(world.createCalls).toBe(3);
   });
 
   test("a failed task that is told to shut down gets no further attempt and is marked as exhausted", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "any", delayMs: 5_000, maxAttempts: 0, windowMs: 0 } as const;
-    await world.give(workOf(1, { restart }));
+    await world.assign(taskAssignmentOf(1, { restart }));
     world.engine.exit("c1", 1);
     await world.clock.advance(100);
     expect(world.status(1)).toMatchObject({ state: "failed", exhausted: false });
-    await world.give(workOf(1, { restart, desired: "shutdown" }));
+    await world.assign(taskAssignmentOf(1, { restart, desired: "shutdown" }));
     await world.clock.advance(600_000);
     expect(world.status(1)).toMatchObject({ state: "failed", attempt: 1, exhausted: true });
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
   });
 
   test("a running task that is told to shut down is stopped once and ends in the shutdown state", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
-    await world.give(workOf(1, { desired: "shutdown" }));
+    await world.assign(taskAssignmentOf(1));
+    await world.assign(taskAssignmentOf(1, { desired: "shutdown" }));
     await world.clock.advance(60_000);
     expect(world.status(1)).toMatchObject({ state: "shutdown", exitCode: 143 });
     expect(world.engine.calls.filter((call) => call === "stopContainer c1")).toHaveLength(1);
@@ -81,8 +83,8 @@ describe("task exits and retries", () => {
 
   test("removing a task deletes its container and its status", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
-    await world.give(workOf(1, { desired: "remove" }));
+    await world.assign(taskAssignmentOf(1));
+    await world.assign(taskAssignmentOf(1, { desired: "remove" }));
     await world.clock.advance(1_000);
     expect(world.engine.containersById.size).toBe(0);
     expect(world.status(1)).toBeUndefined();
@@ -90,9 +92,9 @@ describe("task exits and retries", () => {
 
   test("a task is restarted when its health probe keeps failing, and becomes healthy once the probe passes", async () => {
     const world = await new AgentWorld().start();
-    const health = { ...workOf(1).health, probe: { kind: "tcp", port: 80 } } as const;
+    const health = { ...taskAssignmentOf(1).health, probe: { kind: "tcp", port: 80 } } as const;
     world.probes.set(taskId(1), { ok: false, answer: "connection refused" });
-    await world.give(workOf(1, { health }));
+    await world.assign(taskAssignmentOf(1, { health }));
     await world.clock.advance(6_000);
     expect(world.core.runs.all.get(taskId(1))?.status.attempt).toBeGreaterThan(1);
     world.probes.set(taskId(1), { ok: true, answer: "" });
@@ -102,8 +104,8 @@ describe("task exits and retries", () => {
 
   test("a container that is removed outside davit is recreated", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
-    world.engine.vanish("c1");
+    await world.assign(taskAssignmentOf(1));
+    world.engine.removeOutside("c1");
     await world.clock.advance(2_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, containerId: "c2" });
   });
@@ -112,34 +114,34 @@ describe("task exits and retries", () => {
 describe("restarts of the agent, the engine and the host", () => {
   test("a restarted agent adopts the running containers and leaves them untouched", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1), workOf(2));
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(2_000);
     const before = world.engine.running.map((container) => container.id);
     await world.stop();
     await world.start();
     await world.clock.advance(120_000);
     expect(world.engine.running.map((container) => container.id)).toEqual(before);
-    expect(world.made).toBe(2);
+    expect(world.createCalls).toBe(2);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1, healthy: true });
   });
 
   test("an agent that lost attempts.json adopts containers by their labels", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     world.engine.exit("c1", 1);
     await world.clock.advance(2_000);
     await world.stop();
     world.disk.durable.delete("attempts.json");
     await world.start();
     await world.clock.advance(2_000);
-    expect(world.made).toBe(2);
+    expect(world.createCalls).toBe(2);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, containerId: "c2" });
   });
 
   test("after a host reboot all tasks restart immediately without a coordinator, and the reboot does not count as a failure", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "on-failure", delayMs: 30_000, maxAttempts: 1, windowMs: 0 } as const;
-    await world.give(workOf(1, { restart }), workOf(2, { restart }));
+    await world.assign(taskAssignmentOf(1, { restart }), taskAssignmentOf(2, { restart }));
     for (let time = 1; time <= 3; time++) {
       await world.reboot();
       await world.clock.advance(100);
@@ -150,7 +152,7 @@ describe("restarts of the agent, the engine and the host", () => {
 
   test("after a host reboot no task is reported as healthy until the engine responds", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(2_000);
     expect(world.core.statuses()).toMatchObject([{ state: "running", healthy: true }]);
     world.engine.fail("ping", "unreachable", "connection refused");
@@ -163,21 +165,21 @@ describe("restarts of the agent, the engine and the host", () => {
 
   test("a stopped agent does not restart a container that exits", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.stop();
     world.engine.exit("c1", 1);
     await world.clock.advance(120_000);
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
   });
 
   test("the agent creates no container while the engine is unreachable, and resumes when the engine is back", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     world.engine.fail("ping", "unreachable", "connection refused");
-    world.engine.hangUp();
-    await world.give(workOf(1), workOf(2));
+    world.engine.disconnect();
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(30_000);
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
     expect(world.core.state).toContain("waits for the container engine");
     world.engine.heal("ping");
     await world.clock.advance(2_000);
@@ -187,8 +189,8 @@ describe("restarts of the agent, the engine and the host", () => {
 
   test("the agent saves assignments to disk before it acts on them", async () => {
     const world = await new AgentWorld().start();
-    const release = world.disk.hold();
-    const receiving = world.give(workOf(1));
+    const release = world.disk.blockWrites();
+    const receiving = world.assign(taskAssignmentOf(1));
     await world.clock.advance(1_000);
     expect(world.engine.calls.filter((call) => /^(create|inspectImage)/.test(call))).toEqual([]);
     release();
@@ -199,9 +201,9 @@ describe("restarts of the agent, the engine and the host", () => {
 
   test("the agent does not act on assignments that are still being saved, even when a container exits in the meantime", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
-    const release = world.disk.hold();
-    const receiving = world.give(workOf(1), workOf(2));
+    await world.assign(taskAssignmentOf(1));
+    const release = world.disk.blockWrites();
+    const receiving = world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(1_000);
     world.engine.exit("c1", 1);
     await world.clock.advance(120_000);
@@ -215,10 +217,10 @@ describe("restarts of the agent, the engine and the host", () => {
   test("a job that a host reboot interrupted reports the reboot and does not run again if its restart condition is none", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "none", delayMs: 0, maxAttempts: 0, windowMs: 0 } as const;
-    await world.give(workOf(1, { isJob: true, restart }));
+    await world.assign(taskAssignmentOf(1, { isJob: true, restart }));
     await world.reboot();
     await world.clock.advance(1_000);
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
     expect(world.status(1)).toMatchObject({
       state: "failed",
       exhausted: true,
@@ -228,14 +230,14 @@ describe("restarts of the agent, the engine and the host", () => {
 
   test("the agent saves an attempt to disk before it creates the container", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
-    const release = world.disk.hold();
+    await world.assign(taskAssignmentOf(1));
+    const release = world.disk.blockWrites();
     world.engine.exit("c1", 1);
     await world.clock.advance(30_000);
-    expect(world.made, "the second attempt is not written down yet").toBe(1);
+    expect(world.createCalls, "the second attempt is not written down yet").toBe(1);
     release();
     await world.clock.advance(1_000);
-    expect(world.made).toBe(2);
+    expect(world.createCalls).toBe(2);
     expect(JSON.parse(world.disk.durable.get("attempts.json") ?? "")).toMatchObject([{ status: { attempt: 2 } }]);
   });
 });
@@ -244,7 +246,7 @@ describe("engine timeouts while a container starts", () => {
   test("after an engine timeout during a start, the agent inspects the container instead of creating or starting it again", async () => {
     const world = await new AgentWorld().start();
     world.engine.fail("inspectContainer", "timeout", "inspect container: no answer within 30 s");
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(100);
     expect(world.status(1)).toMatchObject({
       state: "starting",
@@ -254,7 +256,7 @@ describe("engine timeouts while a container starts", () => {
     world.engine.heal("inspectContainer");
     await world.clock.advance(60_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1, healthy: true, reason: "" });
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
     expect(world.engine.calls.filter((call) => call.startsWith("startContainer"))).toHaveLength(1);
   });
 
@@ -267,10 +269,10 @@ describe("engine timeouts while a container starts", () => {
       await looked.promise;
       return await inspect(id);
     };
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(100);
     world.engine.heal("startContainer");
-    await world.give(workOf(1, { desired: "shutdown" }));
+    await world.assign(taskAssignmentOf(1, { desired: "shutdown" }));
     await world.clock.advance(100);
     looked.resolve();
     await world.clock.advance(10_000);
@@ -285,7 +287,7 @@ describe("a wall clock that is set back by an hour", () => {
     world.engine.isRegistryDown = true;
     const volume = { name: "data", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
     world.engine.fail("volumeExists", "timeout", "no answer within 30 s");
-    await world.give(workOf(1, { volumes: [volume] }));
+    await world.assign(taskAssignmentOf(1, { volumes: [volume] }));
     world.clock.stepWall(-3_600_000);
     world.engine.isRegistryDown = false;
     world.engine.heal("volumeExists");

@@ -2,9 +2,9 @@
 // other options.
 
 import { describe, expect, test } from "vitest";
-import { bridgeFault, bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
+import { findBridgeMismatch, bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
 import { renderCreateBody } from "../../workers/agent/engine/create-body.ts";
-import { AgentWorld, taskId, workOf } from "./agent-world.ts";
+import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const PREFIX = "com.docker.network";
 
@@ -33,14 +33,14 @@ describe("bridge options", () => {
 
   test("the bridge check names the options that differ and accepts a different MTU", () => {
     const wanted = bridgeOptions("davit0", "28.0.0", 1_420);
-    expect(bridgeFault({ ...wanted, [`${PREFIX}.driver.mtu`]: "1500" }, wanted)).toBeUndefined();
-    expect(bridgeFault({ [`${PREFIX}.bridge.name`]: "davit0" }, wanted)).toEqual({
+    expect(findBridgeMismatch({ ...wanted, [`${PREFIX}.driver.mtu`]: "1500" }, wanted)).toBeUndefined();
+    expect(findBridgeMismatch({ [`${PREFIX}.bridge.name`]: "davit0" }, wanted)).toEqual({
       reason: "enable_ip_masquerade is not set, gateway_mode_ipv4 is not set",
-      isBearable: false,
+      isTolerable: false,
     });
-    expect(bridgeFault(bridgeOptions("davit0", "27.5.1", 1_420), wanted)).toEqual({
+    expect(findBridgeMismatch(bridgeOptions("davit0", "27.5.1", 1_420), wanted)).toEqual({
       reason: "gateway_mode_ipv4 is not set",
-      isBearable: true,
+      isTolerable: true,
     });
   });
 });
@@ -51,7 +51,7 @@ describe("a bridge without the required options", () => {
   test("a bridge without the required options is recreated if no container is attached", async () => {
     const world = await new AgentWorld().start();
     world.engine.networks.set("davit0", { ...old, members: [] });
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(2_000);
     expect(world.engine.networks.get("davit0")?.options[`${PREFIX}.bridge.enable_ip_masquerade`]).toBe("false");
     expect(world.status(1)).toMatchObject({ state: "running" });
@@ -63,7 +63,7 @@ describe("a bridge without the required options", () => {
       ...old,
       members: ["a", "b"].map((containerId) => ({ containerId, address: "", mac: "" })),
     });
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(2_000);
     expect(world.status(1)?.reason).toBe(
       "network davit0 on n1 was not made for a mesh (enable_ip_masquerade is not set), and has 2 containers: once none is on it, it is made anew (davit node drain n1)",
@@ -87,7 +87,7 @@ describe("a bridge created before an upgrade to Docker 28", () => {
   test("a bridge created before an upgrade to Docker 28 accepts new tasks while containers are attached", async () => {
     const world = await upgraded();
     world.engine.networks.set("davit0", { ...before, members: [{ containerId: "a", address: "", mac: "" }] });
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     expect(world.status(1)).toMatchObject({ state: "running" });
     expect(world.engine.networks.get("davit0")?.options).toEqual(options);
   });
@@ -95,14 +95,14 @@ describe("a bridge created before an upgrade to Docker 28", () => {
   test("a bridge created before an upgrade to Docker 28 is recreated once no container is attached", async () => {
     const world = await upgraded();
     world.engine.networks.set("davit0", { ...before, members: [] });
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     expect(world.engine.networks.get("davit0")?.options).toEqual(bridgeOptions("davit0", "28.0.0", 1_420));
   });
 });
 
 describe("a container's resolv.conf", () => {
   test("a container's resolv.conf is bind-mounted from the node's file, read-only and labelled for SELinux", () => {
-    const request = { name: "web.1", labels: {}, task: workOf(1), network: "davit0" };
+    const request = { name: "web.1", labels: {}, task: taskAssignmentOf(1), network: "davit0" };
     const body = renderCreateBody(request, { "/etc/resolv.conf": "/var/lib/davit/names/t1" });
     expect(body["HostConfig"]).toMatchObject({ Binds: ["/var/lib/davit/names/t1:/etc/resolv.conf:ro,z"] });
     expect(renderCreateBody(request, {})["HostConfig"]).not.toHaveProperty("Binds");
@@ -111,7 +111,7 @@ describe("a container's resolv.conf", () => {
   test("a container gets only the resolv.conf of its own task", async () => {
     const world = await new AgentWorld().start();
     world.resolvConfs.set(taskId(2), "/names/2");
-    await world.give(workOf(1), workOf(2));
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(2_000);
     expect(
       world.engine.running.map(({ request, configs }) => [request?.task.taskId, configs?.["/etc/resolv.conf"]]),

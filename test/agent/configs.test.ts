@@ -6,9 +6,9 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { encodeFolder, type FolderEntry } from "../../src/core/model/folder-contents.ts";
 import type { ConfigMount } from "../../src/core/model/mounts.ts";
 import { type AgentFrame, CONFIG_PART_CHARS } from "../../src/core/protocol/frames.ts";
-import { PART_TIMEOUT_MS } from "../../workers/agent/held/config-fetcher.ts";
+import { CHUNK_TIMEOUT_MS } from "../../workers/agent/held/config-fetcher.ts";
 import { claimState } from "../../workers/agent/held/identity.ts";
-import { type AgentWorld, NODE, sectionsOf, workOf } from "./agent-world.ts";
+import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 import { type Link, until } from "./link.ts";
@@ -29,8 +29,8 @@ function mountOf(changes: Partial<ConfigMount> = {}): ConfigMount {
   return { kind: "config", config: SITE, name: "site.conf", target: "/etc/site.conf", mode: 0o444, ...changes };
 }
 
-function mounting(...mounts: readonly ConfigMount[]): ReturnType<typeof workOf> {
-  return workOf(1, { container: { ...workOf(1).container, mounts } });
+function taskWithMounts(...mounts: readonly ConfigMount[]): ReturnType<typeof taskAssignmentOf> {
+  return taskAssignmentOf(1, { container: { ...taskAssignmentOf(1).container, mounts } });
 }
 
 function sideOf(world: AgentWorld, contents: readonly string[] = [TEXT]): CoordinatorSide {
@@ -40,16 +40,20 @@ function sideOf(world: AgentWorld, contents: readonly string[] = [TEXT]): Coordi
 }
 
 /** Opens a session and sends the assignment over it. */
-async function connect(world: AgentWorld, side: CoordinatorSide, work: ReturnType<typeof workOf>): Promise<Link> {
+async function connect(
+  world: AgentWorld,
+  side: CoordinatorSide,
+  work: ReturnType<typeof taskAssignmentOf>,
+): Promise<Link> {
   side.sections = sectionsOf([NODE, work]);
   side.revision++;
   const { link, opening } = side.connect(world);
-  (await opening).sendWork();
-  await until("the work is held", () => world.core.held.tasks.size === 1);
+  (await opening).sendAssignments();
+  await until("the work is held", () => world.core.assignments.tasks.size === 1);
   return link;
 }
 
-async function running(world: AgentWorld): Promise<void> {
+async function expectRunning(world: AgentWorld): Promise<void> {
   for (let turn = 0; turn < 200 && world.engine.running.length === 0; turn++) {
     await world.clock.advance(1);
     await new Promise((resolve) => setImmediate(resolve));
@@ -57,15 +61,15 @@ async function running(world: AgentWorld): Promise<void> {
   expect(world.engine.running, `${world.status(1)?.reason}`).toHaveLength(1);
 }
 
-function asked(link: Link): readonly AgentFrame[] {
+function configRequests(link: Link): readonly AgentFrame[] {
   return link.agent.sent.filter((frame) => frame.type === "wantConfig");
 }
 
 describe("a config that a task mounts", () => {
   test("a config is fetched and mounted into the container as a file with the requested owner and mode", async () => {
     const world = await agentWith(keys).start();
-    await connect(world, sideOf(world), mounting(mountOf({ mode: 0o440, uid: 101, gid: 7 })));
-    await running(world);
+    await connect(world, sideOf(world), taskWithMounts(mountOf({ mode: 0o440, uid: 101, gid: 7 })));
+    await expectRunning(world);
     const name = `configs/${SITE}.440.101.7`;
     expect(world.engine.running[0]?.configs).toEqual({ "/etc/site.conf": `/var/lib/davit/${name}` });
     expect(world.disk.durable.get(name)).toBe(TEXT);
@@ -75,33 +79,33 @@ describe("a config that a task mounts", () => {
   test("a large config is fetched with one request per chunk, so that heartbeats and lease renewals can pass in between", async () => {
     const large = "0123456789abcdef".repeat(10_000);
     const world = await agentWith(keys).start();
-    const link = await connect(world, sideOf(world, [large]), mounting(mountOf({ config: idOf(large) })));
-    await running(world);
+    const link = await connect(world, sideOf(world, [large]), taskWithMounts(mountOf({ config: idOf(large) })));
+    await expectRunning(world);
     const parts = link.coordinator.sent.filter((frame) => frame.type === "config");
     expect(parts.length).toBe(Math.ceil((Math.ceil(large.length / 3) * 4) / CONFIG_PART_CHARS));
-    expect(asked(link)).toHaveLength(parts.length);
+    expect(configRequests(link)).toHaveLength(parts.length);
     expect(world.disk.durable.get(`configs/${idOf(large)}`)).toBe(large);
   });
 
   test("a config is fetched once for all its mounts, and not again for a later attempt", async () => {
     const world = await agentWith(keys).start();
-    const link = await connect(world, sideOf(world), mounting(mountOf(), mountOf({ target: "/b", mode: 0o400 })));
-    await running(world);
-    expect(asked(link)).toHaveLength(1);
+    const link = await connect(world, sideOf(world), taskWithMounts(mountOf(), mountOf({ target: "/b", mode: 0o400 })));
+    await expectRunning(world);
+    expect(configRequests(link)).toHaveLength(1);
     world.engine.exit(world.engine.running[0]?.id ?? "", 1);
     await world.clock.advance(1_500);
-    await running(world);
+    await expectRunning(world);
     expect(world.status(1)?.attempt).toBe(2);
-    expect(asked(link)).toHaveLength(1);
+    expect(configRequests(link)).toHaveLength(1);
   });
 
   test("a config is still available after a host reboot, without a coordinator", async () => {
     const world = await agentWith(keys).start();
-    await connect(world, sideOf(world), mounting(mountOf()));
-    await running(world);
+    await connect(world, sideOf(world), taskWithMounts(mountOf()));
+    await expectRunning(world);
     await world.reboot();
     await world.clock.advance(1_500);
-    await running(world);
+    await expectRunning(world);
     expect(world.core.isConnected).toBe(false);
     expect(world.engine.running[0]?.configs).toHaveProperty(["/etc/site.conf"]);
   });
@@ -110,18 +114,18 @@ describe("a config that a task mounts", () => {
     const other = "other";
     const world = await agentWith(keys).start();
     const side = sideOf(world, [TEXT, other]);
-    await connect(world, side, mounting(mountOf()));
-    await running(world);
-    await connect(world, side, mounting(mountOf({ config: idOf(other) })));
+    await connect(world, side, taskWithMounts(mountOf()));
+    await expectRunning(world);
+    await connect(world, side, taskWithMounts(mountOf({ config: idOf(other) })));
     const files = (): readonly string[] => [...world.disk.durable.keys()].filter((name) => name.includes(SITE));
     await until("it is gone", () => files().length === 0);
-    expect(world.core.held.tasks.size).toBe(1);
+    expect(world.core.assignments.tasks.size).toBe(1);
   });
 
   test("the configs from an earlier join are deleted when the host joins as another node", async () => {
     const world = await agentWith(keys).start();
-    await connect(world, sideOf(world), mounting(mountOf()));
-    await running(world);
+    await connect(world, sideOf(world), taskWithMounts(mountOf()));
+    await expectRunning(world);
     expect(world.disk.durable.has(`configs/${SITE}`)).toBe(true);
     await claimState(world.disk, { nodeId: "a", nodeName: "a", clusterId: "a", issuerKeys: [] }, silentLog);
     await claimState(world.disk, { nodeId: "b", nodeName: "b", clusterId: "a", issuerKeys: [] }, silentLog);
@@ -136,20 +140,20 @@ describe("a folder that is uploaded with a stack", () => {
   const parts = [text.slice(0, 20), text.slice(20)];
   const ids = parts.map(idOf);
   const volume = { name: "shop_data", driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false };
-  const filled = workOf(1, { volumes: [{ ...volume, parts: ids }] });
+  const filled = taskAssignmentOf(1, { volumes: [{ ...volume, parts: ids }] });
   const place = "/var/lib/docker/volumes/shop_data/_data";
 
   test("an uploaded folder is assembled from its chunks, mounted into the container and deleted when no assignment uses it", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world, [...parts, TEXT]);
     const mount = { kind: "folder", name: "./conf", target: "/etc/app", parts: ids } as const;
-    const work = workOf(1, { container: { ...workOf(1).container, mounts: [mount] } });
+    const work = taskAssignmentOf(1, { container: { ...taskAssignmentOf(1).container, mounts: [mount] } });
     await connect(world, side, work);
-    await running(world);
+    await expectRunning(world);
     const path = world.engine.running[0]?.configs?.["/etc/app"] ?? "";
     expect(world.disk.folders).toEqual(new Map([[path, entries]]));
     // the first chunk stays in use, as when only the end of a folder has changed
-    await connect(world, side, mounting(mountOf({ config: ids[0] ?? "" })));
+    await connect(world, side, taskWithMounts(mountOf({ config: ids[0] ?? "" })));
     await until("it is gone", () => world.disk.folders.size === 0);
     expect(await world.disk.list("configs")).toContain(ids[0]);
   });
@@ -157,12 +161,12 @@ describe("a folder that is uploaded with a stack", () => {
   test("an uploaded folder fills a new volume once, and not again for a later attempt", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world, parts), filled);
-    await running(world);
+    await expectRunning(world);
     expect(world.disk.folders.get(place)).toEqual(entries);
     world.disk.folders.clear();
     world.engine.exit(world.engine.running[0]?.id ?? "", 1);
     await world.clock.advance(1_500);
-    await running(world);
+    await expectRunning(world);
     expect(world.disk.folders.size).toBe(0);
   });
 
@@ -171,7 +175,7 @@ describe("a folder that is uploaded with a stack", () => {
     world.engine.volumes.add("shop_data");
     await world.disk.write("volumes/shop_data.unfinished", "shop_data");
     await connect(world, sideOf(world, parts), filled);
-    await running(world);
+    await expectRunning(world);
     expect(world.disk.folders.get(place)).toEqual(entries);
     expect(world.disk.durable.has("volumes/shop_data.unfinished")).toBe(false);
   });
@@ -180,7 +184,7 @@ describe("a folder that is uploaded with a stack", () => {
     const world = await agentWith(keys).start();
     world.engine.volumes.add("shop_data");
     await connect(world, sideOf(world, parts), filled);
-    await running(world);
+    await expectRunning(world);
     expect(world.disk.folders.size).toBe(0);
   });
 });
@@ -188,7 +192,7 @@ describe("a folder that is uploaded with a stack", () => {
 describe("a config that does not arrive", () => {
   test("a task waits for its config and reports why while no coordinator is connected, then starts when one connects", async () => {
     const world = await agentWith(keys).start();
-    await world.give(mounting(mountOf()));
+    await world.assign(taskWithMounts(mountOf()));
     await world.clock.advance(60_000);
     expect(world.engine.running).toEqual([]);
     expect(world.status(1)).toMatchObject({
@@ -198,8 +202,8 @@ describe("a config that does not arrive", () => {
     });
     const side = sideOf(world);
     side.revision = 10;
-    await connect(world, side, mounting(mountOf()));
-    await running(world);
+    await connect(world, side, taskWithMounts(mountOf()));
+    await expectRunning(world);
     expect(world.status(1)?.attempt).toBe(1);
   });
 
@@ -207,7 +211,7 @@ describe("a config that does not arrive", () => {
     const large = "x".repeat(200_000);
     const world = await agentWith(keys).start();
     const side = sideOf(world, [large]);
-    const work = mounting(mountOf({ config: idOf(large) }));
+    const work = taskWithMounts(mountOf({ config: idOf(large) }));
     side.sections = sectionsOf([NODE, work]);
     const { link, opening } = side.connect(world, (other) => {
       other.coordinator.alter = (frame) => {
@@ -215,36 +219,36 @@ describe("a config that does not arrive", () => {
         return frame;
       };
     });
-    (await opening).sendWork();
+    (await opening).sendAssignments();
     await until("the stream ends", () => link.coordinator.closed !== undefined);
     await until("the agent hears of it", () => !world.core.isConnected);
     await world.clock.advance(10);
     expect(world.engine.running).toEqual([]);
     await connect(world, side, work);
-    await running(world);
+    await expectRunning(world);
     expect(world.status(1)?.attempt).toBe(1);
   });
 
   test("a config is requested again after a timeout if the coordinator does not answer", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world);
-    side.sections = sectionsOf([NODE, mounting(mountOf())]);
+    side.sections = sectionsOf([NODE, taskWithMounts(mountOf())]);
     let swallowed = 0;
     const { link, opening } = side.connect(world, (other) => {
       other.coordinator.alter = (frame) =>
         frame.type === "config" && swallowed++ === 0 ? { ...frame, config: "0".repeat(64) } : frame;
     });
-    (await opening).sendWork();
-    await until("it was asked for", () => asked(link).length === 1 && swallowed === 1);
-    await world.clock.advance(PART_TIMEOUT_MS + 100);
-    await running(world);
-    expect(asked(link)).toHaveLength(2);
+    (await opening).sendAssignments();
+    await until("it was asked for", () => configRequests(link).length === 1 && swallowed === 1);
+    await world.clock.advance(CHUNK_TIMEOUT_MS + 100);
+    await expectRunning(world);
+    expect(configRequests(link)).toHaveLength(2);
   });
 
   test("a config that arrives damaged fails the attempt with that reason, and the next attempt fetches it again", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world);
-    side.sections = sectionsOf([NODE, mounting(mountOf())]);
+    side.sections = sectionsOf([NODE, taskWithMounts(mountOf())]);
     let altered = 0;
     const { opening } = side.connect(world, (other) => {
       other.coordinator.alter = (frame) =>
@@ -252,19 +256,19 @@ describe("a config that does not arrive", () => {
           ? { ...frame, data: Buffer.from("listen 6666;\n").toString("base64") }
           : frame;
     });
-    (await opening).sendWork();
+    (await opening).sendAssignments();
     await until("it arrived", () => altered === 1);
     await until("the attempt ended", () => world.status(1)?.state === "rejected");
     expect(world.status(1)?.reason).toMatch(/arrived damaged/);
     expect(world.disk.durable.has(`configs/${SITE}`)).toBe(false);
     await world.clock.advance(1_500);
-    await running(world);
+    await expectRunning(world);
     expect(world.status(1)?.attempt).toBe(2);
   });
 
   test("a config that the coordinator does not have for this node fails the attempt with that reason", async () => {
     const world = await agentWith(keys).start();
-    await connect(world, sideOf(world, []), mounting(mountOf()));
+    await connect(world, sideOf(world, []), taskWithMounts(mountOf()));
     await until("the attempt ended", () => world.status(1)?.state === "rejected");
     expect(world.status(1)?.reason).toMatch(/the coordinator does not have it for this node/);
   });
@@ -272,15 +276,15 @@ describe("a config that does not arrive", () => {
 
 test("a config that was damaged on disk is fetched again instead of being mounted", async () => {
   const world = await agentWith(keys).start();
-  const link = await connect(world, sideOf(world), mounting(mountOf()));
-  await running(world);
+  const link = await connect(world, sideOf(world), taskWithMounts(mountOf()));
+  await expectRunning(world);
   world.disk.durable.set(`configs/${SITE}`, "listen 6666;\n");
   world.engine.exit(world.engine.running[0]?.id ?? "", 1);
   await world.clock.advance(1_500);
   await until("the attempt ended", () => world.status(1)?.state === "rejected");
   expect(world.status(1)?.reason).toMatch(/config site\.conf is gone from this host, or was damaged/);
   await world.clock.advance(5_000);
-  await running(world);
-  expect(asked(link)).toHaveLength(2);
+  await expectRunning(world);
+  expect(configRequests(link)).toHaveLength(2);
   expect(world.disk.durable.get(`configs/${SITE}.444.0.0`)).toBe(TEXT);
 });

@@ -6,13 +6,13 @@ import type { EpochChain } from "../../src/core/model/lease.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { Node, TaskStatus } from "../../src/core/model/records.ts";
 import type { Routes } from "../../src/core/model/routes.ts";
-import type { Work } from "../../src/core/model/work.ts";
+import type { Assignments } from "../../src/core/model/work.ts";
 import type { Claims } from "../../src/ports/signer.ts";
 import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { NodeSession } from "../../src/coordinator/nodes/node-session.ts";
-import { RoutesChanges } from "../../src/coordinator/documents/routes-sender.ts";
+import { RoutesUpdateCache } from "../../src/coordinator/documents/routes-sender.ts";
 import { createTrust, type Trust } from "../../src/coordinator/keys/trust.ts";
 import { type FakeClock } from "../fakes/fake-clock.ts";
 import { AgentWorld, CLUSTER_ID, NODE, NODE_ID, sectionsOf } from "./agent-world.ts";
@@ -36,7 +36,7 @@ export function agentWith(keys: Keys, clock?: FakeClock): AgentWorld {
 }
 
 export class CoordinatorSide {
-  readonly heard: TaskStatus[] = [];
+  readonly reported: TaskStatus[] = [];
   readonly closed: string[] = [];
   readonly forked: string[] = [];
   applied: number[] = [];
@@ -47,7 +47,7 @@ export class CoordinatorSide {
   heartbeats = 0;
   isLeaving = false;
   revision = 1;
-  sections: Work["sections"] = sectionsOf([NODE]);
+  sections: Assignments["sections"] = sectionsOf([NODE]);
   /** The task statuses that were reported earlier. */
   readonly known = new Map<string, TaskStatus>();
   /** The configs that the node may fetch, in Base64. */
@@ -80,25 +80,25 @@ export class CoordinatorSide {
       chain: this.#chain,
       newNonce: () => "coordinator-nonce",
       configOf: (_, config) => this.configs.get(config),
-      sections: () => ({ revision: this.revision, sections: this.sections }),
+      assignmentsOf: () => ({ revision: this.revision, sections: this.sections }),
       statusOf: (taskId) => this.known.get(taskId),
       routes: () => ({ revision: this.revision, version: this.routesVersion, sections: this.routes }),
-      routesChanges: new RoutesChanges(),
-      isFreeForRoutes: (session) => session.sendRoutes(),
+      routesUpdateCache: new RoutesUpdateCache(),
+      onReadyForRoutes: (session) => session.sendRoutes(),
       events: {
-        heartbeat: () => void this.heartbeats++,
-        welcomed: async (_, { tasks }) => void this.heard.push(...tasks),
-        observed: (_, frame) => void this.heard.push(...frame.tasks),
-        facts: () => {},
-        leaving: (_, isLeaving) => void (this.isLeaving = isLeaving),
-        measured: () => {},
-        called: () => {},
-        progress: (_, { workApplied, routesApplied }) => {
+        onHeartbeat: () => void this.heartbeats++,
+        onWelcome: async (_, { tasks }) => void this.reported.push(...tasks),
+        onTaskStatuses: (_, frame) => void this.reported.push(...frame.tasks),
+        onNodeFacts: () => {},
+        onLeaving: (_, isLeaving) => void (this.isLeaving = isLeaving),
+        onMetrics: () => {},
+        onActivity: () => {},
+        onProgress: (_, { workApplied, routesApplied }) => {
           if (workApplied !== undefined) this.applied.push(workApplied);
           if (routesApplied !== undefined) this.routesApplied.push(routesApplied);
         },
-        closed: (_, reason) => void this.closed.push(reason),
-        forked: (_, message) => void this.forked.push(message),
+        onClosed: (_, reason) => void this.closed.push(reason),
+        onRefused: (_, message) => void this.forked.push(message),
       },
     });
     opening.catch(() => {});

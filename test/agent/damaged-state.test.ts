@@ -1,13 +1,13 @@
 // Tests that the agent refuses to start, instead of guessing, when one of its state files is damaged.
 
 import { expect, test } from "vitest";
-import { AgentWorld, workOf } from "./agent-world.ts";
+import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 test.each(["work.json", "attempts.json", "epoch.json", "issuers.json"])(
   "an agent whose %s is damaged does not start, names the file and gives a hint",
   async (name) => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.stop();
     world.disk.durable.set(name, '{"position":');
     await expect(world.start()).rejects.toMatchObject({

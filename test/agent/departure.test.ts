@@ -6,8 +6,12 @@ import { createVerifier } from "../../src/auth/verifier.ts";
 import type { NodeSession } from "../../src/coordinator/nodes/node-session.ts";
 import type { PeerLinks } from "../../src/ports/peer-links.ts";
 import { isHostStopping } from "../../workers/agent/host/host-stopping.ts";
-import { ANSWER_MS, HUSH_MS, LEAVE_MS } from "../../workers/agent/session/departure.ts";
-import { type AgentWorld, NODE, sectionsOf, workOf } from "./agent-world.ts";
+import {
+  FIRST_RESPONSE_TIMEOUT_MS,
+  PEER_REROUTE_MS,
+  MAX_SHUTDOWN_DELAY_MS,
+} from "../../workers/agent/session/departure.ts";
+import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
 let keys: Keys;
@@ -30,9 +34,9 @@ async function connected(): Promise<Connected> {
   unstarted.peers = { links: SILENT, verifierOf: (jwk) => createVerifier(() => [jwk]) };
   const world = await unstarted.start();
   const side = new CoordinatorSide(keys, [{ epoch: 1, nonce: "a" }], world.clock);
-  side.sections = sectionsOf([NODE, workOf(1)]);
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
   const session = await side.connect(world).opening;
-  session.sendWork();
+  session.sendAssignments();
   await world.clock.advance(5_000);
   expect(world.core.ready?.size).toBe(1);
   return { world, side, session };
@@ -44,12 +48,12 @@ async function connected(): Promise<Connected> {
 function leave({ core, clock }: AgentWorld): { readonly waitedMs: () => number | undefined } {
   const startMs = clock.bootMs();
   let waitedMs: number | undefined;
-  void core.leave().then(() => (waitedMs = clock.bootMs() - startMs));
+  void core.prepareShutdown().then(() => (waitedMs = clock.bootMs() - startMs));
   return { waitedMs: () => waitedMs };
 }
 
 /** Advances the clock in steps, so that promises that depend on each other can settle. */
-async function pass({ clock }: AgentWorld, ms: number): Promise<void> {
+async function advanceInSteps({ clock }: AgentWorld, ms: number): Promise<void> {
   for (let passed = 0; passed < ms; passed += 500) await clock.advance(500);
 }
 
@@ -57,63 +61,63 @@ describe("host shutdown", () => {
   test("a host shutdown waits until the coordinator reports that no task is moving, then the agent publishes no ready tasks to peers", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
-    await pass(world, 1_000);
+    await advanceInSteps(world, 1_000);
     expect(side.isLeaving).toBe(true);
     session.sendMoving(2);
-    await pass(world, 20_000);
+    await advanceInSteps(world, 20_000);
     expect(waitedMs()).toBeUndefined();
     expect(world.core.state).toContain("before the host shuts down: 2");
     expect(world.core.ready?.size).toBe(1);
     session.sendMoving(0);
-    await pass(world, 500);
+    await advanceInSteps(world, 500);
     expect(world.core.ready?.size).toBe(0);
     expect(waitedMs()).toBeUndefined();
-    await pass(world, HUSH_MS);
+    await advanceInSteps(world, PEER_REROUTE_MS);
     expect(waitedMs()).toBeDefined();
   });
 
   test("the agent announces the host shutdown again in a new session", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
-    await pass(world, 500);
+    await advanceInSteps(world, 500);
     session.sendMoving(1);
     side.isLeaving = false;
     const next = await side.connect(world).opening;
-    await pass(world, 500);
+    await advanceInSteps(world, 500);
     expect(side.isLeaving).toBe(true);
     expect(waitedMs()).toBeUndefined();
     next.sendMoving(0);
-    await pass(world, 500 + HUSH_MS);
+    await advanceInSteps(world, 500 + PEER_REROUTE_MS);
     expect(waitedMs()).toBeDefined();
   });
 
   test("a host shutdown does not wait for a coordinator that is disconnected or that closes the session", async () => {
     const alone = await agentWith(keys).start();
     const first = leave(alone);
-    await pass(alone, 500);
+    await advanceInSteps(alone, 500);
     expect(first.waitedMs()).toBe(0);
 
     const left = await connected();
     const second = leave(left.world);
     left.session.sendMoving(1);
-    await pass(left.world, 2_000);
+    await advanceInSteps(left.world, 2_000);
     left.session.close("the coordinator stops", true);
-    await pass(left.world, 1_000 + HUSH_MS);
-    expect(second.waitedMs()).toBeLessThanOrEqual(3_000 + HUSH_MS);
+    await advanceInSteps(left.world, 1_000 + PEER_REROUTE_MS);
+    expect(second.waitedMs()).toBeLessThanOrEqual(3_000 + PEER_REROUTE_MS);
   });
 
   test("a host shutdown waits a few seconds for a coordinator that does not answer, and a minute for tasks that do not move", async () => {
     const older = await connected();
     const first = leave(older.world);
-    await pass(older.world, ANSWER_MS + 2 * HUSH_MS);
-    expect(first.waitedMs()).toBe(ANSWER_MS + HUSH_MS);
+    await advanceInSteps(older.world, FIRST_RESPONSE_TIMEOUT_MS + 2 * PEER_REROUTE_MS);
+    expect(first.waitedMs()).toBe(FIRST_RESPONSE_TIMEOUT_MS + PEER_REROUTE_MS);
 
     const stuck = await connected();
     const second = leave(stuck.world);
-    await pass(stuck.world, 500);
+    await advanceInSteps(stuck.world, 500);
     stuck.session.sendMoving(1);
-    await pass(stuck.world, LEAVE_MS + 2 * HUSH_MS);
-    expect(second.waitedMs()).toBe(LEAVE_MS + HUSH_MS);
+    await advanceInSteps(stuck.world, MAX_SHUTDOWN_DELAY_MS + 2 * PEER_REROUTE_MS);
+    expect(second.waitedMs()).toBe(MAX_SHUTDOWN_DELAY_MS + PEER_REROUTE_MS);
   });
 });
 

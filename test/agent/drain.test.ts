@@ -2,21 +2,21 @@
 // not wait if there are none.
 
 import { describe, expect, test } from "vitest";
-import { AgentWorld, taskId, workOf } from "./agent-world.ts";
+import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 
-const ADDRESS = workOf(1).address;
+const ADDRESS = taskAssignmentOf(1).address;
 
 /** Fakes the kernel's count of open connections to an address. */
 class Connections {
   open = 0;
   asked = 0;
   readonly forgotten: string[] = [];
-  trouble: string | undefined;
+  error: string | undefined;
 
   async openTo(address: string): Promise<number> {
     expect(address).toBe(ADDRESS);
     this.asked += 1;
-    if (this.trouble !== undefined) throw new Error(this.trouble);
+    if (this.error !== undefined) throw new Error(this.error);
     return this.open;
   }
 
@@ -32,10 +32,10 @@ async function running(
   const connections = new Connections();
   world.connections = connections;
   await world.start();
-  await world.give(workOf(1, { drainMs }));
+  await world.assign(taskAssignmentOf(1, { drainMs }));
   await world.clock.advance(2_000);
   expect(world.engine.running).toHaveLength(1);
-  return { world, connections, shutDown: () => world.give(workOf(1, { drainMs, desired: "shutdown" })) };
+  return { world, connections, shutDown: () => world.assign(taskAssignmentOf(1, { drainMs, desired: "shutdown" })) };
 }
 
 describe("connection draining at task shutdown", () => {
@@ -78,7 +78,7 @@ describe("connection draining at task shutdown", () => {
     for (const trouble of [undefined, "conntrack is not there"]) {
       const { world, connections, shutDown } = await running(5_000);
       connections.open = 1;
-      connections.trouble = trouble;
+      connections.error = trouble;
       await shutDown();
       await world.clock.advance(4_500);
       expect(world.engine.running).toHaveLength(1);
@@ -102,7 +102,7 @@ describe("connection draining at task shutdown", () => {
     const removed = await running();
     removed.connections.open = 1;
     await removed.shutDown();
-    await removed.world.give(workOf(1, { drainMs: 30_000, desired: "remove" }));
+    await removed.world.assign(taskAssignmentOf(1, { drainMs: 30_000, desired: "remove" }));
     await removed.world.clock.advance(100);
     expect(removed.world.engine.running).toEqual([]);
     const unreached = await running(0);

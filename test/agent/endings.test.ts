@@ -4,15 +4,15 @@
 import { describe, expect, test } from "vitest";
 import { stateRank } from "../../src/core/work/merge-status.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
-import { AgentWorld, IMAGE, workOf } from "./agent-world.ts";
+import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 
-const WITHOUT_END = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
+const UNLIMITED_RESTARTS = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
 
 describe("container exits", () => {
   test("a container exit without an engine event is detected by polling within a minute", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
-    world.engine.exitUnseen("c1", 1);
+    await world.assign(taskAssignmentOf(1));
+    world.engine.exitWithoutEvent("c1", 1);
     await world.clock.advance(62_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
   });
@@ -20,12 +20,14 @@ describe("container exits", () => {
   test("exits caused by an engine restart use up no attempts and skip the restart delay, unlike a crash with its own exit code", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "any", delayMs: 20_000, maxAttempts: 1, windowMs: 0 } as const;
-    await world.give(workOf(1, { restart }), workOf(2, { restart }));
+    await world.assign(taskAssignmentOf(1, { restart }), taskAssignmentOf(2, { restart }));
     const restartEngine = async (codes: readonly number[]): Promise<void> => {
       world.engine.fail("ping", "unreachable", "connection refused");
-      world.engine.hangUp();
+      world.engine.disconnect();
       await world.clock.advance(500);
-      world.engine.running.forEach((container, index) => world.engine.exitUnseen(container.id, codes[index] ?? 137));
+      world.engine.running.forEach((container, index) =>
+        world.engine.exitWithoutEvent(container.id, codes[index] ?? 137),
+      );
       world.engine.heal("ping");
       await world.clock.advance(2_000);
     };
@@ -40,7 +42,7 @@ describe("container exits", () => {
 
   test("setting the wall clock back by an hour does not delay the next attempt", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { restart: WITHOUT_END }));
+    await world.assign(taskAssignmentOf(1, { restart: UNLIMITED_RESTARTS }));
     world.engine.exit("c1", 1);
     await world.clock.advance(100);
     world.clock.stepWall(-3_600_000);
@@ -50,7 +52,10 @@ describe("container exits", () => {
 
   test("a job's task completes when it exits with 0 and is retried when it fails", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { isJob: true }), workOf(2, { isJob: true, restart: WITHOUT_END }));
+    await world.assign(
+      taskAssignmentOf(1, { isJob: true }),
+      taskAssignmentOf(2, { isJob: true, restart: UNLIMITED_RESTARTS }),
+    );
     world.engine.exit("c1", 0);
     world.engine.exit("c2", 1);
     await world.clock.advance(60_000);
@@ -65,7 +70,7 @@ describe("container exits", () => {
     "a container that was stopped outside davit with signal %i is reported as stopped from outside",
     async (signal, exitCode, how) => {
       const world = await new AgentWorld().start();
-      await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 20_000 } }));
+      await world.assign(taskAssignmentOf(1, { restart: { ...UNLIMITED_RESTARTS, delayMs: 20_000 } }));
       world.engine.stopOutside("c1", signal, exitCode);
       await world.clock.advance(100);
       expect(world.status(1)?.reason).toBe(`it was stopped outside davit, for example with docker stop (${how})`);
@@ -74,7 +79,7 @@ describe("container exits", () => {
 
   test("an exit long after a signal, such as a reload signal, is not attributed to that signal", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 20_000 } }));
+    await world.assign(taskAssignmentOf(1, { restart: { ...UNLIMITED_RESTARTS, delayMs: 20_000 } }));
     world.engine.signalOutside("c1", 1);
     await world.clock.advance(120_000);
     world.engine.exit("c1", 0);
@@ -84,9 +89,9 @@ describe("container exits", () => {
 
   test("a task that ran out of memory reports this together with its memory limit", async () => {
     const world = await new AgentWorld().start();
-    const plain = workOf(1);
+    const plain = taskAssignmentOf(1);
     const limits = { cpus: 0, memoryBytes: 64 * 1024 * 1024, pids: 0 };
-    await world.give({ ...plain, resources: { ...plain.resources, limits } });
+    await world.assign({ ...plain, resources: { ...plain.resources, limits } });
     world.engine.exit("c1", 137, { oomKilled: true });
     await world.clock.advance(100);
     expect(world.status(1)?.reason).toBe(
@@ -99,8 +104,11 @@ describe("container stops", () => {
   test("containers that are slow to stop do not delay the start of another task", async () => {
     const world = await new AgentWorld().start();
     world.engine.stubborn.add(IMAGE);
-    await world.give(...[1, 2, 3, 4, 5, 6].map((number) => workOf(number)));
-    await world.give(...[1, 2, 3, 4, 5, 6].map((number) => workOf(number, { desired: "shutdown" })), workOf(7));
+    await world.assign(...[1, 2, 3, 4, 5, 6].map((number) => taskAssignmentOf(number)));
+    await world.assign(
+      ...[1, 2, 3, 4, 5, 6].map((number) => taskAssignmentOf(number, { desired: "shutdown" })),
+      taskAssignmentOf(7),
+    );
     await world.clock.advance(100);
     expect(world.status(7)?.state).toBe("running");
     expect(world.status(1)?.state).toBe("running");
@@ -110,9 +118,9 @@ describe("container stops", () => {
 
   test("a container is killed if the request to stop it times out", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     world.engine.fail("stopContainer", "timeout", "stop container");
-    await world.give(workOf(1, { desired: "shutdown" }));
+    await world.assign(taskAssignmentOf(1, { desired: "shutdown" }));
     await world.clock.advance(100);
     expect(world.engine.calls).toContain("killContainer c1");
     expect(world.status(1)).toMatchObject({ state: "shutdown", exitCode: 137 });
@@ -122,7 +130,7 @@ describe("container stops", () => {
 describe("reported task status", () => {
   test("a task's state never moves backwards within an attempt and its attempt number never decreases, across crashes and agent restarts", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { restart: { ...WITHOUT_END, delayMs: 100 } }));
+    await world.assign(taskAssignmentOf(1, { restart: { ...UNLIMITED_RESTARTS, delayMs: 100 } }));
     const said: TaskStatus[] = [];
     for (let step = 0; step < 400; step++) {
       const status = world.status(1);
@@ -141,19 +149,19 @@ describe("reported task status", () => {
 
   test("receiving the same assignments again in steady state causes only read-only engine calls", async () => {
     const world = await new AgentWorld().start();
-    await world.give(
-      workOf(1),
-      workOf(2, { desired: "shutdown" }),
-      workOf(3, { desired: "remove" }),
-      workOf(4, { isJob: true }),
+    await world.assign(
+      taskAssignmentOf(1),
+      taskAssignmentOf(2, { desired: "shutdown" }),
+      taskAssignmentOf(3, { desired: "remove" }),
+      taskAssignmentOf(4, { isJob: true }),
     );
     await world.clock.advance(5_000);
     const before = world.engine.calls.length;
-    await world.give(
-      workOf(1),
-      workOf(2, { desired: "shutdown" }),
-      workOf(3, { desired: "remove" }),
-      workOf(4, { isJob: true }),
+    await world.assign(
+      taskAssignmentOf(1),
+      taskAssignmentOf(2, { desired: "shutdown" }),
+      taskAssignmentOf(3, { desired: "remove" }),
+      taskAssignmentOf(4, { isJob: true }),
     );
     await world.clock.advance(300_000);
     const after = world.engine.calls.slice(before);

@@ -4,17 +4,17 @@
 import { afterEach, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
 import { EngineHttp } from "../../workers/agent/engine/http-client.ts";
-import { lastLines } from "../../workers/agent/engine/run-command.ts";
+import { readLastLogLines } from "../../workers/agent/engine/run-command.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
-const LIST = { what: "list containers", timeoutMs: 50 } as const;
+const LIST = { description: "list containers", timeoutMs: 50 } as const;
 
 let engine: SocketEngine | undefined;
 
 afterEach(() => engine?.stop());
 
 /** Starts an engine that sends only `begin` as its response body and then hangs. */
-async function beginWith(status: number, begin: string): Promise<SocketEngine> {
+async function startHangingEngine(status: number, begin: string): Promise<SocketEngine> {
   engine = await startSocketEngine(() => {
     const body = new ReadableStream({ start: (controller) => controller.enqueue(new TextEncoder().encode(begin)) });
     return new Response(body, { status });
@@ -26,7 +26,7 @@ test.each([
   ["an answer", 200, "[{"],
   ["a refusal", 500, '{"mess'],
 ])("the error names the call when the engine hangs in the middle of %s", async (_, status, begin) => {
-  const { socketPath } = await beginWith(status, begin);
+  const { socketPath } = await startHangingEngine(status, begin);
   const http = new EngineHttp(socketPath);
   await expect(http.json("/containers/json", LIST)).rejects.toMatchObject({
     fault: "timeout",
@@ -35,7 +35,7 @@ test.each([
 });
 
 test("the error names the call when the engine is killed during a pull", async () => {
-  const { socketPath, kill } = await beginWith(200, '{"status":"Downloading"}\n');
+  const { socketPath, kill } = await startHangingEngine(200, '{"status":"Downloading"}\n');
   const docker = new DockerEngine(socketPath);
   await expect(docker.pullImage("web:v1", undefined, () => void kill())).rejects.toMatchObject({
     fault: "unreachable",
@@ -44,7 +44,7 @@ test("the error names the call when the engine is killed during a pull", async (
 });
 
 test("the error names the call when the engine is killed while it streams events", async () => {
-  const { socketPath, kill } = await beginWith(200, '{"Action":"die","Actor":{"ID":"c1"}}\n');
+  const { socketPath, kill } = await startHangingEngine(200, '{"Action":"die","Actor":{"ID":"c1"}}\n');
   const docker = new DockerEngine(socketPath);
   const { signal } = new AbortController();
   const following = docker.events(
@@ -62,7 +62,7 @@ test("the error names the call when the engine is killed while it streams events
 });
 
 test("the log lines read so far are returned when the engine is killed while it sends a container's last lines", async () => {
-  const { socketPath, kill } = await beginWith(200, "out of memory\n");
+  const { socketPath, kill } = await startHangingEngine(200, "out of memory\n");
   const docker = new DockerEngine(socketPath);
   const logs: DockerEngine["logs"] = async function* (...asked) {
     for await (const chunk of docker.logs(...asked)) {
@@ -70,5 +70,5 @@ test("the log lines read so far are returned when the engine is killed while it 
       await kill();
     }
   };
-  expect(await lastLines({ logs } as DockerEngine, "c1", true)).toBe("out of memory");
+  expect(await readLastLogLines({ logs } as DockerEngine, "c1", true)).toBe("out of memory");
 });

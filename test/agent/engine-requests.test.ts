@@ -2,18 +2,23 @@
 
 import { describe, expect, test } from "vitest";
 import type { ContainerSpec } from "../../src/core/model/service-spec.ts";
-import { lackOf, renderCreateBody } from "../../workers/agent/engine/create-body.ts";
+import { describeUnsupportedOptions, renderCreateBody } from "../../workers/agent/engine/create-body.ts";
 import { faultOf, negotiatedVersion } from "../../workers/agent/engine/http-client.ts";
 import { registryOf, splitReference } from "../../workers/agent/engine/image-reference.ts";
 import { readContainer } from "../../workers/agent/engine/wire.ts";
 import type { ConfigPaths } from "../../src/ports/container-engine.ts";
-import type { TaskWork } from "../../src/core/model/work.ts";
-import { workOf } from "./agent-world.ts";
+import type { TaskAssignment } from "../../src/core/model/work.ts";
+import { taskAssignmentOf } from "./agent-world.ts";
 
 type Body = { readonly HostConfig: Readonly<Record<string, unknown>> } & Readonly<Record<string, unknown>>;
 
-function bodyOf(changes: Partial<TaskWork> = {}, configs: ConfigPaths = {}): Body {
-  const request = { name: "web.1", labels: { "davit.task": "t" }, task: workOf(1, changes), network: "davit0" };
+function bodyOf(changes: Partial<TaskAssignment> = {}, configs: ConfigPaths = {}): Body {
+  const request = {
+    name: "web.1",
+    labels: { "davit.task": "t" },
+    task: taskAssignmentOf(1, changes),
+    network: "davit0",
+  };
   return renderCreateBody(request, configs) as Body;
 }
 
@@ -42,7 +47,7 @@ describe("the request that creates a container", () => {
   });
 
   test("Docker's health check is disabled when the agent probes the task, and kept when the task uses the image's check", () => {
-    const { health } = workOf(1);
+    const { health } = taskAssignmentOf(1);
     expect(bodyOf({ health: { ...health, probe: { kind: "tcp", port: 80 } } })["Healthcheck"]).toEqual({
       Test: ["NONE"],
     });
@@ -50,7 +55,7 @@ describe("the request that creates a container", () => {
   });
 
   test("the image's own health check gets the requested timing options and keeps its other settings", () => {
-    const { health } = workOf(1);
+    const { health } = taskAssignmentOf(1);
     const asked = { ...health, probe: { kind: "image" }, intervalMs: 5_000, retries: 9 } as const;
     expect(bodyOf({ health: asked, imageCheck: ["intervalMs", "retries"] })["Healthcheck"]).toEqual({
       Interval: 5_000_000_000,
@@ -59,7 +64,7 @@ describe("the request that creates a container", () => {
   });
 
   test("resource limits are sent in Docker's units, and unset limits are omitted", () => {
-    const { resources } = workOf(1);
+    const { resources } = taskAssignmentOf(1);
     const limited = { ...resources, limits: { cpus: 0.5, memoryBytes: 64 * 1024 * 1024, pids: 0 } };
     expect(bodyOf({ resources: limited }).HostConfig).toMatchObject({ NanoCpus: 500_000_000, Memory: 67_108_864 });
     expect(bodyOf({ resources: limited }).HostConfig).not.toHaveProperty("PidsLimit");
@@ -82,7 +87,7 @@ describe("further options of the request that creates a container", () => {
   });
 
   function withContainer(changes: Partial<ContainerSpec>, configs: ConfigPaths = {}): Body {
-    return bodyOf({ container: { ...workOf(1).container, ...changes } }, configs);
+    return bodyOf({ container: { ...taskAssignmentOf(1).container, ...changes } }, configs);
   }
 
   test("every runtime option is mapped to its Docker HostConfig field", () => {
@@ -216,15 +221,17 @@ describe("further options of the request that creates a container", () => {
   );
 
   test("an option that the engine's API version would silently ignore is refused with the required Docker version", () => {
-    const { container } = workOf(1);
+    const { container } = taskAssignmentOf(1);
     const annotated = { ...container, runtime: { annotations: { a: "b" } } };
-    expect(lackOf(annotated, "1.41")).toBe(
+    expect(describeUnsupportedOptions(annotated, "1.41")).toBe(
       "annotations needs Docker 24 (API 1.43); the engine on this node has API 1.41: upgrade it, or remove the setting",
     );
-    expect(lackOf(annotated, "1.43")).toBeUndefined();
+    expect(describeUnsupportedOptions(annotated, "1.43")).toBeUndefined();
     const below = { kind: "volume", volume: "d", target: "/d", readOnly: false, subpath: "s" } as const;
-    expect(lackOf({ ...annotated, mounts: [below] }, "1.44")).toMatch(/^volumes\[\]\.volume\.subpath needs Docker 26/);
-    expect(lackOf(container, "1.41")).toBeUndefined();
+    expect(describeUnsupportedOptions({ ...annotated, mounts: [below] }, "1.44")).toMatch(
+      /^volumes\[\]\.volume\.subpath needs Docker 26/,
+    );
+    expect(describeUnsupportedOptions(container, "1.41")).toBeUndefined();
   });
 });
 

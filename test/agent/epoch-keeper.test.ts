@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { EpochChain } from "../../src/core/model/lease.ts";
-import { EpochKeeper } from "../../workers/agent/session/epoch-keeper.ts";
+import { EpochStore } from "../../workers/agent/session/epoch-keeper.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { MemoryDisk } from "../fakes/memory-disk.ts";
 
@@ -13,12 +13,14 @@ const C = { epoch: 3, nonce: "c" };
 const AFTER_A: EpochChain = [A, B];
 const AFTER_B: EpochChain = [A, B, C];
 
-async function obeying(...first: readonly EpochChain[]): Promise<{ disk: MemoryDisk; kinds: readonly string[] }> {
+async function acceptConcurrently(
+  ...first: readonly EpochChain[]
+): Promise<{ disk: MemoryDisk; kinds: readonly string[] }> {
   const disk = new MemoryDisk();
-  const keeper = await EpochKeeper.load(disk);
-  await keeper.obey(A, [A]);
-  const release = disk.hold();
-  const openings = first.map((chain) => keeper.obey(chain.at(-1) ?? A, chain));
+  const keeper = await EpochStore.load(disk);
+  await keeper.accept(A, [A]);
+  const release = disk.blockWrites();
+  const openings = first.map((chain) => keeper.accept(chain.at(-1) ?? A, chain));
   await settle();
   release();
   const kinds = (await Promise.all(openings)).map(({ kind }) => kind);
@@ -27,14 +29,14 @@ async function obeying(...first: readonly EpochChain[]): Promise<{ disk: MemoryD
 
 describe("two concurrent session handshakes", () => {
   test("when an older and then a newer epoch connect concurrently, both are accepted and the newer one is stored", async () => {
-    const { disk, kinds } = await obeying(AFTER_A, AFTER_B);
-    expect(kinds).toEqual(["obeyed", "obeyed"]);
+    const { disk, kinds } = await acceptConcurrently(AFTER_A, AFTER_B);
+    expect(kinds).toEqual(["accepted", "accepted"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
   });
 
   test("when a newer and then an older epoch connect concurrently, the older one is refused", async () => {
-    const { disk, kinds } = await obeying(AFTER_B, AFTER_A);
-    expect(kinds).toEqual(["obeyed", "forked"]);
+    const { disk, kinds } = await acceptConcurrently(AFTER_B, AFTER_A);
+    expect(kinds).toEqual(["accepted", "forked"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
   });
 });

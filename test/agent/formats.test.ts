@@ -5,11 +5,11 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { encodeExecFrame, ExecFrameDecoder } from "../../src/core/protocol/exec-frames.ts";
 import { registryOf, splitReference } from "../../workers/agent/engine/image-reference.ts";
-import { endOfText, MAX_OUTPUT_BYTES } from "../../workers/agent/engine/run-command.ts";
+import { tailOfText, MAX_OUTPUT_BYTES } from "../../workers/agent/engine/run-command.ts";
 import { LogFrameDecoder, readJsonLines } from "../../workers/agent/engine/streams.ts";
-import { LogLines, MAX_LINE_CHARS } from "../../workers/agent/http/log-lines.ts";
+import { LogLineSplitter, MAX_LINE_CHARS } from "../../workers/agent/http/log-lines.ts";
 import { takenPort } from "../../workers/agent/plan/reasons.ts";
-import { workOf } from "./agent-world.ts";
+import { taskAssignmentOf } from "./agent-world.ts";
 
 function cut(bytes: Uint8Array, at: readonly number[]): readonly Uint8Array[] {
   const places = [...at.map((place) => place % (bytes.length + 1)), bytes.length].toSorted((a, b) => a - b);
@@ -92,7 +92,7 @@ describe("log lines", () => {
     const text = `${AT} héllo\r\n${AT} \n${AT} two words\n`;
     fc.assert(
       fc.property(fc.array(fc.nat()), (cuts) => {
-        const lines = new LogLines();
+        const lines = new LogLineSplitter();
         const read = cut(new TextEncoder().encode(text), cuts).flatMap((bytes) =>
           lines.push({ stream: "stderr", bytes }),
         );
@@ -106,7 +106,7 @@ describe("log lines", () => {
   });
 
   test("log lines of stdout and stderr do not mix, and a line without a newline is returned when the stream ends", () => {
-    const lines = new LogLines();
+    const lines = new LogLineSplitter();
     const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
     expect(lines.push({ stream: "stdout", bytes: bytes(`${AT} be`) })).toEqual([]);
     expect(lines.push({ stream: "stderr", bytes: bytes(`${AT} oops\n`) })).toHaveLength(1);
@@ -118,7 +118,7 @@ describe("log lines", () => {
     const piece = "x".repeat(16 * 1024);
     const frames = [`${AT} ${piece}`, `${AT} ${piece}`, `${AT} end\n`];
     for (const chunks of [frames, [frames.join("")]]) {
-      const lines = new LogLines();
+      const lines = new LogLineSplitter();
       const read = chunks.flatMap((text) => lines.push({ stream: "stdout", bytes: new TextEncoder().encode(text) }));
       expect(read).toEqual([{ stream: "stdout", at: AT, text: `${piece}${piece}end` }]);
     }
@@ -126,7 +126,7 @@ describe("log lines", () => {
 
   test("a log line that is too long to show whole keeps its timestamp in every part", () => {
     const piece = "x".repeat(16 * 1024);
-    const lines = new LogLines();
+    const lines = new LogLineSplitter();
     const read = [...Array.from({ length: 5 }, () => `${AT} ${piece}`), `${AT} end\n`].flatMap((text) =>
       lines.push({ stream: "stdout", bytes: new TextEncoder().encode(text) }),
     );
@@ -135,7 +135,7 @@ describe("log lines", () => {
   });
 
   test("a log line that never ends is cut so that it does not fill the memory", () => {
-    const lines = new LogLines();
+    const lines = new LogLineSplitter();
     const bytes = new Uint8Array(MAX_LINE_CHARS + 1).fill(120);
     expect(lines.push({ stream: "stdout", bytes })).toHaveLength(1);
     expect(lines.end()).toEqual([]);
@@ -143,11 +143,11 @@ describe("log lines", () => {
 
   test("the output kept for a failed task is the last lines that fit, starting at the beginning of a line", () => {
     const text = Array.from({ length: 1_000 }, (_, line) => `line ${line}`).join("\n");
-    const kept = endOfText(`${text}\n\n`);
+    const kept = tailOfText(`${text}\n\n`);
     expect(new TextEncoder().encode(kept).length).toBeLessThanOrEqual(MAX_OUTPUT_BYTES);
     expect(kept).toMatch(/^line \d+\n/);
     expect(kept.endsWith("line 999")).toBe(true);
-    expect(endOfText("é".repeat(MAX_OUTPUT_BYTES))).not.toContain("\uFFFD");
+    expect(tailOfText("é".repeat(MAX_OUTPUT_BYTES))).not.toContain("\uFFFD");
   });
 });
 
@@ -178,7 +178,7 @@ describe("image names", () => {
 
 describe("host ports", () => {
   test("the host port named in an engine error is matched against the task's own ports", () => {
-    const work = workOf(1, {
+    const work = taskAssignmentOf(1, {
       hostPorts: [
         { published: 8080, target: 80, protocol: "tcp" },
         { published: 5353, target: 53, protocol: "udp" },

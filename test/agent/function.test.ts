@@ -3,10 +3,10 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { librariesIn } from "../../workers/agent/engine/function-engine.ts";
+import { parseLibraryPaths } from "../../workers/agent/engine/function-engine.ts";
 import type { Handlers } from "../../workers/agent/function/bundle.ts";
-import { Background, createHandler } from "../../workers/agent/function/handler.ts";
-import { callersIn, judge } from "../../workers/agent/function/verdict.ts";
+import { BackgroundTasks, createHandler } from "../../workers/agent/function/handler.ts";
+import { parseCallers, findKillReason } from "../../workers/agent/function/verdict.ts";
 
 function serving(fetch: NonNullable<Handlers["fetch"]>) {
   const lines: string[] = [];
@@ -17,7 +17,7 @@ function serving(fetch: NonNullable<Handlers["fetch"]>) {
     timers.add(run);
     return () => void timers.delete(run);
   };
-  const background = new Background(report);
+  const background = new BackgroundTasks(report);
   const handle = createHandler({ handlers: { fetch }, background, timeoutMs: 2_000, report, after });
   const call = (headers: Record<string, string> = {}) =>
     handle(new Request("http://a.test/pay?card=1", { headers }), {});
@@ -71,7 +71,7 @@ test.each([
   [{ usedBytes: 90, limitBytes: Infinity }, undefined],
 ])("with %j the function watchdog responds with the status %s", (signs, status) => {
   const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
-  const verdict = judge({ isLoaded: true, silentMs: 0, usedBytes: 80, limitBytes: 100, ...signs }, limits);
+  const verdict = findKillReason({ isLoaded: true, silentMs: 0, usedBytes: 80, limitBytes: 100, ...signs }, limits);
   expect(verdict?.status.slice(0, 3)).toBe(status);
 });
 
@@ -82,7 +82,7 @@ test("the kernel's TCP table yields every caller of a function and no outgoing c
       const row = (local: string, inode: number): string =>
         `   1: 0201D20A:${local} ${remote} 01 00000000:00000000 00:00000000 00000000 65534        0 ${inode} 1`;
       const table = ["  sl  local_address rem_address   st", row("1F90", 71), row("A001", 72), ""].join("\n");
-      expect([...callersIn(table, 8080)]).toEqual([["71", { address, port }]]);
+      expect([...parseCallers(table, 8080)]).toEqual([["71", { address, port }]]);
     }),
   );
 });
@@ -92,5 +92,5 @@ test.each([
   ["/lib64/libc.so.6", "/lib64/ld-linux-x86-64.so.2"],
 ])("the library %s and its loader are read from the output of ldd", (libc, loader) => {
   const output = `\tlinux-vdso.so.1 (0x00007f01)\n\tlibc.so.6 => ${libc} (0x00007f02)\n\t${loader} (0x00007f03)\n`;
-  expect(librariesIn(output)).toEqual([libc, loader]);
+  expect(parseLibraryPaths(output)).toEqual([libc, loader]);
 });

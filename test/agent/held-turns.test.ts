@@ -2,8 +2,8 @@
 // being written when the newer session's update arrives. The newer update must win, in memory and on disk.
 
 import { describe, expect, test } from "vitest";
-import { HeldRoutes } from "../../workers/agent/held/held-routes.ts";
-import { HeldWork } from "../../workers/agent/held/held-work.ts";
+import { RoutesStore } from "../../workers/agent/held/held-routes.ts";
+import { AssignmentStore } from "../../workers/agent/held/held-work.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { MemoryDisk } from "../fakes/memory-disk.ts";
@@ -12,7 +12,7 @@ const OLDER = { epoch: 5, generation: 20 };
 const NEWER = { epoch: 16, generation: 89 };
 
 /** A disk that blocks its first write until `endFirst` is called, so that later writes can overtake it. */
-class UnevenDisk extends MemoryDisk {
+class SlowFirstWriteDisk extends MemoryDisk {
   override async write(name: string, text: string): Promise<void> {
     const isFirst = this.#asked === 0;
     this.#asked += 1;
@@ -30,10 +30,10 @@ class UnevenDisk extends MemoryDisk {
 
 describe("writes of overlapping sessions", () => {
   test.each([
-    ["work.json", (disk: MemoryDisk) => HeldWork.load(disk)],
-    ["routes.json", (disk: MemoryDisk) => HeldRoutes.load(disk)],
+    ["work.json", (disk: MemoryDisk) => AssignmentStore.load(disk)],
+    ["routes.json", (disk: MemoryDisk) => RoutesStore.load(disk)],
   ])("%s holds the newer session's data even if the older session's write is slower", async (name, load) => {
-    const disk = new UnevenDisk();
+    const disk = new SlowFirstWriteDisk();
     const held = await load(disk);
     const older = held.receive({ ...OLDER, put: {}, drop: [] });
     const newer = held.receive({ ...NEWER, put: {}, drop: [] });
@@ -45,7 +45,7 @@ describe("writes of overlapping sessions", () => {
   });
 
   test("the issuer keys come from the newer session even if the older session's write is slower", async () => {
-    const disk = new UnevenDisk();
+    const disk = new SlowFirstWriteDisk();
     const keys = await IssuerKeys.load(disk, ["joined"]);
     const older = keys.replace(["old"]);
     const newer = keys.replace(["new"]);
@@ -57,7 +57,7 @@ describe("writes of overlapping sessions", () => {
   });
 
   test("an older update that arrives right after a newer one is rejected as stale", async () => {
-    const held = await HeldWork.load(new MemoryDisk());
+    const held = await AssignmentStore.load(new MemoryDisk());
     const newer = held.receive({ ...NEWER, put: {}, drop: [] });
     const older = held.receive({ ...OLDER, put: {}, drop: [] });
     expect((await newer).kind).toBe("kept");
@@ -66,7 +66,7 @@ describe("writes of overlapping sessions", () => {
 
   test("a failed write of assignments does not block the next write", async () => {
     const disk = new MemoryDisk();
-    const held = await HeldWork.load(disk);
+    const held = await AssignmentStore.load(disk);
     disk.refusal = "no space left";
     await expect(held.receive({ ...OLDER, put: {}, drop: [] })).rejects.toThrow("no space left");
     disk.refusal = undefined;

@@ -5,16 +5,19 @@ import { describe, expect, test } from "vitest";
 import type { ContainerSpec, Hook } from "../../src/core/model/service-spec.ts";
 import { EngineError, type ExecRequest } from "../../src/ports/container-engine.ts";
 import { POST_START_TIMEOUT_MS } from "../../workers/agent/tasks/hooks.ts";
-import { AgentWorld, workOf } from "./agent-world.ts";
+import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
-type Hooked = Pick<ContainerSpec, "postStart" | "preStop"> & { readonly stopGraceMs?: number };
+type HookOptions = Pick<ContainerSpec, "postStart" | "preStop"> & { readonly stopGraceMs?: number };
 
 function hook(...argv: readonly string[]): Hook {
   return { argv, env: {} };
 }
 
-function hooked(changes: Hooked, more: Parameters<typeof workOf>[1] = {}): ReturnType<typeof workOf> {
-  return workOf(1, { container: { ...workOf(1).container, ...changes }, ...more });
+function taskWithHooks(
+  changes: HookOptions,
+  more: Parameters<typeof taskAssignmentOf>[1] = {},
+): ReturnType<typeof taskAssignmentOf> {
+  return taskAssignmentOf(1, { container: { ...taskAssignmentOf(1).container, ...changes }, ...more });
 }
 
 const NEVER = (): Promise<number> => new Promise(() => {});
@@ -29,7 +32,7 @@ describe("post_start hooks", () => {
       return requests.length === 1 ? first.promise : Promise.resolve(0);
     };
     const seed: Hook = { argv: ["seed"], user: "app", workingDir: "/srv", privileged: true, env: { A: "1" } };
-    await world.give(hooked({ postStart: [seed, hook("warm", "up")] }));
+    await world.assign(taskWithHooks({ postStart: [seed, hook("warm", "up")] }));
     expect(world.status(1)?.state).toBe("starting");
     expect(requests).toHaveLength(1);
     first.resolve(0);
@@ -46,7 +49,7 @@ describe("post_start hooks", () => {
       runs++;
       return end;
     };
-    await world.give(hooked({ postStart: [hook("seed")] }));
+    await world.assign(taskWithHooks({ postStart: [hook("seed")] }));
     await world.stop();
     end = Promise.resolve(0);
     await world.start();
@@ -55,14 +58,14 @@ describe("post_start hooks", () => {
     await world.stop();
     await world.start();
     expect(runs).toBe(2);
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
   });
 
   test("a failing post_start hook fails the attempt with its exit code, and the next attempt runs the hooks again", async () => {
     const world = await new AgentWorld().start();
     let runs = 0;
     world.engine.onExec = () => Promise.resolve(runs++ === 0 ? 3 : 0);
-    await world.give(hooked({ postStart: [hook("seed", "db"), hook("never")] }));
+    await world.assign(taskWithHooks({ postStart: [hook("seed", "db"), hook("never")] }));
     expect(world.status(1)).toMatchObject({
       state: "failed",
       attempt: 1,
@@ -76,14 +79,14 @@ describe("post_start hooks", () => {
   test("a post_start hook that cannot be started fails the attempt with the engine's error message", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = () => Promise.reject(new EngineError("invalid", "exec: seed: not found"));
-    await world.give(hooked({ postStart: [hook("seed")] }));
+    await world.assign(taskWithHooks({ postStart: [hook("seed")] }));
     expect(world.status(1)).toMatchObject({ state: "failed", reason: expect.stringContaining("seed: not found") });
   });
 
   test("a hanging post_start hook fails the attempt after its timeout", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = NEVER;
-    await world.give(hooked({ postStart: [hook("sleep")] }));
+    await world.assign(taskWithHooks({ postStart: [hook("sleep")] }));
     await world.clock.advance(POST_START_TIMEOUT_MS - 100);
     expect(world.status(1)?.state).toBe("starting");
     await world.clock.advance(200);
@@ -93,9 +96,9 @@ describe("post_start hooks", () => {
   test("a hanging post_start hook does not prevent its task from being stopped", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = NEVER;
-    const work = hooked({ postStart: [hook("sleep")] });
-    await world.give(work);
-    await world.give({ ...work, desired: "shutdown" });
+    const work = taskWithHooks({ postStart: [hook("sleep")] });
+    await world.assign(work);
+    await world.assign({ ...work, desired: "shutdown" });
     expect(world.engine.running).toEqual([]);
     expect(world.status(1)?.state).toBe("shutdown");
   });
@@ -104,7 +107,7 @@ describe("post_start hooks", () => {
     const world = await new AgentWorld().start();
     const end = Promise.withResolvers<number>();
     world.engine.onExec = () => end.promise;
-    await world.give(hooked({ postStart: [hook("seed")] }));
+    await world.assign(taskWithHooks({ postStart: [hook("seed")] }));
     world.engine.exit(world.engine.running[0]?.id ?? "", 2);
     end.resolve(137);
     await world.clock.advance(5);
@@ -122,9 +125,9 @@ describe("pre_stop hooks", () => {
       graces.push(graceMs);
       return stopContainer(id, graceMs);
     };
-    const work = hooked({ preStop: [hook("drain")], stopGraceMs: 10_000 });
-    await world.give(work);
-    await world.give({ ...work, desired: "shutdown" });
+    const work = taskWithHooks({ preStop: [hook("drain")], stopGraceMs: 10_000 });
+    await world.assign(work);
+    await world.assign({ ...work, desired: "shutdown" });
     expect(world.engine.running, "the hook runs").toHaveLength(1);
     await world.clock.advance(3_000);
     expect(world.status(1)?.state).toBe("shutdown");
@@ -136,18 +139,18 @@ describe("pre_stop hooks", () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = (_, request) =>
       request.argv[0] === "a" ? Promise.resolve(1) : Promise.reject(new EngineError("invalid", "not found"));
-    const work = hooked({ preStop: [hook("a"), hook("b")] });
-    await world.give(work);
-    await world.give({ ...work, desired: "shutdown" });
+    const work = taskWithHooks({ preStop: [hook("a"), hook("b")] });
+    await world.assign(work);
+    await world.assign({ ...work, desired: "shutdown" });
     expect(world.status(1)?.state).toBe("shutdown");
   });
 
   test("a hanging pre_stop hook leaves the container one second of its grace period to shut down", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = NEVER;
-    const work = hooked({ preStop: [hook("drain"), hook("second")], stopGraceMs: 5_000 });
-    await world.give(work);
-    await world.give({ ...work, desired: "shutdown" });
+    const work = taskWithHooks({ preStop: [hook("drain"), hook("second")], stopGraceMs: 5_000 });
+    await world.assign(work);
+    await world.assign({ ...work, desired: "shutdown" });
     await world.clock.advance(3_900);
     expect(world.engine.running).toHaveLength(1);
     await world.clock.advance(200);
@@ -162,14 +165,14 @@ describe("pre_stop hooks", () => {
       runs++;
       return Promise.resolve(0);
     };
-    const work = hooked({ preStop: [hook("drain")] });
-    await world.give(work);
+    const work = taskWithHooks({ preStop: [hook("drain")] });
+    await world.assign(work);
     world.engine.exit(world.engine.running[0]?.id ?? "", 1);
     await world.clock.advance(1_500);
     expect([world.status(1)?.attempt, runs]).toEqual([2, 0]);
     world.probes.set(work.taskId, { ok: false, answer: "500" });
     const health = { ...work.health, probe: { kind: "tcp", port: 80 }, intervalMs: 1_000, retries: 1 } as const;
-    await world.give({ ...work, health: { ...health, startPeriodMs: 0, startIntervalMs: 0 }, desired: "running" });
+    await world.assign({ ...work, health: { ...health, startPeriodMs: 0, startIntervalMs: 0 }, desired: "running" });
     await world.clock.advance(3_500);
     expect(runs).toBe(1);
   });

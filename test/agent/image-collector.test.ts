@@ -2,12 +2,12 @@
 
 import { describe, expect, test } from "vitest";
 import {
-  FULL_FRACTION,
+  DISK_FULL_FRACTION,
   ImageCollector,
   KEEP_UNUSED_MS,
   planCollection,
 } from "../../workers/agent/tasks/image-collector.ts";
-import { AgentWorld, IMAGE, workOf } from "./agent-world.ts";
+import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
 const DAY_MS = 24 * 3_600_000;
@@ -21,7 +21,7 @@ describe("the image cleanup plan", () => {
   });
 
   test("image cleanup removes unused images immediately when the disk is nearly full", () => {
-    expect(planCollection(used, new Set(["web:v2"]), FULL_FRACTION + 0.01, 3)).toEqual(["sha256:ab", "web:v1"]);
+    expect(planCollection(used, new Set(["web:v2"]), DISK_FULL_FRACTION + 0.01, 3)).toEqual(["sha256:ab", "web:v1"]);
   });
 });
 
@@ -29,19 +29,19 @@ describe("an image whose tag now points to another image", () => {
   const OLD = `sha256:${IMAGE}`;
 
   function collectorOf({ engine, disk, clock, core }: AgentWorld): ImageCollector {
-    return new ImageCollector({ engine, disk, clock, core, log: silentLog, diskOf: () => "/" });
+    return new ImageCollector({ engine, disk, clock, core, log: silentLog, diskPath: () => "/" });
   }
 
   test("an image that lost its tag is removed once no container uses it and its retention time has passed", async () => {
     const world = await new AgentWorld().start();
     const collector = collectorOf(world);
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     world.engine.putImage(IMAGE, "sha256:new");
     await collector.collect();
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
     await collector.collect();
     expect([...world.engine.localImages.keys()]).toContain(OLD);
-    await world.give();
+    await world.assign();
     await world.clock.advance(60_000);
     await collector.collect();
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
@@ -52,9 +52,9 @@ describe("an image whose tag now points to another image", () => {
   test("an unused image is kept while it has another tag, which may not belong to davit", async () => {
     const world = await new AgentWorld().start();
     const collector = collectorOf(world);
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     world.engine.putImage("mine:v1", OLD);
-    await world.give();
+    await world.assign();
     await world.clock.advance(60_000);
     await collector.collect();
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);

@@ -2,7 +2,7 @@
 // would run the task again.
 
 import { beforeAll, describe, expect, test } from "vitest";
-import { AgentWorld, NODE, sectionsOf, workOf } from "./agent-world.ts";
+import { AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
 let keys: Keys;
@@ -12,7 +12,7 @@ beforeAll(async () => {
 
 async function withJob(): Promise<AgentWorld> {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { isJob: true }));
+  await world.assign(taskAssignmentOf(1, { isJob: true }));
   return world;
 }
 
@@ -31,7 +31,7 @@ describe("the final status of a task", () => {
 
   test("while a task's final status is being written, the agent still reports the status that is on disk", async () => {
     const world = await withJob();
-    const release = world.disk.hold();
+    const release = world.disk.blockWrites();
     world.engine.exit("c1", 0);
     await world.clock.advance(500);
     expect(world.core.statuses()).toMatchObject([{ state: "running", exhausted: false }]);
@@ -44,16 +44,16 @@ describe("the final status of a task", () => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, [{ epoch: 1, nonce: "a" }], world.clock);
     const session = await side.connect(world).opening;
-    side.sections = sectionsOf([NODE, workOf(1, { isJob: true })]);
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1, { isJob: true })]);
     side.revision = 7;
-    session.sendWork();
+    session.sendAssignments();
     await world.clock.advance(1_100);
-    const release = world.disk.hold();
+    const release = world.disk.blockWrites();
     world.engine.exit("c1", 0);
     await world.clock.advance(1_000);
-    expect(side.heard.at(-1)).toMatchObject({ state: "running", exhausted: false });
+    expect(side.reported.at(-1)).toMatchObject({ state: "running", exhausted: false });
     release();
     await world.clock.advance(100);
-    expect(side.heard.at(-1)).toMatchObject({ state: "complete", exhausted: true });
+    expect(side.reported.at(-1)).toMatchObject({ state: "complete", exhausted: true });
   });
 });

@@ -6,15 +6,15 @@ import {
   type AgentLease,
   beginSession,
   isLeaseHeld,
-  REMEMBERED_HEARTBEATS,
+  MAX_TRACKED_HEARTBEATS,
   sendHeartbeat,
-  startLease,
-  takeGrant,
+  initialLease,
+  applyRenewal,
 } from "../../workers/agent/session/lease-keeper.ts";
 
 const LEASE_MS = 6_000;
 
-function heartbeats(count: number, everyMs: number, lease: AgentLease = startLease()): AgentLease {
+function heartbeats(count: number, everyMs: number, lease: AgentLease = initialLease()): AgentLease {
   let after = lease;
   for (let heartbeat = 0; heartbeat < count; heartbeat++) after = sendHeartbeat(after, heartbeat * everyMs).lease;
   return after;
@@ -22,7 +22,7 @@ function heartbeats(count: number, everyMs: number, lease: AgentLease = startLea
 
 describe("the agent's lease", () => {
   test("a lease counts from when the acknowledged heartbeat was sent, however late the renewal arrives", () => {
-    const lease = takeGrant(heartbeats(3, 2_000), 2, LEASE_MS);
+    const lease = applyRenewal(heartbeats(3, 2_000), 2, LEASE_MS);
     expect(lease.endsBootMs).toBe(2_000 + LEASE_MS);
     expect(isLeaseHeld(lease, 7_999)).toBe(true);
     expect(isLeaseHeld(lease, 8_000)).toBe(false);
@@ -33,24 +33,24 @@ describe("the agent's lease", () => {
   });
 
   test("a duplicate or out-of-order renewal does not extend the lease", () => {
-    const newest = takeGrant(heartbeats(3, 2_000), 3, LEASE_MS);
-    expect(takeGrant(newest, 3, 60_000)).toBe(newest);
-    expect(takeGrant(newest, 1, 60_000)).toBe(newest);
+    const newest = applyRenewal(heartbeats(3, 2_000), 3, LEASE_MS);
+    expect(applyRenewal(newest, 3, 60_000)).toBe(newest);
+    expect(applyRenewal(newest, 1, 60_000)).toBe(newest);
   });
 
   test("a renewal for a heartbeat that was never sent, or is too old to be remembered, does not extend the lease", () => {
-    const lease = heartbeats(REMEMBERED_HEARTBEATS + 1, 1);
-    expect(takeGrant(lease, 0, LEASE_MS)).toBe(lease);
-    expect(takeGrant(lease, 1, LEASE_MS)).toBe(lease);
-    expect(takeGrant(lease, REMEMBERED_HEARTBEATS + 2, LEASE_MS)).toBe(lease);
-    expect(takeGrant(lease, 2, LEASE_MS).grantedSeq).toBe(2);
+    const lease = heartbeats(MAX_TRACKED_HEARTBEATS + 1, 1);
+    expect(applyRenewal(lease, 0, LEASE_MS)).toBe(lease);
+    expect(applyRenewal(lease, 1, LEASE_MS)).toBe(lease);
+    expect(applyRenewal(lease, MAX_TRACKED_HEARTBEATS + 2, LEASE_MS)).toBe(lease);
+    expect(applyRenewal(lease, 2, LEASE_MS).grantedSeq).toBe(2);
   });
 
   test("a lease keeps its remaining time in a new session, and renewals for the old session's heartbeats are ignored", () => {
-    const held = takeGrant(heartbeats(3, 2_000), 2, LEASE_MS);
+    const held = applyRenewal(heartbeats(3, 2_000), 2, LEASE_MS);
     const next = beginSession(held);
     expect(next.endsBootMs).toBe(held.endsBootMs);
-    expect(takeGrant(next, 3, LEASE_MS)).toBe(next);
+    expect(applyRenewal(next, 3, LEASE_MS)).toBe(next);
   });
 
   test("a lease never gets shorter and never ends later than one lease duration after the last heartbeat sent", () => {
@@ -61,7 +61,7 @@ describe("the agent's lease", () => {
     );
     fc.assert(
       fc.property(fc.array(step), (steps) => {
-        let lease = startLease();
+        let lease = initialLease();
         let nowMs = 0;
         let lastSentMs = 0;
         for (const each of steps) {
@@ -70,7 +70,7 @@ describe("the agent's lease", () => {
             nowMs += each.afterMs;
             lastSentMs = nowMs;
             lease = sendHeartbeat(lease, nowMs).lease;
-          } else lease = each.kind === "grant" ? takeGrant(lease, each.seq, LEASE_MS) : beginSession(lease);
+          } else lease = each.kind === "grant" ? applyRenewal(lease, each.seq, LEASE_MS) : beginSession(lease);
           expect(lease.endsBootMs).toBeGreaterThanOrEqual(endsBootMs);
           expect(lease.endsBootMs).toBeLessThanOrEqual(lastSentMs + LEASE_MS);
         }

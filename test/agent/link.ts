@@ -7,8 +7,8 @@ import { encodeFrame, FrameDecoder } from "../../src/core/protocol/codec.ts";
 import type { ControlStream } from "../../src/ports/node-session.ts";
 import type { AgentStream } from "../../workers/agent/session/shared.ts";
 
-class End<Out extends Frame, In extends Frame> {
-  peer: End<In, Out> | undefined;
+class StreamEnd<Out extends Frame, In extends Frame> {
+  peer: StreamEnd<In, Out> | undefined;
   isCut = false;
   closed: string | undefined;
   readonly sent: Out[] = [];
@@ -31,15 +31,15 @@ class End<Out extends Frame, In extends Frame> {
   take(bytes: Uint8Array): void {
     if (this.closed !== undefined) return;
     this.#arrived.push(...(this.#decoder.push(bytes) as In[]));
-    this.#hand();
+    this.#deliver();
   }
 
   onFrame(receive: (frame: In) => void): void {
     this.#receive = receive;
-    this.#hand();
+    this.#deliver();
   }
 
-  #hand(): void {
+  #deliver(): void {
     const receive = this.#receive;
     if (receive === undefined) return;
     for (const frame of this.#arrived.splice(0)) receive(frame);
@@ -63,14 +63,14 @@ class End<Out extends Frame, In extends Frame> {
 }
 
 export type Link = {
-  readonly agent: AgentStream & End<AgentFrame, CoordinatorFrame>;
-  readonly coordinator: ControlStream & End<CoordinatorFrame, AgentFrame>;
+  readonly agent: AgentStream & StreamEnd<AgentFrame, CoordinatorFrame>;
+  readonly coordinator: ControlStream & StreamEnd<CoordinatorFrame, AgentFrame>;
 };
 
 /** Creates both ends of a stream. */
 export function createLink(): Link {
-  const agent = new End<AgentFrame, CoordinatorFrame>();
-  const coordinator = new End<CoordinatorFrame, AgentFrame>();
+  const agent = new StreamEnd<AgentFrame, CoordinatorFrame>();
+  const coordinator = new StreamEnd<CoordinatorFrame, AgentFrame>();
   agent.peer = coordinator;
   coordinator.peer = agent;
   return { agent, coordinator };

@@ -5,7 +5,7 @@ import { beforeAll, expect, test } from "vitest";
 import type { TaskStatus } from "../../src/core/model/records.ts";
 import { mergeStatus } from "../../src/core/work/merge-status.ts";
 import type { AgentWorld } from "./agent-world.ts";
-import { CLUSTER_ID, NODE, sectionsOf, taskId, workOf } from "./agent-world.ts";
+import { CLUSTER_ID, NODE, sectionsOf, taskId, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
 let keys: Keys;
@@ -19,7 +19,7 @@ function statusOf(changes: Partial<TaskStatus>): TaskStatus {
   return { id: taskId(1), state: "preparing", stateAtMs: 0, attempt: 4, reason: "", exhausted: false, ...changes };
 }
 
-async function afterTheLoss(
+async function startWithLostFiles(
   known: TaskStatus,
   prepare: (engine: AgentWorld["engine"]) => void = () => undefined,
 ): Promise<{ world: AgentWorld; side: CoordinatorSide }> {
@@ -29,34 +29,34 @@ async function afterTheLoss(
   const side = new CoordinatorSide(keys, CHAIN, world.clock);
   side.known.set(known.id, known);
   const session = await side.connect(world).opening;
-  side.sections = sectionsOf([NODE, workOf(1)]);
-  session.sendWork();
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+  session.sendAssignments();
   await world.clock.advance(5_000);
   return { world, side };
 }
 
 test("an agent that lost its files continues a started attempt under the same number, and the coordinator accepts its status", async () => {
   const known = statusOf({ state: "preparing", attempt: 4 });
-  const { world, side } = await afterTheLoss(known);
+  const { world, side } = await startWithLostFiles(known);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 4, healthy: true });
-  const told = side.heard.at(-1);
+  const told = side.reported.at(-1);
   expect(told).toBeDefined();
   if (told !== undefined) expect(mergeStatus(known, told)).toMatchObject({ state: "running", attempt: 4 });
 });
 
 test("an agent that lost its files and a running container starts the next attempt", async () => {
-  const { world } = await afterTheLoss(statusOf({ state: "running", containerId: "gone", healthy: true }));
+  const { world } = await startWithLostFiles(statusOf({ state: "running", containerId: "gone", healthy: true }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5, containerId: "c1" });
 });
 
 test("an agent that lost its files starts the next attempt of a task that had failed", async () => {
-  const { world } = await afterTheLoss(statusOf({ state: "failed", reason: "exit code 1" }));
+  const { world } = await startWithLostFiles(statusOf({ state: "failed", reason: "exit code 1" }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5 });
 });
 
 test("an agent that lost its files does not run a completed task again", async () => {
-  const { world } = await afterTheLoss(statusOf({ state: "complete", exitCode: 0, exhausted: true }));
-  expect(world.made).toBe(0);
+  const { world } = await startWithLostFiles(statusOf({ state: "complete", exitCode: 0, exhausted: true }));
+  expect(world.createCalls).toBe(0);
   expect(world.status(1)).toMatchObject({ state: "complete", attempt: 4, exhausted: true });
 });
 
@@ -72,18 +72,18 @@ test("an agent that lost its files keeps the final status from the coordinator, 
     oomKilled: true,
   } as const;
   const known = statusOf({ state: "complete", exitCode: 0, exhausted: true });
-  const { world } = await afterTheLoss(known, (engine) => engine.adopt(ended));
-  expect([world.made, world.status(1)?.state, world.status(1)?.attempt]).toEqual([0, "complete", 4]);
+  const { world } = await startWithLostFiles(known, (engine) => engine.addContainer(ended));
+  expect([world.createCalls, world.status(1)?.state, world.status(1)?.attempt]).toEqual([0, "complete", 4]);
 });
 
 test("the task status received from the coordinator survives an agent restart that happens before the task starts", async () => {
   const world = await agentWith(keys).start();
   const known = statusOf({ attempt: 3 });
-  await world.core.held.receive({
+  await world.core.assignments.receive({
     epoch: 1,
     generation: 1,
     known: { [known.id]: known },
-    put: sectionsOf([NODE, workOf(1)]),
+    put: sectionsOf([NODE, taskAssignmentOf(1)]),
     drop: [],
   });
   await world.stop();

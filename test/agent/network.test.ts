@@ -6,10 +6,10 @@ import type { EpochChain } from "../../src/core/model/lease.ts";
 import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
-import type { NetworkPart, NetworkView } from "../../src/ports/node-network.ts";
+import type { NetworkController, NetworkView } from "../../src/ports/node-network.ts";
 import type { PeerLinks } from "../../src/ports/peer-links.ts";
 import { createHasher } from "../../src/system/hasher.ts";
-import { NODE, NODE_ID, type AgentWorld, sectionsOf, taskId, workOf } from "./agent-world.ts";
+import { NODE, NODE_ID, type AgentWorld, sectionsOf, taskId, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
 const CHAIN: EpochChain = [{ epoch: 1, nonce: "a" }];
@@ -66,10 +66,10 @@ function routesOf(sections: Readonly<Record<string, RoutesSection>>): Routes["se
 }
 
 /** A network controller that records the services of each view. It waits for `hold` and fails while `error` is set. */
-class NotingPart implements NetworkPart {
+class RecordingController implements NetworkController {
   readonly name: string;
   readonly applied: (readonly string[])[] = [];
-  trouble: string | undefined;
+  error: string | undefined;
   hold: Promise<void> = Promise.resolve();
   underWay = 0;
 
@@ -82,7 +82,7 @@ class NotingPart implements NetworkPart {
     expect(this.underWay).toBe(1);
     await this.hold;
     this.underWay -= 1;
-    if (this.trouble !== undefined) throw new Error(this.trouble);
+    if (this.error !== undefined) throw new Error(this.error);
     this.applied.push(view.services.map((service) => service.name));
   }
 
@@ -90,7 +90,7 @@ class NotingPart implements NetworkPart {
 }
 
 /** Records the addresses that the agent listens on and dials. */
-class NotingLinks implements PeerLinks {
+class RecordingLinks implements PeerLinks {
   readonly listened: string[] = [];
   readonly dialled: string[] = [];
 
@@ -110,8 +110,8 @@ class NotingLinks implements PeerLinks {
   close(): void {}
 }
 
-async function begun(
-  parts: readonly NetworkPart[],
+async function startAgent(
+  parts: readonly NetworkController[],
   links?: PeerLinks,
 ): Promise<{ world: AgentWorld; side: CoordinatorSide }> {
   const world = agentWith(keys);
@@ -121,7 +121,7 @@ async function begun(
   const side = new CoordinatorSide(keys, CHAIN, world.clock);
   side.routes = routesOf({ mesh: MESH, "service/web": serviceOf("web", taskId(1)) });
   side.routesVersion = 1;
-  side.sections = sectionsOf([NODE, workOf(1)]);
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
   return { world, side };
 }
 
@@ -130,30 +130,34 @@ async function connect(world: AgentWorld, side: CoordinatorSide) {
   const { link, opening } = side.connect(world);
   const session = await opening;
   session.sendRoutes();
-  session.sendWork();
+  session.sendAssignments();
   await world.clock.advance(20);
   return { link, session };
 }
 
 /** Adds a second task of the service to the routes and to the assignments. */
-function giveSecondTask(side: CoordinatorSide, session: Awaited<ReturnType<typeof connect>>["session"]): void {
+function assignSecondTask(side: CoordinatorSide, session: Awaited<ReturnType<typeof connect>>["session"]): void {
   side.revision = 2;
   side.routesVersion = 2;
   side.routes = routesOf({ mesh: MESH, "service/web": serviceOf("web", taskId(1), taskId(2)) });
-  side.sections = sectionsOf([NODE, workOf(1), workOf(2)]);
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1), taskAssignmentOf(2)]);
   session.sendRoutes();
-  session.sendWork();
+  session.sendAssignments();
 }
 
 describe("peers of a node", () => {
   test("a node connects to its peers as soon as its mesh is set up, even if the kernel refuses the firewall rules", async () => {
-    const [mesh, firewall, links] = [new NotingPart("mesh"), new NotingPart("firewall"), new NotingLinks()];
-    mesh.trouble = "no interface";
-    firewall.trouble = "the kernel says no";
-    const { world, side } = await begun([mesh, firewall], links);
+    const [mesh, firewall, links] = [
+      new RecordingController("mesh"),
+      new RecordingController("firewall"),
+      new RecordingLinks(),
+    ];
+    mesh.error = "no interface";
+    firewall.error = "the kernel says no";
+    const { world, side } = await startAgent([mesh, firewall], links);
     const { session } = await connect(world, side);
     expect(links.listened).toEqual([]);
-    mesh.trouble = undefined;
+    mesh.error = undefined;
     await world.clock.advance(1_000);
     expect(links.listened).toContain("10.210.0.1");
     // a node that joins while the firewall still fails is dialled too
@@ -170,8 +174,8 @@ describe("peers of a node", () => {
 
 describe("routes on a node", () => {
   test("routes are applied before a container starts, and then acknowledged with their revision", async () => {
-    const part = new NotingPart("firewall");
-    const { world, side } = await begun([part]);
+    const part = new RecordingController("firewall");
+    const { world, side } = await startAgent([part]);
     let release = (): void => {};
     part.hold = new Promise((resolve) => (release = resolve));
     await connect(world, side);
@@ -189,8 +193,8 @@ describe("routes on a node", () => {
   });
 
   test("a task stops reporting that it waits for its network once it is starting", async () => {
-    const part = new NotingPart("firewall");
-    const { world, side } = await begun([part]);
+    const part = new RecordingController("firewall");
+    const { world, side } = await startAgent([part]);
     const { promise, resolve } = Promise.withResolvers<void>();
     part.hold = promise;
     world.engine.startContainer = () => world.clock.sleep(1_000);
@@ -202,7 +206,7 @@ describe("routes on a node", () => {
   });
 
   test("a task does not start until the routes list it", async () => {
-    const { world, side } = await begun([new NotingPart("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")]);
     side.routes = routesOf({ mesh: MESH });
     const { session } = await connect(world, side);
     expect(world.engine.running).toEqual([]);
@@ -215,7 +219,7 @@ describe("routes on a node", () => {
   });
 
   test("routes are saved to disk before they are acknowledged, and a later revision without changes is acknowledged too", async () => {
-    const { world, side } = await begun([new NotingPart("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { session } = await connect(world, side);
     expect(world.disk.durable.get("routes.json")).toContain('"generation":1');
     side.revision = 7;
@@ -224,19 +228,19 @@ describe("routes on a node", () => {
   });
 
   test("routes that cannot be applied are reported and retried, and they block new tasks but not running ones", async () => {
-    const part = new NotingPart("firewall");
-    const { world, side } = await begun([part]);
+    const part = new RecordingController("firewall");
+    const { world, side } = await startAgent([part]);
     const { session } = await connect(world, side);
     expect(world.engine.running).toHaveLength(1);
-    part.trouble = "nft: no such table";
-    giveSecondTask(side, session);
+    part.error = "nft: no such table";
+    assignSecondTask(side, session);
     await world.clock.advance(100);
     expect(world.status(2)?.reason).toBe("waits for its network on n1: firewall: nft: no such table");
     expect((await world.core.nodeFacts()).networkTrouble).toBe("firewall: nft: no such table");
     expect(world.engine.running).toHaveLength(1);
     expect(side.routesApplied.at(-1)).toBe(1);
     expect(session.routesBehindMs).toBeGreaterThan(0);
-    part.trouble = undefined;
+    part.error = undefined;
     await world.clock.advance(1_000);
     expect(world.engine.running).toHaveLength(2);
     expect(side.routesApplied.at(-1)).toBe(2);
@@ -245,30 +249,30 @@ describe("routes on a node", () => {
   });
 
   test("a slow or failing ingress delays only the acknowledgement of routes, not the start of tasks", async () => {
-    const firewall = new NotingPart("firewall");
-    const door = Object.assign(new NotingPart("ingress"), { isForCallers: true as const });
-    const { world, side } = await begun([firewall, door]);
+    const firewall = new RecordingController("firewall");
+    const door = Object.assign(new RecordingController("ingress"), { isForCallers: true as const });
+    const { world, side } = await startAgent([firewall, door]);
     let release = (): void => {};
     door.hold = new Promise((resolve) => (release = resolve));
     const { session } = await connect(world, side);
     expect(world.engine.running).toHaveLength(1);
     expect(side.routesApplied).toEqual([]);
-    giveSecondTask(side, session);
+    assignSecondTask(side, session);
     await world.clock.advance(100);
     expect(world.engine.running).toHaveLength(2);
-    door.trouble = "the proxy does not answer";
+    door.error = "the proxy does not answer";
     release();
     await world.clock.advance(100);
     expect((await world.core.nodeFacts()).networkTrouble).toBe("ingress: the proxy does not answer");
     expect(side.routesApplied).toEqual([]);
-    door.trouble = undefined;
+    door.error = undefined;
     await world.clock.advance(2_000);
     expect(side.routesApplied.at(-1)).toBe(2);
   });
 
   test("routes are applied by one controller after another, and every controller ends with the newest routes", async () => {
-    const [mesh, firewall] = [new NotingPart("mesh"), new NotingPart("firewall")];
-    const { world, side } = await begun([mesh, firewall]);
+    const [mesh, firewall] = [new RecordingController("mesh"), new RecordingController("firewall")];
+    const { world, side } = await startAgent([mesh, firewall]);
     let release = (): void => {};
     mesh.hold = new Promise((resolve) => (release = resolve));
     const { session } = await connect(world, side);
@@ -289,23 +293,23 @@ describe("routes on a node", () => {
   });
 
   test("after a reboot without a coordinator, the saved routes are applied before any container starts", async () => {
-    const part = new NotingPart("firewall");
-    const { world, side } = await begun([part]);
+    const part = new RecordingController("firewall");
+    const { world, side } = await startAgent([part]);
     await connect(world, side);
     expect(world.engine.running).toHaveLength(1);
     part.applied.length = 0;
-    part.trouble = "not yet";
+    part.error = "not yet";
     await world.reboot();
     await world.clock.advance(100);
     expect(world.engine.running).toEqual([]);
-    part.trouble = undefined;
+    part.error = undefined;
     await world.clock.advance(3_000);
     expect(part.applied.length).toBeGreaterThan(0);
     expect(world.engine.running).toHaveLength(1);
   });
 
   test("the agent reports its routes version when a session opens, so only the differences are sent", async () => {
-    const { world, side } = await begun([new NotingPart("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")]);
     await connect(world, side);
     await world.stop();
     await world.start();
@@ -322,8 +326,8 @@ describe("routes on a node", () => {
 
 describe("the transfer of routes", () => {
   test("large routes are sent in chunks that leave room for heartbeats, and are applied together", async () => {
-    const part = new NotingPart("firewall");
-    const { world, side } = await begun([part]);
+    const part = new RecordingController("firewall");
+    const { world, side } = await startAgent([part]);
     const names = Array.from({ length: 400 }, (_, at) => `service-${String(at).padStart(3, "0")}`);
     side.routes = routesOf({
       mesh: MESH,
@@ -341,7 +345,7 @@ describe("the transfer of routes", () => {
   });
 
   test("only one routes update is in flight at a time, and changes committed in the meantime follow as one update", async () => {
-    const { world, side } = await begun([new NotingPart("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { link, session } = await connect(world, side);
     for (let revision = 2; revision < 30; revision++) {
       side.revision = revision;
@@ -355,7 +359,7 @@ describe("the transfer of routes", () => {
   });
 
   test("routes are resent in full if the node does not have the base version of a delta", async () => {
-    const { world, side } = await begun([new NotingPart("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { link, session } = await connect(world, side);
     link.coordinator.alter = (frame) =>
       frame.type === "routes" && frame.delta.base !== undefined
@@ -371,7 +375,7 @@ describe("the transfer of routes", () => {
   });
 
   test("secret sections of routes are never written to disk, so they are missing after a reboot until the coordinator resends them", async () => {
-    const { world, side } = await begun([new NotingPart("firewall")]);
+    const { world, side } = await startAgent([new RecordingController("firewall")]);
     side.routes = { ...side.routes, ...routesOf({ "secret/key": serviceOf("the-secret") }) };
     await connect(world, side);
     expect(Object.keys(world.core.routes.sections)).toContain("secret/key");

@@ -2,8 +2,8 @@
 // happens when it expires.
 
 import { describe, expect, test } from "vitest";
-import { confirmLease, sendHeartbeat, startLease, takeGrant } from "../../workers/agent/session/lease-keeper.ts";
-import { AgentWorld, workOf } from "./agent-world.ts";
+import { confirmLease, sendHeartbeat, initialLease, applyRenewal } from "../../workers/agent/session/lease-keeper.ts";
+import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 const LEASE_MS = 20_000;
 
@@ -11,13 +11,13 @@ const LEASE_MS = 20_000;
  * Sends a heartbeat and renews the lease immediately. The renewal names the given assignments version, by default the
  * one that the agent has stored.
  */
-function confirm({ core }: AgentWorld, work = core.held.position): void {
-  core.lease.granted(core.lease.heartbeat(), 6_000, work, core.held.position);
+function confirm({ core }: AgentWorld, work = core.assignments.position): void {
+  core.lease.renew(core.lease.recordHeartbeat(), 6_000, work, core.assignments.position);
 }
 
 async function started(): Promise<AgentWorld> {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { leaseMs: LEASE_MS }));
+  await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS }));
   confirm(world);
   await world.clock.advance(2_000);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
@@ -31,12 +31,12 @@ function stops({ engine }: AgentWorld): number {
 describe("the task lease", () => {
   test("a task lease is renewed only by a renewal that names assignments the node has already stored", () => {
     const work = { epoch: 1, generation: 7 };
-    const { lease, seq } = sendHeartbeat(startLease(), 1_000);
-    const granted = takeGrant(lease, seq, 6_000, work);
+    const { lease, seq } = sendHeartbeat(initialLease(), 1_000);
+    const granted = applyRenewal(lease, seq, 6_000, work);
     expect(confirmLease(granted, { epoch: 1, generation: 6 }).confirmedBootMs).toBe(Number.NEGATIVE_INFINITY);
     expect(confirmLease(granted, work).confirmedBootMs).toBe(1_000);
     expect(confirmLease(granted, { epoch: 2, generation: 1 }).confirmedBootMs).toBe(1_000);
-    const bare = takeGrant(lease, seq, 6_000);
+    const bare = applyRenewal(lease, seq, 6_000);
     expect(confirmLease(bare, work).confirmedBootMs, "a grant that names no work").toBe(Number.NEGATIVE_INFINITY);
   });
 
@@ -90,10 +90,10 @@ describe("the task lease", () => {
     const world = new AgentWorld();
     world.connections = { openTo: async () => 1, forget: async () => {} };
     await world.start();
-    await world.give(workOf(1, { leaseMs: LEASE_MS, drainMs: 600_000 }));
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000 }));
     confirm(world);
     await world.clock.advance(2_000);
-    await world.give(workOf(1, { leaseMs: LEASE_MS, drainMs: 600_000, desired: "shutdown" }));
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000, desired: "shutdown" }));
     await world.clock.advance(10_000);
     expect(stops(world)).toBe(0);
     await world.clock.advance(9_000);
@@ -102,7 +102,7 @@ describe("the task lease", () => {
 
   test("tasks without a task lease keep running when another task's lease expires", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1), workOf(2, { leaseMs: LEASE_MS }));
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2, { leaseMs: LEASE_MS }));
     confirm(world);
     await world.clock.advance(60_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });

@@ -6,7 +6,7 @@ import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
-import type { Endpoint, MeshNode, MeshRoutes, Standing } from "../../src/core/model/routes.ts";
+import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "../../src/core/model/routes.ts";
 import type { PeerLinks, PeerStream } from "../../src/ports/peer-links.ts";
 import type { Claims, Signer } from "../../src/ports/signer.ts";
 import { Peers } from "../../workers/agent/peers/peers.ts";
@@ -113,7 +113,7 @@ export function nodeOf(id: NodeId, number: number): MeshNode {
   };
 }
 
-export function endpoint(id: NodeId, number: number, standing: Standing = "in"): Endpoint {
+export function endpoint(id: NodeId, number: number, standing: EndpointState = "in"): Endpoint {
   return { taskId: taskId(number), nodeId: id, address: `10.210.${number}.9`, slot: number, weight: 100, standing };
 }
 
@@ -135,7 +135,7 @@ export class PeerWorld {
     signer: signerOf(SELF),
     newNonce: () => `nonce-${++this.#nonces}`,
     fraction: () => 0.5,
-    isGranted: () => this.isGranted,
+    hasLease: () => this.isGranted,
     ready: () => this.ready,
     endpoints: () => this.endpoints,
     onChange: () => void (this.changes += 1),
@@ -156,7 +156,7 @@ export class PeerWorld {
       port: 51_820,
       nodes,
     };
-    this.peers.follow(mesh);
+    this.peers.update(mesh);
   }
 
   /** Connects to the node from an address and returns the peer's end of the stream. */
@@ -167,21 +167,21 @@ export class PeerWorld {
     return theirs;
   }
 
-  standing(number: number): Standing | undefined {
+  standing(number: number): EndpointState | undefined {
     const one = this.endpoints.find(({ taskId: id }) => id === taskId(number));
-    return one === undefined ? undefined : this.peers.standingOf(one);
+    return one === undefined ? undefined : this.peers.stateOf(one);
   }
 
   /** Returns an authenticated stream of PEER that has reported these tasks as ready. */
-  async spoken(...ready: readonly number[]): Promise<Queue> {
+  async authenticatedStream(...ready: readonly number[]): Promise<Queue> {
     const stream = await this.connect();
     stream.send({ type: "speak", token: await tokenOf(PEER, { challenge: this.nonceOf(stream) }) });
-    await until("the proof was looked at", () => heard(stream) > 0);
-    await this.say(stream, ...ready);
+    await until("the proof was looked at", () => acknowledgementCount(stream) > 0);
+    await this.reportReady(stream, ...ready);
     return stream;
   }
 
-  async say(stream: Queue, ...ready: readonly number[]): Promise<void> {
+  async reportReady(stream: Queue, ...ready: readonly number[]): Promise<void> {
     stream.send({ type: "ready", tasks: ready.map((number) => taskId(number)) });
     await settle();
   }
@@ -191,7 +191,7 @@ export class PeerWorld {
   }
 }
 
-export function heard(stream: Queue): number {
+export function acknowledgementCount(stream: Queue): number {
   return (stream.peer?.sent ?? []).filter(({ type }) => type === "heard").length;
 }
 
@@ -204,7 +204,7 @@ export function tokenOf(by: NodeId, claims: Partial<Claims>): Promise<string> {
 /**
  * Signs a token's claims again with the same key but another challenge, so that a test token has exactly one defect.
  */
-export async function resigned(token: string, challenge: string): Promise<string> {
+export async function withChallenge(token: string, challenge: string): Promise<string> {
   const claims = JSON.parse(Buffer.from(token.split(".")[1] ?? "", "base64url").toString()) as Claims;
   const { kid } = JSON.parse(Buffer.from(token.split(".")[0] ?? "", "base64url").toString()) as {
     readonly kid: string;

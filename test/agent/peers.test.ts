@@ -5,7 +5,18 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { taskId } from "./agent-world.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { until } from "./link.ts";
-import { endpoint, keys, nodeOf, PEER, PeerWorld, type Queue, resigned, SELF, THIRD, tokenOf } from "./peer-world.ts";
+import {
+  endpoint,
+  keys,
+  nodeOf,
+  PEER,
+  PeerWorld,
+  type Queue,
+  withChallenge,
+  SELF,
+  THIRD,
+  tokenOf,
+} from "./peer-world.ts";
 
 let world: PeerWorld;
 beforeEach(() => {
@@ -15,7 +26,7 @@ beforeEach(() => {
 describe("peer authentication", () => {
   test("a peer is accepted if it signs the listener's challenge with the key that the routes list for its node", async () => {
     await world.begin();
-    await world.spoken();
+    await world.authenticatedStream();
     expect(world.standing(2)).toBe("waiting");
     expect(world.changes).toBe(1);
   });
@@ -37,9 +48,9 @@ describe("peer authentication", () => {
     ];
     for (const [what, token] of bad) {
       const stream = await world.connect();
-      const own = what.startsWith("another") ? await resigned(token, world.nonceOf(stream)) : token;
-      expect(await offered(stream, own), what).toBeDefined();
-      await world.say(stream);
+      const own = what.startsWith("another") ? await withChallenge(token, world.nonceOf(stream)) : token;
+      expect(await closeReasonFor(stream, own), what).toBeDefined();
+      await world.reportReady(stream);
     }
     expect(world.standing(2)).toBe("in");
     expect(world.changes).toBe(0);
@@ -50,21 +61,21 @@ describe("peer authentication", () => {
     const stranger = await world.connect("10.210.0.77");
     expect(stranger.peer?.closed).toBe("not a peer");
     const hasty = await world.connect();
-    await world.say(hasty);
+    await world.reportReady(hasty);
     expect(hasty.peer?.closed).toContain("unknown message");
     expect(world.standing(2)).toBe("in");
   });
 
   test("a peer is accepted only while the routes list its node with the same key", async () => {
     await world.begin();
-    const stream = await world.spoken();
+    const stream = await world.authenticatedStream();
     world.follow(nodeOf(SELF, 1), nodeOf(THIRD, 3));
     await settle();
     expect(stream.peer?.closed).toBe("not a peer any more");
     expect(world.standing(2)).toBe("in");
     world.follow(nodeOf(SELF, 1), { ...nodeOf(PEER, 2), agentKey: keys[THIRD]?.publicJwk ?? "" });
     const again = await world.connect();
-    expect(await offered(again, await tokenOf(PEER, { challenge: world.nonceOf(again) }))).toBeDefined();
+    expect(await closeReasonFor(again, await tokenOf(PEER, { challenge: world.nonceOf(again) }))).toBeDefined();
   });
 
   test("a peer stream that does not authenticate in time is closed", async () => {
@@ -78,32 +89,32 @@ describe("peer authentication", () => {
 describe("readiness reports of peers", () => {
   test("a peer's report changes the readiness of its own tasks only", async () => {
     await world.begin();
-    const stream = await world.spoken(2, 3, 99);
+    const stream = await world.authenticatedStream(2, 3, 99);
     world.endpoints = [endpoint(SELF, 1), endpoint(PEER, 2), endpoint(PEER, 4, "waiting"), endpoint(THIRD, 3)];
-    await world.say(stream, 4);
+    await world.reportReady(stream, 4);
     expect([2, 4, 3].map((number) => world.standing(number))).toEqual(["waiting", "in", "in"]);
-    await world.say(stream, 2);
+    await world.reportReady(stream, 2);
     expect([2, 4, 3].map((number) => world.standing(number))).toEqual(["in", "waiting", "in"]);
   });
 
   test("a peer's report cannot make a deregistered endpoint ready again", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2, "out")];
-    await world.spoken(2);
+    await world.authenticatedStream(2);
     expect(world.standing(2)).toBe("out");
   });
 
   test("a peer's report that changes nothing triggers no update", async () => {
     await world.begin();
-    const stream = await world.spoken(2);
-    for (let round = 0; round < 10; round++) await world.say(stream, 2);
+    const stream = await world.authenticatedStream(2);
+    for (let round = 0; round < 10; round++) await world.reportReady(stream, 2);
     expect(world.changes).toBe(0);
   });
 
   test("a peer stream is closed if its messages are too frequent, too large or malformed", async () => {
     await world.begin();
-    const often = await world.spoken(2);
-    for (let round = 0; round < 100; round++) await world.say(often, 2);
+    const often = await world.authenticatedStream(2);
+    for (let round = 0; round < 100; round++) await world.reportReady(often, 2);
     expect(often.peer?.closed).toBe("too many messages");
     const forms: readonly { readonly type: string; readonly [field: string]: unknown }[] = [
       { type: "ready" },
@@ -115,7 +126,7 @@ describe("readiness reports of peers", () => {
       { type: "speak", token: "again" },
     ];
     for (const form of forms) {
-      const stream = await world.spoken(2);
+      const stream = await world.authenticatedStream(2);
       stream.send(form);
       await settle();
       expect(stream.peer?.closed, JSON.stringify(form).slice(0, 60)).toBeDefined();
@@ -125,8 +136,8 @@ describe("readiness reports of peers", () => {
 
   test("a peer's newest stream replaces its older one, and only a few streams per peer may be open", async () => {
     await world.begin();
-    const old = await world.spoken(2);
-    await world.spoken();
+    const old = await world.authenticatedStream(2);
+    await world.authenticatedStream();
     expect(old.peer?.closed).toBe("a newer stream took its place");
     expect(world.standing(2)).toBe("waiting");
     const many = [];
@@ -138,7 +149,7 @@ describe("readiness reports of peers", () => {
 });
 
 /** Sends a token, waits until the listener closes the stream and returns the reason. */
-async function offered(stream: Queue, token: string): Promise<string | undefined> {
+async function closeReasonFor(stream: Queue, token: string): Promise<string | undefined> {
   stream.send({ type: "speak", token });
   await until("the listener has cut the stream", () => stream.peer?.closed !== undefined);
   return stream.peer?.closed;

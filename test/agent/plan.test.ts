@@ -8,15 +8,20 @@ import type { TaskId } from "../../src/core/model/ids.ts";
 import type { DesiredState, TaskStatus } from "../../src/core/model/records.ts";
 import { planAgent } from "../../workers/agent/plan/plan-agent.ts";
 import { firstRun } from "../../workers/agent/plan/transitions.ts";
-import { describeOperation, type PlanInput, type SeenContainer, type TaskRun } from "../../workers/agent/plan/types.ts";
-import { AgentWorld, CLUSTER_ID, IMAGE, NODE, NODE_ID, taskId, workOf } from "./agent-world.ts";
+import {
+  describeOperation,
+  type PlanInput,
+  type ObservedContainer,
+  type TaskRun,
+} from "../../workers/agent/plan/types.ts";
+import { AgentWorld, CLUSTER_ID, IMAGE, NODE, NODE_ID, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const NOW_MS = 1_800_000_000_000;
 const NUMBERS = [1, 2, 3] as const;
 const DESIRED: readonly DesiredState[] = ["running", "shutdown", "remove"];
 
 type Pick = { readonly number: number };
-const anyContainer: fc.Arbitrary<SeenContainer> = fc
+const anyContainer: fc.Arbitrary<ObservedContainer> = fc
   .record({
     number: fc.constantFrom(...NUMBERS, 9),
     attempt: fc.integer({ min: 1, max: 4 }),
@@ -31,7 +36,7 @@ const anyContainer: fc.Arbitrary<SeenContainer> = fc
     id: `${owner}-${key}`,
     name: key,
     imageId: "",
-    state: state as SeenContainer["state"],
+    state: state as ObservedContainer["state"],
     labels:
       owner === "none"
         ? {}
@@ -91,19 +96,19 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
         const wanted = desired[index];
         if (wanted === undefined || wanted === "absent") return [];
         const restart = { condition, delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
-        return [[taskId(number), workOf(number, { desired: wanted, restart })] as const];
+        return [[taskId(number), taskAssignmentOf(number, { desired: wanted, restart })] as const];
       }),
     ),
     runs: new Map(runs.map((run) => [run.status.id, run])),
-    knownOf: (id: TaskId) => known.find(({ status }) => status.id === id)?.status,
+    knownStatusOf: (id: TaskId) => known.find(({ status }) => status.id === id)?.status,
     containers,
     images: new Map(hasImage ? [[IMAGE, { kind: "present", hasHealthCheck: false } as const]] : []),
     volumes: new Map(),
     bridge: { kind: "present", subnet: NODE.subnet, containers: 0, atMs: NOW_MS } as const,
-    drains: false,
+    canCountConnections: false,
     connections: new Map(),
     network: { isInForceFor: () => true, reason: "" },
-    heldConfigs: new Set<string>(),
+    storedConfigs: new Set<string>(),
     configs: new Map(),
     isConnected: true,
     verdicts: new Map(),
@@ -116,10 +121,10 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
   }));
 
 /** Returns the input with the plan's task records applied, but none of its operations executed. */
-function taken(input: PlanInput, plan: ReturnType<typeof planAgent>): PlanInput {
+function withPlanApplied(input: PlanInput, plan: ReturnType<typeof planAgent>): PlanInput {
   const runs = new Map(input.runs);
   for (const run of plan.runs) runs.set(run.status.id, run);
-  for (const id of plan.forget) runs.delete(id);
+  for (const id of plan.removedTaskIds) runs.delete(id);
   return { ...input, runs };
 }
 
@@ -137,12 +142,12 @@ describe("the agent's planner", () => {
         let input = first;
         for (let pass = 0; pass < 8; pass++) {
           const plan = planAgent(input);
-          if (plan.runs.length === 0 && plan.forget.length === 0) {
+          if (plan.runs.length === 0 && plan.removedTaskIds.length === 0) {
             expect(planAgent(input)).toEqual(plan);
             return;
           }
           for (const run of plan.runs) expectForward(input.runs.get(run.status.id)?.status, run.status);
-          input = taken(input, plan);
+          input = withPlanApplied(input, plan);
         }
         expect.fail("it still changes runs after eight passes");
       }),
@@ -209,7 +214,7 @@ const anyFault: fc.Arbitrary<Fault> = fc.oneof(
   fc.record({ kind: fc.constant("wait" as const), forMs: fc.constantFrom(0, 100, 2_000, 70_000) }),
 );
 
-class Storm {
+class FaultInjector {
   readonly world = new AgentWorld();
   readonly #desired = new Map<number, DesiredState>(NUMBERS.map((number) => [number, "running"]));
   readonly #last = new Map<TaskId, TaskStatus>();
@@ -217,21 +222,21 @@ class Storm {
   async begin(): Promise<void> {
     this.world.engine.registryImages.add(IMAGE);
     await this.world.start();
-    await this.#giveAll();
+    await this.#assignAll();
   }
 
   desired(number: number): DesiredState {
     return this.#desired.get(number) ?? "running";
   }
 
-  async strike(fault: Fault): Promise<void> {
+  async inject(fault: Fault): Promise<void> {
     const { world } = this;
     switch (fault.kind) {
       case "exit":
       case "vanish": {
         const up = world.engine.running.find((each) => each.labels["davit.task"] === taskId(fault.number));
         if (up === undefined) return;
-        if (fault.kind === "vanish") world.engine.vanish(up.id);
+        if (fault.kind === "vanish") world.engine.removeOutside(up.id);
         else world.engine.exit(up.id, fault.code);
         break;
       }
@@ -239,7 +244,7 @@ class Storm {
         // like the coordinator, never move a desired state backwards
         if (DESIRED.indexOf(fault.desired) < DESIRED.indexOf(this.desired(fault.number))) return;
         this.#desired.set(fault.number, fault.desired);
-        await this.#giveAll();
+        await this.#assignAll();
         break;
       case "restart":
         await world.stop();
@@ -249,7 +254,7 @@ class Storm {
         await world.reboot();
         break;
       case "engine":
-        world.engine.hangUp();
+        world.engine.disconnect();
         break;
       case "loseImage":
         world.engine.localImages.clear();
@@ -276,8 +281,8 @@ class Storm {
     }
   }
 
-  #giveAll(): Promise<void> {
-    return this.world.give(...NUMBERS.map((number) => workOf(number, { desired: this.desired(number) })));
+  #assignAll(): Promise<void> {
+    return this.world.assign(...NUMBERS.map((number) => taskAssignmentOf(number, { desired: this.desired(number) })));
   }
 }
 
@@ -285,9 +290,9 @@ describe("the agent under random faults", () => {
   test("under random faults each task has at most one running container, its state only advances, and the agent converges to its assignments", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(anyFault, { maxLength: 25 }), async (faults) => {
-        const storm = new Storm();
+        const storm = new FaultInjector();
         await storm.begin();
-        for (const fault of faults) await storm.strike(fault);
+        for (const fault of faults) await storm.inject(fault);
         const { world } = storm;
         await world.clock.advance(200_000);
         storm.check();

@@ -2,38 +2,41 @@
 // replace are still running.
 
 import { expect, test } from "vitest";
-import { AgentWorld, IMAGE, taskId, workOf } from "./agent-world.ts";
+import { AgentWorld, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const PORT = { published: 8080, target: 80, protocol: "tcp" } as const;
 
 test("a prepare-only task gets its container, keeps it across an agent restart and starts when it is told to", async () => {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { onlyPrepare: true }));
+  await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(60_000);
-  expect([world.status(1)?.state, world.made, world.engine.running]).toEqual(["ready", 1, []]);
+  expect([world.status(1)?.state, world.createCalls, world.engine.running]).toEqual(["ready", 1, []]);
   await world.stop();
   await world.start();
   await world.clock.advance(1_000);
-  expect([world.status(1)?.state, world.made, world.engine.running]).toEqual(["ready", 1, []]);
-  await world.give(workOf(1));
+  expect([world.status(1)?.state, world.createCalls, world.engine.running]).toEqual(["ready", 1, []]);
+  await world.assign(taskAssignmentOf(1));
   await world.clock.advance(2_000);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 1, healthy: true });
-  expect(world.made).toBe(1);
+  expect(world.createCalls).toBe(1);
 });
 
 test("a task can be prepared while the task that it replaces still uses the same host port", async () => {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { hostPorts: [PORT] }));
+  await world.assign(taskAssignmentOf(1, { hostPorts: [PORT] }));
   await world.clock.advance(2_000);
   world.portOwners.set("8080/tcp", "docker-proxy (pid 7)");
-  await world.give(workOf(1, { hostPorts: [PORT] }), workOf(2, { hostPorts: [PORT], onlyPrepare: true }));
+  await world.assign(
+    taskAssignmentOf(1, { hostPorts: [PORT] }),
+    taskAssignmentOf(2, { hostPorts: [PORT], onlyPrepare: true }),
+  );
   await world.clock.advance(2_000);
   expect([world.status(1)?.state, world.status(2)?.state]).toEqual(["running", "ready"]);
 });
 
 test("a missing image fails a task's preparation with that reason, and the preparation is retried", async () => {
   const world = await new AgentWorld([]).start();
-  await world.give(workOf(1, { onlyPrepare: true }));
+  await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(100);
   expect(world.status(1)?.state).toBe("rejected");
   expect(world.status(1)?.reason).toMatch(/image registry\.lab\/web:v1/);
@@ -44,12 +47,12 @@ test("a missing image fails a task's preparation with that reason, and the prepa
 
 test("a prepared container is recreated without a failure if it is removed outside davit, and deleted when its task shuts down", async () => {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { onlyPrepare: true }));
+  await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);
-  world.engine.vanish("c1");
+  world.engine.removeOutside("c1");
   await world.clock.advance(2_000);
   expect(world.status(1)).toMatchObject({ state: "ready", attempt: 2, interrupted: 1 });
-  await world.give(workOf(1, { onlyPrepare: true, desired: "shutdown" }));
+  await world.assign(taskAssignmentOf(1, { onlyPrepare: true, desired: "shutdown" }));
   await world.clock.advance(1_000);
   expect(world.status(1)?.state).toBe("shutdown");
   expect(world.engine.containersById.size).toBe(0);
@@ -58,10 +61,10 @@ test("a prepared container is recreated without a failure if it is removed outsi
 
 test("a task that was prepared before a reboot and crashes after its start counts as failed, not as interrupted by the reboot", async () => {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { onlyPrepare: true }));
+  await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);
   await world.reboot();
-  await world.give(workOf(1));
+  await world.assign(taskAssignmentOf(1));
   await world.clock.advance(1_000);
   world.engine.exit("c1", 137);
   await world.clock.advance(100);
@@ -72,10 +75,10 @@ test("a task that was prepared before a reboot and crashes after its start count
 
 test("a prepared task starts as soon as its predecessor has ended, without another message from the coordinator", async () => {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, { hostPorts: [PORT] }));
+  await world.assign(taskAssignmentOf(1, { hostPorts: [PORT] }));
   await world.clock.advance(2_000);
-  const next = workOf(2, { hostPorts: [PORT], onlyPrepare: true, after: [taskId(1)] });
-  await world.give(workOf(1, { hostPorts: [PORT] }), next);
+  const next = taskAssignmentOf(2, { hostPorts: [PORT], onlyPrepare: true, after: [taskId(1)] });
+  await world.assign(taskAssignmentOf(1, { hostPorts: [PORT] }), next);
   await world.clock.advance(60_000);
   expect([world.status(1)?.state, world.status(2)?.state]).toEqual(["running", "ready"]);
   // between two attempts the predecessor has not ended, because it should still run
@@ -84,7 +87,7 @@ test("a prepared task starts as soon as its predecessor has ended, without anoth
   expect(world.engine.running).toEqual([]);
   await world.clock.advance(5_000);
   expect([world.status(1)?.state, world.status(2)?.state]).toEqual(["running", "ready"]);
-  await world.give(workOf(1, { hostPorts: [PORT], desired: "shutdown" }), next);
+  await world.assign(taskAssignmentOf(1, { hostPorts: [PORT], desired: "shutdown" }), next);
   await world.clock.advance(2_000);
   expect(world.status(1)?.state).toBe("shutdown");
   expect(world.status(2)).toMatchObject({ state: "running", attempt: 1, healthy: true });
@@ -92,7 +95,7 @@ test("a prepared task starts as soon as its predecessor has ended, without anoth
   world.engine.exit("c2", 1);
   await world.clock.advance(5_000);
   expect(world.status(2)).toMatchObject({ state: "running", attempt: 2 });
-  await world.give(next);
+  await world.assign(next);
   await world.clock.advance(1_000);
   await world.reboot();
   await world.clock.advance(2_000);
@@ -102,9 +105,12 @@ test("a prepared task starts as soon as its predecessor has ended, without anoth
 test("an agent that restarts while a predecessor is stopping starts the prepared task only after that stop", async () => {
   const world = await new AgentWorld().start();
   world.engine.stubborn.add(IMAGE);
-  await world.give(workOf(1), workOf(2, { onlyPrepare: true }));
+  await world.assign(taskAssignmentOf(1), taskAssignmentOf(2, { onlyPrepare: true }));
   await world.clock.advance(2_000);
-  await world.give(workOf(1, { desired: "shutdown" }), workOf(2, { onlyPrepare: true, after: [taskId(1)] }));
+  await world.assign(
+    taskAssignmentOf(1, { desired: "shutdown" }),
+    taskAssignmentOf(2, { onlyPrepare: true, after: [taskId(1)] }),
+  );
   await world.stop();
   await world.start();
   await world.clock.advance(1_000);

@@ -5,7 +5,7 @@ import type { HealthSpec } from "../../src/core/model/service-spec.ts";
 import type { ProbeTarget } from "../../workers/agent/plan/types.ts";
 import { Prober } from "../../workers/agent/tasks/prober.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
-import { AgentWorld, taskId, workOf } from "./agent-world.ts";
+import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const HEALTH: HealthSpec = {
   probe: { kind: "tcp", port: 80 },
@@ -146,7 +146,7 @@ test("a probe result is ignored if it arrives after the container is no longer w
 test("an unknown kind of health check leaves a task neither healthy nor unhealthy, and the reason suggests an upgrade", async () => {
   const world = await new AgentWorld().start();
   const probe = { kind: "semaphore" } as unknown as HealthSpec["probe"];
-  await world.give(workOf(1, { health: { ...HEALTH, probe } }));
+  await world.assign(taskAssignmentOf(1, { health: { ...HEALTH, probe } }));
   await world.clock.advance(600_000);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
   expect(world.status(1)).not.toHaveProperty("healthy");

@@ -3,7 +3,7 @@
 
 import { afterEach, describe, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
-import { pullFaultOf } from "../../workers/agent/engine/pull-faults.ts";
+import { classifyPullError } from "../../workers/agent/engine/pull-faults.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
 let engine: SocketEngine | undefined;
@@ -96,6 +96,6 @@ describe("pull errors", () => {
     ["failed", "failed to register layer: write /usr/bin/web: no space left on device"],
     ["failed", "failed to register layer: mkdir /usr/bin: permission denied"],
   ])("a pull error is classified as %s: %s", (fault, message) => {
-    expect(pullFaultOf(message)).toBe(fault);
+    expect(classifyPullError(message)).toBe(fault);
   });
 });

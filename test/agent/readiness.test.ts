@@ -5,19 +5,19 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { awaitedPorts, withExposed } from "../../src/core/work/awaited-ports.ts";
 import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { AwaitedPorts, TaskWork } from "../../src/core/model/work.ts";
-import { type Listening, listeningIn } from "../../workers/agent/host/listening.ts";
+import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/work.ts";
+import { type ListeningSocket, readListenersOfProcess } from "../../workers/agent/host/listening.ts";
 import type { ListenProbe } from "../../workers/agent/plan/types.ts";
-import { judgeListening } from "../../workers/agent/tasks/probe-listening.ts";
+import { evaluateListening } from "../../workers/agent/tasks/probe-listening.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 import { template } from "../fakes/world-model.ts";
-import { AgentWorld, taskId, workOf } from "./agent-world.ts";
+import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 function listen(called: readonly number[], declared: readonly number[] = []): ListenProbe {
   return { kind: "listen", pid: 1, called, declared };
 }
 
-function sockets(...places: readonly string[]): readonly Listening[] {
+function sockets(...places: readonly string[]): readonly ListeningSocket[] {
   return places.map((place) => {
     const at = place.lastIndexOf(":");
     return { port: `${place.slice(at + 1)}/tcp`, address: place.slice(0, at), inode: "1" };
@@ -25,7 +25,7 @@ function sockets(...places: readonly string[]): readonly Listening[] {
 }
 
 /** Returns the assignment fields of a task that receives traffic on a port, by default port 80. */
-function isCalled(changes: Partial<AwaitedPorts> = {}): Partial<TaskWork> {
+function awaitingPorts(changes: Partial<ReadinessPorts> = {}): Partial<TaskAssignment> {
   return { awaits: { called: [80], declared: [], ...changes } };
 }
 
@@ -77,14 +77,14 @@ describe("the ports that a task must listen on", () => {
 
 describe("readiness from a container's listening sockets", () => {
   test("a container is ready when it listens on all ports that receive traffic, whatever other ports its image declares", () => {
-    expect(judgeListening(listen([80], [9000]), sockets("any:80"))).toEqual({ ok: true, answer: "" });
-    expect(judgeListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
+    expect(evaluateListening(listen([80], [9000]), sockets("any:80"))).toEqual({ ok: true, answer: "" });
+    expect(evaluateListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
   });
 
   test("a container that listens on only some required ports, or lacks only declared ones, waits up to 10 s without a warning", () => {
     const late = { ok: false, answer: "", excusedMs: 10_000 };
-    expect(judgeListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
-    expect(judgeListening(listen([], [5671, 5672]), sockets())).toEqual(late);
+    expect(evaluateListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
+    expect(evaluateListening(listen([], [5671, 5672]), sockets())).toEqual(late);
   });
 
   test.each([
@@ -95,7 +95,7 @@ describe("readiness from a container's listening sockets", () => {
   ])(
     "a container that is reachable on none of its required ports waits up to a minute and gets an explanation: %#",
     (found, words) => {
-      const judged = judgeListening(listen([80, 443]), found);
+      const judged = evaluateListening(listen([80, 443]), found);
       expect(judged).toMatchObject({ ok: false, excusedMs: 60_000 });
       expect(judged.answer).toContain(words);
     },
@@ -105,8 +105,8 @@ describe("readiness from a container's listening sockets", () => {
     const number = fc.integer({ min: 1, max: 6 });
     const numbers = fc.uniqueArray(number, { maxLength: 4 });
     const place = fc.tuple(fc.constantFrom("any", "127.0.0.1", "10.0.0.2", "0".repeat(31) + "1"), number);
-    const excuse = (found: readonly Listening[], probe: ListenProbe): number => {
-      const judged = judgeListening(probe, found);
+    const excuse = (found: readonly ListeningSocket[], probe: ListenProbe): number => {
+      const judged = evaluateListening(probe, found);
       return judged.ok ? 0 : (judged.excusedMs ?? Infinity);
     };
     fc.assert(
@@ -123,9 +123,9 @@ describe("readiness from a container's listening sockets", () => {
   test("listening sockets are read from the network namespace of a process, and there are none for a process that has exited", () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     try {
-      const found = listeningIn(process.pid).find(({ port }) => port === `${server.port}/tcp`);
+      const found = readListenersOfProcess(process.pid).find(({ port }) => port === `${server.port}/tcp`);
       expect(found).toMatchObject({ address: "127.0.0.1" });
-      expect(listeningIn(2 ** 30)).toEqual([]);
+      expect(readListenersOfProcess(2 ** 30)).toEqual([]);
     } finally {
       server.stop(true);
     }
@@ -138,7 +138,7 @@ describe("readiness of a task without a health check", () => {
   test("a task is ready as soon as it listens on its port, and is not checked again afterwards", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
-    await world.give(workOf(1, isCalled()));
+    await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(10_000);
     expect(world.status(1)).toMatchObject({ state: "running", reason: "waits until it listens on port 80" });
     expect(world.status(1)?.healthy).toBeUndefined();
@@ -152,7 +152,7 @@ describe("readiness of a task without a health check", () => {
 
   test("a task that listens immediately is ready within 20 ms", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, isCalled()));
+    await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(20);
     expect(world.status(1)?.healthy).toBe(true);
   });
@@ -160,7 +160,7 @@ describe("readiness of a task without a health check", () => {
   test("a task that listens on no port is ready after a minute, with a warning that survives an agent restart", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
-    await world.give(workOf(1, isCalled()));
+    await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(59_000);
     expect(world.status(1)?.healthy).toBeUndefined();
     await world.clock.advance(2_500);
@@ -176,15 +176,15 @@ describe("readiness of a task without a health check", () => {
 
   test("a task waits for the ports that its image declares, and a task without any port waits for its minimum ready time", async () => {
     const world = await new AgentWorld().start();
-    world.engine.declaredPorts.set(workOf(1).container.image, [6379]);
+    world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, [6379]);
     world.probes.set(taskId(1), { ok: false, answer: "", excusedMs: 10_000 });
-    await world.give(workOf(1, isCalled({ called: [] })));
+    await world.assign(taskAssignmentOf(1, awaitingPorts({ called: [] })));
     await world.clock.advance(9_000);
     expect(world.status(1)).toMatchObject({ reason: "waits until it listens on port 6379" });
     await world.clock.advance(2_500);
     expect(world.status(1)).toMatchObject({ healthy: true, reason: "" });
     world.engine.declaredPorts.clear();
-    await world.give(workOf(1), workOf(2, isCalled({ called: [] })));
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2, awaitingPorts({ called: [] })));
     expect(world.status(2)?.healthy).toBeUndefined();
     await world.clock.advance(1_010);
     expect(world.status(2)?.healthy).toBe(true);
@@ -193,7 +193,7 @@ describe("readiness of a task without a health check", () => {
   test("a task whose container exits before it listens gets the full timeout again in the next attempt", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
-    await world.give(workOf(1, isCalled()));
+    await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(50_000);
     world.engine.exit("c1", 1);
     await world.clock.advance(50_000);
@@ -204,12 +204,12 @@ describe("readiness of a task without a health check", () => {
   test("a container that is restarted outside davit gets the full timeout again to listen in its new process", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
-    await world.give(workOf(1, isCalled()));
+    await world.assign(taskAssignmentOf(1, awaitingPorts()));
     await world.clock.advance(50_000);
     const [container] = world.engine.running;
-    if (container !== undefined) world.engine.adopt({ ...container, pid: 4711 });
-    await world.core.view.look("c1");
-    world.core.workReceived([]);
+    if (container !== undefined) world.engine.addContainer({ ...container, pid: 4711 });
+    await world.core.view.inspect("c1");
+    world.core.onAssignmentsReceived([]);
     await world.clock.advance(20_000);
     expect(world.status(1)?.healthy, "20 s after its restart").toBeUndefined();
     await world.clock.advance(42_000);

@@ -2,10 +2,10 @@
 // it leaves foreign containers alone.
 
 import { describe, expect, test } from "vitest";
-import type { TaskWork, VolumeWork } from "../../src/core/model/work.ts";
-import { AgentWorld, CLUSTER_ID, IMAGE, taskId, workOf } from "./agent-world.ts";
+import type { TaskAssignment, VolumeAssignment } from "../../src/core/model/work.ts";
+import { AgentWorld, CLUSTER_ID, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
-const VOLUME: VolumeWork = {
+const VOLUME: VolumeAssignment = {
   name: "shop_data",
   driver: "local",
   driverOpts: {},
@@ -14,14 +14,14 @@ const VOLUME: VolumeWork = {
   mustExist: false,
 };
 
-function withImage(image: string, pullPolicy: "missing" | "always" | "never" = "missing"): Partial<TaskWork> {
-  return { container: { ...workOf(1).container, image, pullPolicy } };
+function withImage(image: string, pullPolicy: "missing" | "always" | "never" = "missing"): Partial<TaskAssignment> {
+  return { container: { ...taskAssignmentOf(1).container, image, pullPolicy } };
 }
 
 describe("task start", () => {
   test("a task's container is created on the bridge with identifying labels and is healthy after its minimum ready time", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     const [container] = world.engine.running;
     expect(container?.name).toBe(`web.1.${taskId(1).slice(0, 8)}.1`);
     expect(container?.labels).toMatchObject({
@@ -38,32 +38,32 @@ describe("task start", () => {
 
   test("reconciling running tasks again causes no disk writes and no status changes for them", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1), workOf(2));
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(2_000);
     const writes = world.disk.writes;
     const before = world.core.runs.all.get(taskId(1));
     await world.clock.advance(300_000);
-    await world.give(workOf(1), workOf(2), workOf(3, withImage("nope:v1", "never")));
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2), taskAssignmentOf(3, withImage("nope:v1", "never")));
     expect(world.core.runs.all.get(taskId(1))).toBe(before);
     expect(world.disk.writes - writes, "the work, and the new task's refusal").toBeLessThanOrEqual(4);
   });
 
   test("a task waits while another davit container has its address, as when a node that was declared dead returns with its old containers", async () => {
     const world = await new AgentWorld().start();
-    const next = { ...workOf(2), address: workOf(1).address };
-    await world.give(workOf(1));
-    await world.give(workOf(1), next);
+    const next = { ...taskAssignmentOf(2), address: taskAssignmentOf(1).address };
+    await world.assign(taskAssignmentOf(1));
+    await world.assign(taskAssignmentOf(1), next);
     expect(world.status(2)?.reason).toBe(
       `waits for its address ${next.address}, still held by ${world.engine.running[0]?.name}`,
     );
-    await world.give(workOf(1, { desired: "shutdown" }), next);
+    await world.assign(taskAssignmentOf(1, { desired: "shutdown" }), next);
     await world.clock.advance(2_000);
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 1 });
   });
 
   test("the agent touches no container before it receives its first assignments", async () => {
     const world = new AgentWorld();
-    world.engine.adopt({
+    world.engine.addContainer({
       id: "old",
       name: "old",
       imageId: "",
@@ -79,17 +79,17 @@ describe("task start", () => {
     const world = new AgentWorld();
     const base = { imageId: "", state: "running" } as const;
     const ours = { "davit.cluster": CLUSTER_ID, "davit.task": taskId(9), "davit.attempt": "1" };
-    world.engine.adopt({ ...base, id: "ours", name: "ours", labels: ours });
-    world.engine.adopt({ ...base, id: "plain", name: "plain", labels: {} });
-    world.engine.adopt({
+    world.engine.addContainer({ ...base, id: "ours", name: "ours", labels: ours });
+    world.engine.addContainer({ ...base, id: "plain", name: "plain", labels: {} });
+    world.engine.addContainer({
       ...base,
       id: "other",
       name: "other",
       labels: { ...ours, "davit.cluster": "o".repeat(25) },
     });
-    world.engine.adopt({ ...base, id: "half", name: "half", labels: { "davit.cluster": CLUSTER_ID } });
+    world.engine.addContainer({ ...base, id: "half", name: "half", labels: { "davit.cluster": CLUSTER_ID } });
     await world.start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     await world.clock.advance(60_000);
     expect([...world.engine.containersById.keys()].toSorted()).toEqual(["c1", "half", "other", "plain"]);
     expect(world.engine.calls.filter((call) => /(stop|kill|remove)Container (plain|other|half)/.test(call))).toEqual(
@@ -103,7 +103,7 @@ describe("images", () => {
     const world = new AgentWorld();
     world.engine.isRegistryDown = true;
     await world.start();
-    await world.give(workOf(1));
+    await world.assign(taskAssignmentOf(1));
     expect(world.status(1)?.state).toBe("running");
     expect(world.engine.calls.filter((call) => call.startsWith("pullImage"))).toEqual([]);
   });
@@ -113,7 +113,10 @@ describe("images", () => {
     world.engine.registryImages.add(IMAGE);
     await world.start();
     const login = { username: "robot", password: "secret" };
-    await world.give(workOf(1), workOf(2), workOf(3), { kind: "logins", logins: { "registry.lab": login } });
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2), taskAssignmentOf(3), {
+      kind: "logins",
+      logins: { "registry.lab": login },
+    });
     expect(world.engine.running).toHaveLength(3);
     expect(world.engine.calls.filter((call) => call.startsWith("pullImage"))).toHaveLength(1);
     expect(world.engine.logins).toEqual([login]);
@@ -124,7 +127,7 @@ describe("images", () => {
     const world = new AgentWorld();
     world.engine.isRegistryDown = true;
     await world.start();
-    await world.give(workOf(1, withImage(IMAGE, "always")));
+    await world.assign(taskAssignmentOf(1, withImage(IMAGE, "always")));
     expect(world.status(1)?.state).toBe("running");
     world.engine.exit("c1", 1);
     await world.clock.advance(3_000);
@@ -141,9 +144,9 @@ describe("images", () => {
     async (policy, isDown, words) => {
       const world = await new AgentWorld().start();
       world.engine.isRegistryDown = isDown;
-      await world.give(workOf(1, withImage("nope:v1", policy)));
+      await world.assign(taskAssignmentOf(1, withImage("nope:v1", policy)));
       expect(world.status(1)).toMatchObject({ state: "rejected", reason: words });
-      expect(world.made).toBe(0);
+      expect(world.createCalls).toBe(0);
     },
   );
 });
@@ -151,17 +154,17 @@ describe("images", () => {
 describe("volumes", () => {
   test("a new volume is created before its container", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { volumes: [VOLUME] }));
+    await world.assign(taskAssignmentOf(1, { volumes: [VOLUME] }));
     const calls = world.engine.calls.filter((call) => /^create(Volume|Container)/.test(call));
     expect(calls.map((call) => call.split(" ")[0])).toEqual(["createVolume", "createContainer"]);
   });
 
   test("a task is rejected with a clear message if its volume has disappeared from the node, and no empty volume is created", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { volumes: [{ ...VOLUME, mustExist: true }] }));
+    await world.assign(taskAssignmentOf(1, { volumes: [{ ...VOLUME, mustExist: true }] }));
     await world.clock.advance(300_000);
     expect(world.engine.volumes.size).toBe(0);
-    expect(world.made).toBe(0);
+    expect(world.createCalls).toBe(0);
     expect(world.status(1)?.reason).toContain("volume shop_data is gone from n1, where its data was");
   });
 
@@ -169,7 +172,7 @@ describe("volumes", () => {
     const world = await new AgentWorld().start();
     const mustExist = { ...VOLUME, mustExist: true };
     world.engine.volumes.add("shop_data");
-    await world.give(workOf(1, { volumes: [mustExist] }));
+    await world.assign(taskAssignmentOf(1, { volumes: [mustExist] }));
     world.engine.volumes.delete("shop_data");
     world.engine.exit("c1", 1);
     await world.clock.advance(2_000);
@@ -179,7 +182,7 @@ describe("volumes", () => {
 
   test("davit never creates an external volume, and rejects the task if it is missing", async () => {
     const world = await new AgentWorld().start();
-    await world.give(workOf(1, { volumes: [{ ...VOLUME, external: true }] }));
+    await world.assign(taskAssignmentOf(1, { volumes: [{ ...VOLUME, external: true }] }));
     expect(world.status(1)).toMatchObject({
       state: "rejected",
       reason: "external volume shop_data is not on n1: create it there with `docker volume create shop_data`",
@@ -194,7 +197,7 @@ describe("host ports", () => {
   test("a task is rejected if a foreign process uses its host port, and the reason names that process", async () => {
     const world = await new AgentWorld().start();
     world.portOwners.set("8080/tcp", "nginx (pid 7)");
-    await world.give(workOf(1, { hostPorts }));
+    await world.assign(taskAssignmentOf(1, { hostPorts }));
     expect(world.status(1)).toMatchObject({
       state: "rejected",
       reason: "port 8080/tcp is taken on n1 by nginx (pid 7): free it, or publish another port",
@@ -204,8 +207,8 @@ describe("host ports", () => {
   test("a task waits for a host port that another davit task still uses", async () => {
     const world = await new AgentWorld().start();
     world.engine.stubborn.add(IMAGE);
-    await world.give(workOf(1, { hostPorts }));
-    await world.give(workOf(1, { hostPorts, desired: "shutdown" }), workOf(2, { hostPorts }));
+    await world.assign(taskAssignmentOf(1, { hostPorts }));
+    await world.assign(taskAssignmentOf(1, { hostPorts, desired: "shutdown" }), taskAssignmentOf(2, { hostPorts }));
     expect(world.status(2)).toMatchObject({ state: "preparing" });
     expect(world.status(2)?.reason).toContain("waits for port 8080/tcp, still held by web.1.");
     await world.clock.advance(11_000);
@@ -217,12 +220,12 @@ describe("host ports", () => {
     const world = await new AgentWorld().start();
     world.engine.stubborn.add(IMAGE);
     const everywhere = [{ ...hostPorts[0], hostIp: "0.0.0.0" }];
-    await world.give(workOf(1, { hostPorts: everywhere }));
+    await world.assign(taskAssignmentOf(1, { hostPorts: everywhere }));
     // docker-proxy listens for the container, and the agent cannot link that process to a task
     world.portOwners.set("8080/tcp", "docker-proxy (pid 9)");
-    await world.give(
-      workOf(1, { hostPorts: everywhere, desired: "shutdown" }),
-      workOf(2, { hostPorts: [{ ...hostPorts[0], hostIp: "127.0.0.1" }] }),
+    await world.assign(
+      taskAssignmentOf(1, { hostPorts: everywhere, desired: "shutdown" }),
+      taskAssignmentOf(2, { hostPorts: [{ ...hostPorts[0], hostIp: "127.0.0.1" }] }),
     );
     expect(world.status(2)?.reason).toContain("waits for port 8080/tcp, still held by web.1.");
     world.portOwners.clear();

@@ -35,7 +35,7 @@ function tokenOf(claims: Partial<Claims> = {}, by = key): Promise<string> {
 
 function nodeAt(clock: FakeClock): RequestContext {
   const issuerTime = new IssuerTime(clock);
-  issuerTime.learn(ISSUER_MS);
+  issuerTime.sync(ISSUER_MS);
   return { verifier: createVerifier(() => [key.publicJwk]), nodeId: NODE_ID, newest: EPOCH, issuerTime };
 }
 

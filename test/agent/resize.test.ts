@@ -3,13 +3,13 @@
 
 import { describe, expect, test } from "vitest";
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
-import type { TaskWork } from "../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../src/core/model/work.ts";
 import { renderUpdateBody } from "../../workers/agent/engine/create-body.ts";
-import { AgentWorld, workOf } from "./agent-world.ts";
+import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 
 const MIB = 1_048_576;
 
-function limited(cpus: number, memoryMib: number, version: number): Partial<TaskWork> {
+function limited(cpus: number, memoryMib: number, version: number): Partial<TaskAssignment> {
   const resources: ResourceSpec = {
     limits: { cpus, memoryBytes: memoryMib * MIB, pids: 0 },
     reservations: { cpus: 0, memoryBytes: 0, generic: {} },
@@ -23,7 +23,7 @@ function updates(world: AgentWorld): readonly string[] {
 
 async function running(): Promise<AgentWorld> {
   const world = await new AgentWorld().start();
-  await world.give(workOf(1, limited(0.5, 64, 1)));
+  await world.assign(taskAssignmentOf(1, limited(0.5, 64, 1)));
   await world.clock.advance(2_000);
   return world;
 }
@@ -33,7 +33,7 @@ describe("new limits for a running container", () => {
     const world = await running();
     const [before] = world.engine.running;
     expect(world.status(1)).toMatchObject({ limitsOf: 1, healthy: true });
-    await world.give(workOf(1, limited(1, 128, 2)));
+    await world.assign(taskAssignmentOf(1, limited(1, 128, 2)));
     await world.clock.advance(5_000);
     const [after] = world.engine.running;
     expect(after?.id).toBe(before?.id);
@@ -44,7 +44,7 @@ describe("new limits for a running container", () => {
 
   test("a new version with unchanged limits causes no container update", async () => {
     const world = await running();
-    await world.give(workOf(1, limited(0.5, 64, 2)));
+    await world.assign(taskAssignmentOf(1, limited(0.5, 64, 2)));
     await world.clock.advance(1_000);
     expect(world.status(1)).toMatchObject({ limitsOf: 2 });
     expect(updates(world)).toEqual([]);
@@ -53,7 +53,7 @@ describe("new limits for a running container", () => {
   test("new limits that the engine refuses are reported with the reason, not retried, and applied to the next attempt", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "failed", "the kernel would not");
-    await world.give(workOf(1, limited(1, 128, 2)));
+    await world.assign(taskAssignmentOf(1, limited(1, 128, 2)));
     await world.clock.advance(120_000);
     expect(updates(world)).toHaveLength(1);
     expect(world.status(1)).toMatchObject({
@@ -72,12 +72,12 @@ describe("new limits for a running container", () => {
   test("after a limits update times out, a return to the old limits updates the container again", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "timeout", "no answer in time");
-    await world.give(workOf(1, limited(1, 128, 2)));
+    await world.assign(taskAssignmentOf(1, limited(1, 128, 2)));
     await world.clock.advance(100);
     expect("limitsOf" in (world.status(1) ?? {})).toBe(false);
     world.engine.heal("updateContainer");
     const count = updates(world).length;
-    await world.give(workOf(1, limited(0.5, 64, 1)));
+    await world.assign(taskAssignmentOf(1, limited(0.5, 64, 1)));
     await world.clock.advance(5_000);
     expect(updates(world).length).toBeGreaterThan(count);
     expect(world.engine.running[0]?.request?.task.resources.limits.cpus).toBe(0.5);
@@ -87,7 +87,7 @@ describe("new limits for a running container", () => {
   test("a limits update is retried after an engine outage and an agent restart, and not repeated once it has succeeded", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "unreachable", "no engine");
-    await world.give(workOf(1, limited(1, 128, 2)));
+    await world.assign(taskAssignmentOf(1, limited(1, 128, 2)));
     await world.clock.advance(1_000);
     expect(world.status(1)).toMatchObject({ attempt: 1, state: "running" });
     world.engine.heal("updateContainer");

@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { RestartPolicy } from "../../src/core/model/service-spec.ts";
-import { decideRetry, type Ended, LASTING_RUN_MS, RETRY_DELAY_MIN_MS } from "../../workers/agent/plan/restart.ts";
+import { decideRetry, type EndedAttempt, STABLE_RUN_MS, RETRY_DELAY_MIN_MS } from "../../workers/agent/plan/restart.ts";
 import { firstRun } from "../../workers/agent/plan/transitions.ts";
 import type { TaskRun } from "../../workers/agent/plan/types.ts";
 import { taskId } from "./agent-world.ts";
@@ -11,10 +11,10 @@ import { taskId } from "./agent-world.ts";
 const NOW_MS = 1_800_000_000_000;
 const RUN = firstRun(taskId(1), "boot-1", NOW_MS - 1_000);
 const POLICY: RestartPolicy = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 };
-const FAILED: Ended = { policy: POLICY, isJob: false, succeeded: false, interrupted: false, nowMs: NOW_MS };
+const FAILED: EndedAttempt = { policy: POLICY, isJob: false, succeeded: false, interrupted: false, nowMs: NOW_MS };
 
 describe("the restart policy", () => {
-  type Row = readonly [string, Partial<Ended>, Partial<RestartPolicy>, "again" | "no more"];
+  type Row = readonly [string, Partial<EndedAttempt>, Partial<RestartPolicy>, "again" | "no more"];
   const rows: readonly Row[] = [
     ["failed", {}, { condition: "any" }, "again"],
     ["failed", {}, { condition: "on-failure" }, "again"],
@@ -48,7 +48,7 @@ describe("the restart policy", () => {
       run = { ...run, streak: decision.streak };
     }
     expect(waits).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000, 60_000, 60_000]);
-    const lasting = { ...run, status: { ...run.status, startedAtMs: NOW_MS - LASTING_RUN_MS } };
+    const lasting = { ...run, status: { ...run.status, startedAtMs: NOW_MS - STABLE_RUN_MS } };
     expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, streak: 1 });
   });
 

@@ -3,8 +3,8 @@
 
 import { beforeAll, expect, test } from "vitest";
 import type { SecretMount } from "../../src/core/model/mounts.ts";
-import type { TaskWork } from "../../src/core/model/work.ts";
-import { type AgentWorld, NODE, sectionsOf, workOf } from "./agent-world.ts";
+import type { TaskAssignment } from "../../src/core/model/work.ts";
+import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 import { until } from "./link.ts";
 
@@ -18,8 +18,8 @@ const ID = "a".repeat(64);
 const OTHER = "b".repeat(64);
 const MOUNT: SecretMount = { kind: "secret", secret: "db", value: ID, target: "/run/secrets/db", mode: 0o440, uid: 7 };
 
-function having(changes: Partial<TaskWork["container"]>, more: Partial<TaskWork> = {}): TaskWork {
-  return workOf(1, { container: { ...workOf(1).container, ...changes }, ...more });
+function taskWith(changes: Partial<TaskAssignment["container"]>, more: Partial<TaskAssignment> = {}): TaskAssignment {
+  return taskAssignmentOf(1, { container: { ...taskAssignmentOf(1).container, ...changes }, ...more });
 }
 
 function sideOf(world: AgentWorld): CoordinatorSide {
@@ -28,15 +28,15 @@ function sideOf(world: AgentWorld): CoordinatorSide {
   return side;
 }
 
-async function give(world: AgentWorld, side: CoordinatorSide, work: TaskWork): Promise<void> {
+async function sendAssignment(world: AgentWorld, side: CoordinatorSide, work: TaskAssignment): Promise<void> {
   side.sections = sectionsOf([NODE, work]);
   side.revision++;
   const { opening } = side.connect(world);
-  (await opening).sendWork();
-  await until("the work is held", () => world.core.isConnected && world.core.held.tasks.size === 1);
+  (await opening).sendAssignments();
+  await until("the work is held", () => world.core.isConnected && world.core.assignments.tasks.size === 1);
 }
 
-async function running(world: AgentWorld): Promise<void> {
+async function expectRunning(world: AgentWorld): Promise<void> {
   for (let turn = 0; turn < 200 && world.engine.running.length === 0; turn++) {
     await world.clock.advance(1);
     await new Promise((resolve) => setImmediate(resolve));
@@ -48,8 +48,8 @@ const onDisk = (world: AgentWorld): string => [...world.disk.durable.entries()].
 
 test("a secret is mounted from an in-memory file and stored on disk only in encrypted form", async () => {
   const world = await agentWith(keys).start();
-  await give(world, sideOf(world), having({ mounts: [MOUNT] }));
-  await running(world);
+  await sendAssignment(world, sideOf(world), taskWith({ mounts: [MOUNT] }));
+  await expectRunning(world);
   const name = `secrets/${ID}.440.7.0`;
   expect(world.engine.running[0]?.configs).toEqual({ "/run/secrets/db": `/run/davit/${name}` });
   expect(world.disk.volatile.get(name)).toBe(`${PLANTED}\n`);
@@ -61,19 +61,19 @@ test("a secret is mounted from an in-memory file and stored on disk only in encr
 test("a secret in an environment variable loses its trailing newline and is never stored on disk in plain text", async () => {
   const world = await agentWith(keys).start();
   const secretEnv = [{ variable: "PASSWORD", secret: "db", value: ID }];
-  await give(world, sideOf(world), having({ secretEnv, env: { MODE: "x" } }));
-  await running(world);
+  await sendAssignment(world, sideOf(world), taskWith({ secretEnv, env: { MODE: "x" } }));
+  await expectRunning(world);
   expect(world.engine.running[0]?.request?.task.container.env).toEqual({ MODE: "x", PASSWORD: PLANTED });
   expect(onDisk(world)).not.toContain(PLANTED);
 });
 
 test("a container gets its secret again after a reboot, without the coordinator", async () => {
   const world = await agentWith(keys).start();
-  await give(world, sideOf(world), having({ mounts: [MOUNT] }));
-  await running(world);
+  await sendAssignment(world, sideOf(world), taskWith({ mounts: [MOUNT] }));
+  await expectRunning(world);
   await world.reboot();
   await world.clock.advance(1_500);
-  await running(world);
+  await expectRunning(world);
   expect(world.core.isConnected).toBe(false);
   expect(world.disk.volatile.get(`secrets/${ID}.440.7.0`)).toBe(`${PLANTED}\n`);
 });
@@ -81,37 +81,37 @@ test("a container gets its secret again after a reboot, without the coordinator"
 test("a container that was created before a reboot and starts after it gets its secret", async () => {
   const world = await agentWith(keys).start();
   const side = sideOf(world);
-  await give(world, side, having({ mounts: [MOUNT] }, { onlyPrepare: true }));
+  await sendAssignment(world, side, taskWith({ mounts: [MOUNT] }, { onlyPrepare: true }));
   await until("its container is made", () => world.status(1)?.state === "ready");
   await world.reboot();
   expect(world.disk.volatile.has(`secrets/${ID}.440.7.0`)).toBe(false);
-  await give(world, side, having({ mounts: [MOUNT] }));
-  await running(world);
-  expect([world.made, world.disk.volatile.get(`secrets/${ID}.440.7.0`)]).toEqual([1, `${PLANTED}\n`]);
+  await sendAssignment(world, side, taskWith({ mounts: [MOUNT] }));
+  await expectRunning(world);
+  expect([world.createCalls, world.disk.volatile.get(`secrets/${ID}.440.7.0`)]).toEqual([1, `${PLANTED}\n`]);
 });
 
 test("a secret is deleted from disk and memory once no running task needs it", async () => {
   const world = await agentWith(keys).start();
   const side = sideOf(world);
-  await give(world, side, having({ mounts: [MOUNT] }));
-  await running(world);
-  await give(world, side, having({ mounts: [MOUNT] }, { desired: "shutdown" }));
+  await sendAssignment(world, side, taskWith({ mounts: [MOUNT] }));
+  await expectRunning(world);
+  await sendAssignment(world, side, taskWith({ mounts: [MOUNT] }, { desired: "shutdown" }));
   const files = (): string => [...world.disk.durable.keys(), ...world.disk.volatile.keys()].join();
   await until("it is gone", () => !files().includes(ID));
-  expect(world.core.held.tasks.size).toBe(1);
+  expect(world.core.assignments.tasks.size).toBe(1);
 });
 
 test("a secret is fetched again if the node's encryption key has changed", async () => {
   const world = await agentWith(keys).start();
   const side = sideOf(world);
-  const work = having({ mounts: [MOUNT] });
-  await give(world, side, work);
-  await running(world);
+  const work = taskWith({ mounts: [MOUNT] });
+  await sendAssignment(world, side, work);
+  await expectRunning(world);
   world.sealKey = new Uint8Array(32).fill(2);
   await world.reboot();
   await world.clock.advance(5_000);
   expect(world.status(1)?.reason).toMatch(/secret db has not arrived on n1, and no coordinator is connected/);
-  await give(world, side, work);
+  await sendAssignment(world, side, work);
   await world.clock.advance(10_000);
-  await running(world);
+  await expectRunning(world);
 });

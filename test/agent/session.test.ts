@@ -7,7 +7,7 @@ import type { EpochChain } from "../../src/core/model/lease.ts";
 import type { Claims } from "../../src/ports/signer.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import type { AgentWorld } from "./agent-world.ts";
-import { IMAGE, NODE, sectionsOf, taskId, workOf } from "./agent-world.ts";
+import { IMAGE, NODE, sectionsOf, taskId, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 import { until } from "./link.ts";
 
@@ -37,22 +37,25 @@ async function connected(chain = CHAIN): Promise<{
 
 test("the next chunk of large assignments is not sent while the stream is full", async () => {
   const { world, side, link, session } = await connected();
-  session.sendWork();
-  await until("the agent has work", () => world.core.held.position !== undefined);
-  const { container } = workOf(1);
+  session.sendAssignments();
+  await until("the agent has work", () => world.core.assignments.position !== undefined);
+  const { container } = taskAssignmentOf(1);
   const env = { LARGE: "x".repeat(600_000) };
-  side.sections = sectionsOf([NODE, ...[1, 2].map((number) => workOf(number, { container: { ...container, env } }))]);
+  side.sections = sectionsOf([
+    NODE,
+    ...[1, 2].map((number) => taskAssignmentOf(number, { container: { ...container, env } })),
+  ]);
   side.revision += 1;
-  session.sendWork();
+  session.sendAssignments();
   Object.assign(link.coordinator, { isFull: true });
-  await until("the first part arrived", () => world.core.held.tasks.size === 1);
+  await until("the first part arrived", () => world.core.assignments.tasks.size === 1);
   await world.clock.advance(100);
-  expect(world.core.held.tasks.size).toBe(1);
-  expect(world.core.held.position?.generation).toBe(1);
+  expect(world.core.assignments.tasks.size).toBe(1);
+  expect(world.core.assignments.position?.generation).toBe(1);
   Object.assign(link.coordinator, { isFull: false });
   world.core.sendProgress();
-  await until("the second part arrived", () => world.core.held.tasks.size === 2);
-  expect(world.core.held.position?.generation).toBe(2);
+  await until("the second part arrived", () => world.core.assignments.tasks.size === 2);
+  expect(world.core.assignments.position?.generation).toBe(2);
 });
 
 describe("session authentication", () => {
@@ -95,7 +98,7 @@ describe("session authentication", () => {
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
     await expect(side.connect(world).opening).rejects.toThrow("not signed by a known key");
     await until("the agent hears of it", () => !world.core.isConnected);
-    expect(side.heard).toEqual([]);
+    expect(side.reported).toEqual([]);
   });
 
   test("the agent refuses an open frame that is replayed from another session", async () => {
@@ -115,7 +118,7 @@ describe("session authentication", () => {
     const { link, opening } = side.connect(world, (made) => {
       made.coordinator.alter = (frame) =>
         frame.type === "open"
-          ? { type: "work", delta: { epoch: 9, generation: 9, put: sectionsOf([NODE, workOf(1)]), drop: [] } }
+          ? { type: "work", delta: { epoch: 9, generation: 9, put: sectionsOf([NODE, taskAssignmentOf(1)]), drop: [] } }
           : frame;
     });
     link.coordinator.send({ type: "grant", seq: 1, epoch: 2, nonce: "b", leaseMs: 60_000, issuerTimeMs: 0 });
@@ -140,7 +143,7 @@ describe("the chain of epochs", () => {
     const { world } = await connected();
     expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 2, nonce: "b" });
     const next = new CoordinatorSide(keys, [...CHAIN, { epoch: 3, nonce: "c" }], world.clock);
-    const release = world.disk.hold();
+    const release = world.disk.blockWrites();
     const { link, opening } = next.connect(world);
     await until("the opening arrived", () => link.coordinator.sent.length === 1);
     for (let turn = 0; turn < 200; turn++) await new Promise((resolve) => setImmediate(resolve));
@@ -222,12 +225,12 @@ describe("issuer keys", () => {
 describe("assignments", () => {
   test("assignments arrive, their task runs, and the agent then reports them as applied", async () => {
     const { world, side, session } = await connected();
-    side.sections = sectionsOf([NODE, workOf(1)]);
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
     side.revision = 7;
-    session.sendWork();
+    session.sendAssignments();
     await world.clock.advance(1_100);
     expect(world.status(1)).toMatchObject({ state: "running", healthy: true });
-    expect(side.heard.at(-1)).toMatchObject({ id: taskId(1), state: "running", healthy: true });
+    expect(side.reported.at(-1)).toMatchObject({ id: taskId(1), state: "running", healthy: true });
     expect(side.applied.at(-1)).toBe(7);
   });
 
@@ -235,13 +238,17 @@ describe("assignments", () => {
     const { world, side, session } = await connected();
     const hostPorts = [{ published: 8080, target: 80, protocol: "tcp" }] as const;
     world.engine.stubborn.add(IMAGE);
-    side.sections = sectionsOf([NODE, workOf(1, { hostPorts })]);
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1, { hostPorts })]);
     side.revision = 7;
-    session.sendWork();
+    session.sendAssignments();
     await world.clock.advance(100);
-    side.sections = sectionsOf([NODE, workOf(1, { hostPorts, desired: "shutdown" }), workOf(2, { hostPorts })]);
+    side.sections = sectionsOf([
+      NODE,
+      taskAssignmentOf(1, { hostPorts, desired: "shutdown" }),
+      taskAssignmentOf(2, { hostPorts }),
+    ]);
     side.revision = 8;
-    session.sendWork();
+    session.sendAssignments();
     await world.clock.advance(5_000);
     expect(side.applied.at(-1)).toBe(7);
     await world.clock.advance(10_000);
@@ -251,38 +258,38 @@ describe("assignments", () => {
 
   test("a task that is removed before its container was created is reported as gone", async () => {
     const { world, side, session, link } = await connected();
-    side.sections = sectionsOf([NODE, workOf(1, { desired: "remove" })]);
-    session.sendWork();
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1, { desired: "remove" })]);
+    session.sendAssignments();
     await world.clock.advance(100);
     expect(link.agent.sent).toContainEqual({ type: "observe", tasks: [], gone: [taskId(1)] });
   });
 
   test("a change of assignments sends only the changed sections and leaves other tasks untouched", async () => {
     const { world, side, session, link } = await connected();
-    side.sections = sectionsOf([NODE, workOf(1), workOf(2)]);
-    session.sendWork();
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1), taskAssignmentOf(2)]);
+    session.sendAssignments();
     await world.clock.advance(100);
     side.revision = 2;
-    side.sections = sectionsOf([NODE, workOf(1)]);
-    session.sendWork();
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+    session.sendAssignments();
     await world.clock.advance(100);
     expect(link.coordinator.sent.at(-1)).toMatchObject({
       type: "work",
       delta: { put: {}, drop: [`task/${taskId(2)}`] },
     });
     expect(world.engine.running.map((container) => container.labels["davit.task"])).toEqual([taskId(1)]);
-    expect(world.made).toBe(2);
+    expect(world.createCalls).toBe(2);
   });
 
   test("the agent requests all assignments again if a delta does not match its stored version", async () => {
     const { world, side, session, link } = await connected();
-    side.sections = sectionsOf([NODE, workOf(1)]);
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
     let spoilt = 0;
     link.coordinator.alter = (frame) =>
       frame.type === "work" && spoilt++ === 0
         ? { ...frame, delta: { ...frame.delta, base: { epoch: 2, generation: 99 } } }
         : frame;
-    session.sendWork();
+    session.sendAssignments();
     await world.clock.advance(100);
     expect(link.agent.sent.filter((frame) => frame.type === "resync")).toHaveLength(1);
     expect(link.coordinator.sent.filter((frame) => frame.type === "work")).toHaveLength(2);
@@ -291,30 +298,30 @@ describe("assignments", () => {
 
   test("the agent ignores late assignments from an earlier epoch", async () => {
     const { world, side, session, link } = await connected();
-    side.sections = sectionsOf([NODE, workOf(1)]);
-    session.sendWork();
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+    session.sendAssignments();
     await world.clock.advance(100);
     link.coordinator.send({ type: "work", delta: { epoch: 1, generation: 500, put: {}, drop: [] } });
     await world.clock.advance(100);
-    expect(world.core.held.position).toEqual({ epoch: 2, generation: 1 });
+    expect(world.core.assignments.position).toEqual({ epoch: 2, generation: 1 });
     expect(world.engine.running).toHaveLength(1);
   });
 
   test("a restarted agent keeps its assignments and receives only what changed in the meantime", async () => {
     const { world, side, session } = await connected();
-    side.sections = sectionsOf([NODE, workOf(1)]);
-    session.sendWork();
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+    session.sendAssignments();
     await world.clock.advance(100);
     await world.stop();
     await world.start();
     side.revision = 3;
-    side.sections = sectionsOf([NODE, workOf(1), workOf(2)]);
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1), taskAssignmentOf(2)]);
     const { link, opening } = side.connect(world);
-    (await opening).sendWork();
+    (await opening).sendAssignments();
     await world.clock.advance(100);
     const delta = link.coordinator.sent.find((frame) => frame.type === "work");
     expect(delta?.type === "work" && Object.keys(delta.delta.put)).toEqual([`task/${taskId(2)}`]);
-    expect(world.made).toBe(2);
+    expect(world.createCalls).toBe(2);
   });
 });
 
@@ -327,8 +334,8 @@ describe("clock jumps and network cuts", () => {
       const side = new CoordinatorSide(keys, CHAIN, theirs);
       const { opening, link } = side.connect(world);
       const session = await opening;
-      side.sections = sectionsOf([NODE, workOf(1)]);
-      session.sendWork();
+      side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+      session.sendAssignments();
       await world.clock.advance(3_000);
       for (const clock of [world.clock, theirs]) {
         clock.stepWall(step);
@@ -341,7 +348,7 @@ describe("clock jumps and network cuts", () => {
       expect(side.closed).toEqual([]);
       expect(link.agent.closed).toBeUndefined();
       expect(world.status(1)).toMatchObject({ state: "running", attempt: 1, healthy: true });
-      expect(world.made).toBe(1);
+      expect(world.createCalls).toBe(1);
     },
   );
 
@@ -361,8 +368,8 @@ describe("clock jumps and network cuts", () => {
     link.coordinator.alter = (frame) => (frame.type === "grant" ? { ...frame, seq: 0 } : frame);
     for (let time = 0; time < 5; time++) {
       side.revision++;
-      side.sections = sectionsOf([NODE, workOf(time + 1)]);
-      session.sendWork();
+      side.sections = sectionsOf([NODE, taskAssignmentOf(time + 1)]);
+      session.sendAssignments();
       await world.clock.advance(1_000);
     }
     expect(world.core.lease.endsBootMs).toBe(lastGranted);

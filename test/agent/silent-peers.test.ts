@@ -30,7 +30,7 @@ describe("a peer that falls silent", () => {
 
   test("a silent peer's endpoints are probed, become not ready after two failed probes and ready again after one success", async () => {
     await world.begin();
-    await world.spoken(2);
+    await world.authenticatedStream(2);
     world.endpoints = [endpoint(PEER, 2)];
     await world.clock.advance(SILENCE_MS);
     expect(world.links.tried.length).toBeGreaterThan(0);
@@ -48,10 +48,10 @@ describe("a peer that falls silent", () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
     world.links.isThere = false;
-    const stream = await world.spoken(2);
+    const stream = await world.authenticatedStream(2);
     for (let round = 0; round < 20; round++) {
       await world.clock.advance(PEER_INTERVAL_MS);
-      await world.say(stream, 2);
+      await world.reportReady(stream, 2);
     }
     expect(world.links.tried).toEqual([]);
     expect(world.standing(2)).toBe("in");
@@ -60,7 +60,7 @@ describe("a peer that falls silent", () => {
   test("a silent peer's ready report expires at once, but its not-ready report lasts ten seconds or until a coordinator is connected", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2), endpoint(PEER, 4, "waiting")];
-    await world.spoken(4);
+    await world.authenticatedStream(4);
     expect([world.standing(2), world.standing(4)]).toEqual(["waiting", "in"]);
     await world.clock.advance(SILENCE_MS);
     expect([world.standing(2), world.standing(4)]).toEqual(["waiting", "waiting"]);
@@ -75,7 +75,7 @@ describe("a peer that falls silent", () => {
   test("an endpoint that the routes mark as not ready stays ready only until the silent peer's last report expires", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
-    await world.spoken(2);
+    await world.authenticatedStream(2);
     world.endpoints = [endpoint(PEER, 2, "waiting")];
     world.peers.routesChanged();
     expect([world.standing(2), world.changes]).toEqual(["in", 0]);
@@ -99,7 +99,7 @@ describe("the local node", () => {
     await world.begin();
     expect(world.standing(1)).toBe("in");
     world.ready = new Set();
-    world.peers.changed();
+    world.peers.readinessChanged();
     expect(world.standing(1)).toBe("waiting");
     expect(world.changes).toBe(1);
     world.ready = undefined;
@@ -116,11 +116,11 @@ describe("the local node", () => {
     await settle();
     expect(frames.at(-1)).toEqual({ type: "ready", tasks: [taskId(1)] });
     world.ready = new Set();
-    world.peers.changed();
+    world.peers.readinessChanged();
     await world.clock.advance(60);
     expect(frames.at(-1)).toEqual({ type: "ready", tasks: [] });
     const before = frames.length;
-    for (let change = 0; change < 1_000; change++) world.peers.changed();
+    for (let change = 0; change < 1_000; change++) world.peers.readinessChanged();
     await world.clock.advance(60);
     expect(frames.length - before).toBeLessThanOrEqual(2);
     await world.clock.advance(2 * PEER_INTERVAL_MS);
@@ -133,8 +133,8 @@ describe("the local node", () => {
     stream.send({ type: "heard" });
     await settle();
     const waited: string[] = [];
-    void world.peers.heard(10_000).then(() => waited.push("long"));
-    void world.peers.heard(100).then(() => waited.push("short"));
+    void world.peers.waitForAcks(10_000).then(() => waited.push("long"));
+    void world.peers.waitForAcks(100).then(() => waited.push("short"));
     await world.clock.advance(400);
     expect(waited).toEqual(["short"]);
     for (const { type } of frames) if (type === "ready") stream.send({ type: "heard" });

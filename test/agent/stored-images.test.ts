@@ -11,12 +11,12 @@ import { referenceOf } from "../../src/core/model/image.ts";
 import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest } from "../../src/images/write-archive.ts";
 import type { EngineImage } from "../../src/ports/container-engine.ts";
-import { ASK_PEERS_AFTER_MS, GIVE_UP_AFTER_MS, NodeImages } from "../../workers/agent/images/node-images.ts";
+import { PEER_FALLBACK_DELAY_MS, FETCH_TIMEOUT_MS, NodeImages } from "../../workers/agent/images/node-images.ts";
 import { PeerImages } from "../../workers/agent/images/peer-images.ts";
 import { ensureAgentKey, loadAgentSigner } from "../../workers/agent/session/agent-key.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog as log } from "../fakes/silent-log.ts";
-import { classicFiles, digestOf, layerOf, pieces, tarOf, whole } from "../images/archives.ts";
+import { classicFiles, digestOf, layerOf, pieces, tarOf, readAll } from "../images/archives.ts";
 
 /** A fake engine that keeps the archives that it loads. */
 class Engine {
@@ -26,7 +26,7 @@ class Engine {
   removeImage = async (name: string) => void this.images.delete(name);
   saveImage = (name: string) => pieces(this.images.get(name)?.bytes ?? new Uint8Array());
   async loadImage(given: AsyncIterable<Uint8Array>) {
-    const bytes = await whole(given);
+    const bytes = await readAll(given);
     await using archive = await readArchive(pieces(bytes), tmpdir());
     for (const { names: tags, layers } of archive.images)
       for (const id of tags)
@@ -50,7 +50,7 @@ async function imageOf(seeds: string[], name?: string) {
   return { reference, layers: layers.map(digestOf), archive: () => pieces(bytes) };
 }
 
-function lonelyNode(assigned: string[] = []) {
+function nodeWithoutPeers(assigned: string[] = []) {
   const [engine, clock, asked] = [new Engine(), new FakeClock(), [] as string[]];
   const fromPeers = (reference: string) => (asked.push(reference), Promise.reject(new Error("there are none")));
   const images = new NodeImages({
@@ -66,7 +66,7 @@ function lonelyNode(assigned: string[] = []) {
 }
 
 test("a node requests only the layers above those that it already has, and all layers after a failed load", async () => {
-  const { images, engine, asked } = lonelyNode();
+  const { images, engine, asked } = nodeWithoutPeers();
   await engine.loadImage((await imageOf(["base", "old", "top"])).archive());
   const image = await imageOf(["base", "new", "top"]);
   const fetched = images.fetch(image.reference);
@@ -79,12 +79,12 @@ test("a node requests only the layers above those that it already has, and all l
 });
 
 test("fetching a stored image fails after a timeout if it is never sent, and immediately if the coordinator does not have it", async () => {
-  const { images, clock, asked } = lonelyNode();
+  const { images, clock, asked } = nodeWithoutPeers();
   const { reference } = await imageOf(["base"]);
   const unsent = images.fetch(reference).catch(String);
-  await clock.advance(ASK_PEERS_AFTER_MS - 1);
+  await clock.advance(PEER_FALLBACK_DELAY_MS - 1);
   expect(asked).toEqual([]);
-  await clock.advance(GIVE_UP_AFTER_MS);
+  await clock.advance(FETCH_TIMEOUT_MS);
   expect(await unsent).toMatch(/has not sent it.*Other nodes: there are none/);
   const lost = images.fetch(reference).catch(String);
   await images.offer({ reference });
@@ -98,7 +98,7 @@ test("a node removes only stored images that neither the coordinator nor its own
     imageOf(["c"]),
     imageOf(["d"], "nginx:1"),
   ]);
-  const { images, engine } = lonelyNode([assigned.reference]);
+  const { images, engine } = nodeWithoutPeers([assigned.reference]);
   for (const image of [kept, assigned, unused, foreign]) await engine.loadImage(image.archive());
   expect(await images.keep({ references: [kept.reference] })).toEqual({ isDone: false });
   expect([...engine.images.keys()]).toEqual([kept.reference, assigned.reference, "nginx:1"]);

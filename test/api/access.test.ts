@@ -20,7 +20,7 @@ async function codeOf(act: Promise<unknown>): Promise<string> {
 }
 
 /** Requests /v1/nodes, with the token if there is one, and returns the status and body. */
-async function ask(
+async function getNodes(
   { url }: Serving,
   token?: string,
   headers: Record<string, string> = {},
@@ -120,19 +120,19 @@ describe("unauthenticated requests", () => {
       await signer.sign({ ...claims, jti: "0".repeat(25) }),
       await signer.sign({ ...claims, scope: "api:read api:deploy api:admin peer:ready" }),
     ];
-    expect((await ask(serving, token))[0]).toBe(200);
+    expect((await getNodes(serving, token))[0]).toBe(200);
     const answers = [];
-    for (const one of bad) answers.push(await ask(serving, one));
+    for (const one of bad) answers.push(await getNodes(serving, one));
     expect(new Set(answers.map(([status]) => status))).toEqual(new Set([401]));
     expect(new Set(answers.map(([, body]) => body)).size).toBe(1);
     backend.model.nowMs = (record?.expiresAtMs ?? 0) + 1;
-    expect(await ask(serving, token)).toEqual(answers[0]);
+    expect(await getNodes(serving, token)).toEqual(answers[0]);
   });
 
   test("a request with a foreign Host header is refused even with a valid token", async () => {
     const serving = await serve();
     const token = await serving.tokenOf("admin");
-    const [status, body] = await ask(serving, token, { host: "evil.example:7373" });
+    const [status, body] = await getNodes(serving, token, { host: "evil.example:7373" });
     expect([status, body]).toEqual([403, expect.stringContaining("Host header") as string]);
   });
 

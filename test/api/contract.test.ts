@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { progressView } from "../../src/api/progress.ts";
 import { ENDPOINTS } from "../../src/contract/api.ts";
 import { progressSchema } from "../../src/contract/system.ts";
-import { furnish, ownCertificate } from "./furnish.ts";
+import { populateCluster, ownCertificate } from "./furnish.ts";
 import { serve } from "./serving.ts";
 
 type Operation = {
@@ -55,7 +55,7 @@ describe("API responses", () => {
   );
   test("every GET endpoint responds with exactly the fields of its contract", async () => {
     const serving = await serve();
-    await furnish(serving);
+    await populateCluster(serving);
     const refs: Readonly<Record<string, string>> = {
       nodes: "n1",
       services: "shop_web",
@@ -78,7 +78,7 @@ describe("API responses", () => {
 
   test("the certificate and maintenance endpoints check the caller's role and explain why a request is refused", async () => {
     const serving = await serve();
-    await furnish(serving);
+    await populateCluster(serving);
     const { client } = serving;
     const viewer = await serving.clientOf("viewer");
     await expect(
@@ -110,7 +110,7 @@ describe("API responses", () => {
 
   test("a service's progress view matches its schema", async () => {
     const serving = await serve();
-    await furnish(serving);
+    await populateCluster(serving);
     const { id } = await serving.client("GET /v1/services/{ref}", { ref: "shop_web" });
     const view: unknown = JSON.parse(JSON.stringify(progressView(serving.backend.world(), id, false)));
     expect(progressSchema.parse(view)).toEqual(view);
@@ -118,7 +118,7 @@ describe("API responses", () => {
 
   test("a response with a single record has the record's index as its ETag", async () => {
     const serving = await serve();
-    await furnish(serving);
+    await populateCluster(serving);
     const etagOf = async (path: string): Promise<string | null> =>
       (await fetch(`http://localhost${path}`, { unix: serving.socketPath })).headers.get("etag");
     expect(await etagOf("/v1/services/shop_web")).toBe('"2"');

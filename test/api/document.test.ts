@@ -8,7 +8,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
 import { configOf, digestOf } from "../images/archives.ts";
-import { furnish, ownCertificate } from "./furnish.ts";
+import { populateCluster, ownCertificate } from "./furnish.ts";
 import { serve, type Serving } from "./serving.ts";
 
 type Content = Readonly<Record<string, unknown>>;
@@ -21,7 +21,7 @@ type Document = { readonly paths: Readonly<Record<string, Readonly<Record<string
 type Call = readonly [method: string, path: string, body?: unknown];
 
 /** A pseudo-method that sends no request. It lets the simulated agents run for the given number of milliseconds. */
-const PASS = "PASS";
+const ADVANCE_TIME = "PASS";
 
 const CONFIG = Buffer.from(configOf([]));
 
@@ -82,18 +82,18 @@ function everyCall(): readonly Call[] {
     ["GET", "/v1/usage/history?service=shop_web"],
     ["GET", "/v1/stacks"],
     ["GET", "/v1/stacks/shop"],
-    [PASS, "60000"],
+    [ADVANCE_TIME, "60000"],
     ["PUT", "/v1/stacks/shop", stackOf("shop", [trial, seed])],
-    [PASS, "10000"],
+    [ADVANCE_TIME, "10000"],
     ["POST", "/v1/jobs/shop_seed/run"],
     ["POST", "/v1/rollouts/shop_web/pause"],
     ["POST", "/v1/rollouts/shop_web/resume"],
     ["POST", "/v1/rollouts/shop_web/promote"],
-    [PASS, "60000"],
+    [ADVANCE_TIME, "60000"],
     ["POST", "/v1/services/shop_web/update", patch],
-    [PASS, "10000"],
+    [ADVANCE_TIME, "10000"],
     ["POST", "/v1/rollouts/shop_web/abort"],
-    [PASS, "60000"],
+    [ADVANCE_TIME, "60000"],
     ["POST", "/v1/services/shop_web/rollback", { to: 1 }],
     ["GET", "/v1/tokens"],
     ["POST", "/v1/tokens", { name: "new", role: "viewer" }],
@@ -170,7 +170,7 @@ class Checker {
   }
 
   /** Returns the ways in which a response violates the document, or an empty list. */
-  async faults(method: string, path: string, response: Response): Promise<readonly string[]> {
+  async violations(method: string, path: string, response: Response): Promise<readonly string[]> {
     const { template, operation } = this.operationOf(method, path);
     const status = response.status in operation.responses ? String(response.status) : "default";
     const content = operation.responses[status]?.content;
@@ -222,7 +222,7 @@ function send({ socketPath }: Serving, [method, path, body]: Call): Promise<Resp
 describe("the published OpenAPI document", () => {
   test("a real response of every operation conforms to the published OpenAPI document", async () => {
     const serving = await serve();
-    await furnish(serving);
+    await populateCluster(serving);
     const { backend, client } = serving;
     backend.model.node("n3");
     backend.model.state.certificate.set("auto.example.com", {
@@ -238,7 +238,7 @@ describe("the published OpenAPI document", () => {
     backend.snapshotsOf = () => [{ id: "1a2b3c4d", atMs: 0 }];
     backend.logsOf = () => ({ lines: [{ stream: "stdout", at: "2026-01-01T00:00:00Z", text: "hello" }] });
     const [address, steps] = [{ host: "10.0.0.9", port: 2222 }, new Map([["engine", "install Docker"]])];
-    backend.joiningHosts = [{ address, name: "n9", startedAtMs: 0, steps }];
+    backend.hostsJoining = [{ address, name: "n9", startedAtMs: 0, steps }];
     backend.joinSteps = [{ step: "look", state: "done", message: "looked", elapsedMs: 1 }];
     const checker = new Checker((await client.openapi()) as unknown as Document);
     const { volume, volumeCopy } = backend.model.state;
@@ -246,13 +246,13 @@ describe("the published OpenAPI document", () => {
     const seen = new Set<string>();
     for (const call of everyCall()) {
       const [method, path] = call;
-      if (method === PASS) {
+      if (method === ADVANCE_TIME) {
         backend.run(Number(path));
         continue;
       }
       const response = await send(serving, call);
       const isDone = response.status < 300 ? "done" : await response.clone().text();
-      const faults = await checker.faults(method, path, response);
+      const faults = await checker.violations(method, path, response);
       expect({ method, path, isDone, faults }).toEqual({ method, path, isDone: "done", faults: [] });
       seen.add(checker.operationOf(method, path).operation.operationId);
     }
@@ -266,9 +266,9 @@ describe("the published OpenAPI document", () => {
     const checker = new Checker((await serving.client.openapi()) as unknown as Document);
     for (const call of everyCall()) {
       const [method, path] = call;
-      if (method === PASS || checker.operationOf(method, path).operation.operationId === "getHealth") continue;
+      if (method === ADVANCE_TIME || checker.operationOf(method, path).operation.operationId === "getHealth") continue;
       const response = await fetch(`${serving.url}${path}`, { method });
-      expect([path, response.status, await checker.faults(method, path, response)]).toEqual([path, 401, []]);
+      expect([path, response.status, await checker.violations(method, path, response)]).toEqual([path, 401, []]);
     }
   });
 });

@@ -187,7 +187,7 @@ describe("nodes", () => {
       code: "conflict",
     });
     backend.model.lose(id);
-    backend.changed();
+    backend.notifyChange();
     expect(await client("POST /v1/nodes/{ref}/confirm-dead", { ref: "n1" })).toMatchObject({
       presence: "confirmed dead",
     });

@@ -16,7 +16,7 @@ export function ownCertificate(): CertificateRequest {
 }
 
 /** Adds nodes, a stack, a certificate, a token, a secret and a registry login to the cluster. */
-export async function furnish({ backend, client }: Serving): Promise<void> {
+export async function populateCluster({ backend, client }: Serving): Promise<void> {
   const home = backend.model.node("n1", { disk: "ssd" });
   const status = backend.model.state.nodeStatus.get(home);
   if (status !== undefined) backend.model.state.nodeStatus.set(home, { ...status, protocol: PROTOCOL_VERSION });

@@ -9,7 +9,7 @@ import { deploy, refusal, serve, type Serving } from "./serving.ts";
 
 const SHOP = stackOf("shop", [serviceOf("shop", "web"), serviceOf("shop", "store", { replicas: 1, volume: "data" })]);
 
-async function furnish(): Promise<Serving> {
+async function serveWithRecords(): Promise<Serving> {
   const serving = await serve();
   const { backend, client } = serving;
   backend.model.node("n1");
@@ -70,7 +70,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
 
 describe("If-Match", () => {
   test("every write endpoint refuses a stale If-Match index with 412, or with 400 if it does not support If-Match", async () => {
-    const { backend, socketPath } = await furnish();
+    const { backend, socketPath } = await serveWithRecords();
     backend.sealCertificate = () => ({
       hosts: ["a.example.com"],
       issuer: "x",
@@ -112,7 +112,7 @@ describe("If-Match", () => {
   });
 
   test("a stack deploy or removal with a stale If-Match index does not overwrite a newer change", async () => {
-    const { client } = await furnish();
+    const { client } = await serveWithRecords();
     const { index } = await client("GET /v1/stacks/{name}", { name: "shop" });
     const planned = await deploy(client, SHOP, { dryRun: true });
     expect(planned.index).toBe(index);
@@ -133,7 +133,7 @@ describe("If-Match", () => {
   });
 
   test("tokens, registry logins, volumes and certificates accept the index from their list as If-Match", async () => {
-    const { client } = await furnish();
+    const { client } = await serveWithRecords();
     const [login] = await client("GET /v1/registries");
     const next = await client(
       "PUT /v1/registries/{host}",
@@ -151,7 +151,7 @@ describe("If-Match", () => {
   });
 
   test("If-Match: * matches any existing stack and fails for a missing one", async () => {
-    const { socketPath } = await furnish();
+    const { socketPath } = await serveWithRecords();
     const put = async (name: string): Promise<number> => {
       const response = await fetch(`http://localhost/v1/stacks/${name}`, {
         unix: socketPath,

@@ -18,7 +18,7 @@ async function serveWith(...services: readonly ServiceSpec[]): Promise<Serving> 
   serving.backend.model.node("n1");
   serving.backend.model.nowMs = Date.parse("2026-01-05T10:00:30Z");
   await deploy(serving.client, stackOf("shop", services));
-  serving.backend.model.rest();
+  serving.backend.model.planUntilIdle();
   return serving;
 }
 
@@ -28,7 +28,7 @@ function endAll({ backend }: Serving, isFine = true): void {
     const how = isFine ? ({ state: "complete" } as const) : ({ state: "failed", reason: "exit code 3" } as const);
     backend.model.status(task.id, { ...how, exhausted: true });
   }
-  backend.model.rest();
+  backend.model.planUntilIdle();
 }
 
 describe("a job", () => {
@@ -60,7 +60,7 @@ describe("a job", () => {
     });
     endAll(serving);
     await client("POST /v1/jobs/{ref}/run", { ref: "shop_seed" });
-    serving.backend.model.rest();
+    serving.backend.model.planUntilIdle();
     endAll(serving, false);
     expect((await client("GET /v1/jobs/{ref}", { ref: "shop_seed" })).runs).toMatchObject([
       { number: 2, state: "failed", cause: "requested", message: expect.stringContaining("exit code 3") },
@@ -82,14 +82,14 @@ describe("a job", () => {
     const [settled] = (await Array.fromAsync(client.progress([id]))).at(-1) ?? [];
     expect(settled).toMatchObject({ done: true, ok: true, message: "it runs next at 2026-01-06T03:00:00.000Z" });
     expect(await client("POST /v1/jobs/{ref}/suspend", { ref: "shop_tick" })).toMatchObject({ suspended: true });
-    backend.model.rest();
+    backend.model.planUntilIdle();
     expect(await client("GET /v1/jobs/{ref}", { ref: "shop_tick" })).not.toHaveProperty("nextRunAt");
     const again = await client("POST /v1/jobs/{ref}/suspend", { ref: "shop_tick" });
     expect(again.index, "a second time changes nothing").toBe(
       (await client("GET /v1/jobs/{ref}", { ref: "shop_tick" })).index,
     );
     await client("POST /v1/jobs/{ref}/resume", { ref: "shop_tick" });
-    backend.model.rest();
+    backend.model.planUntilIdle();
     expect(await client("GET /v1/jobs/{ref}", { ref: "shop_tick" })).toMatchObject({
       suspended: false,
       nextRunAt: expect.any(String),
@@ -100,9 +100,9 @@ describe("a job", () => {
     const serving = await serveWith(jobOf("tick", { schedule: { cron: "* * * * *", timezone: "UTC" } }));
     const { client, backend } = serving;
     const { id } = await client("POST /v1/jobs/{ref}/run", { ref: "shop_tick" });
-    backend.model.rest();
+    backend.model.planUntilIdle();
     backend.model.nowMs += 60_000;
-    backend.model.rest();
+    backend.model.planUntilIdle();
     expect((await client("GET /v1/jobs/{ref}", { ref: "shop_tick" })).runs).toMatchObject([
       { state: "skipped" },
       { state: "running" },
@@ -126,7 +126,7 @@ describe("a job", () => {
     const { client, backend } = serving;
     endAll(serving);
     await client("POST /v1/jobs/{ref}/run", { ref: "shop_seed" });
-    backend.model.rest();
+    backend.model.planUntilIdle();
     backend.logsOf = (id) => ({
       lines: [{ stream: "stdout", at: "2026-01-05T10:00:31Z", text: `run ${backend.model.state.task.get(id)?.run}` }],
     });

@@ -3,9 +3,9 @@
 
 import { connect, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { KeptAnswers } from "../../src/api/kept-answers.ts";
-import { MAX_OF_TOKEN } from "../../src/api/limits.ts";
-import { MIN_PROGRESS_BYTES, PROGRESS_MS, RequestBodies } from "../../src/api/request-body.ts";
+import { IdempotencyCache } from "../../src/api/kept-answers.ts";
+import { MAX_REQUESTS_PER_TOKEN } from "../../src/api/limits.ts";
+import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "../../src/api/request-body.ts";
 import type { ApiContext } from "../../src/api/context.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import type { LogMessage } from "../../src/contract/tasks.ts";
@@ -58,8 +58,10 @@ describe("unfinished request bodies", () => {
     const token = await serving.tokenOf("deployer");
     const other = await serving.clientOf("viewer");
     const uploads = await Promise.all(Array.from({ length: 300 }, () => upload(serving, token, 100)));
-    await until(() => uploads.filter(({ answer }) => answer().startsWith("HTTP/1.1 429")).length >= 300 - MAX_OF_TOKEN);
-    expect(uploads.filter(({ answer }) => answer() === "").length).toBe(MAX_OF_TOKEN);
+    await until(
+      () => uploads.filter(({ answer }) => answer().startsWith("HTTP/1.1 429")).length >= 300 - MAX_REQUESTS_PER_TOKEN,
+    );
+    expect(uploads.filter(({ answer }) => answer() === "").length).toBe(MAX_REQUESTS_PER_TOKEN);
     expect(await serving.client("GET /v1/nodes")).toEqual([]);
     expect(await other("GET /v1/nodes")).toEqual([]);
     for (const { socket } of uploads) socket.destroy();
@@ -82,7 +84,7 @@ describe("unfinished request bodies", () => {
     const serving = await serve({ clock });
     const stuck = await upload(serving, await serving.tokenOf("deployer"), 1_000);
     await until(() => {
-      void clock.advance(PROGRESS_MS);
+      void clock.advance(PROGRESS_INTERVAL_MS);
       return stuck.isClosed();
     });
     expect(stuck.answer()).toMatch(/^HTTP\/1.1 408/);
@@ -91,14 +93,14 @@ describe("unfinished request bodies", () => {
 
   test("a slow upload succeeds as long as it makes progress", async () => {
     const clock = new FakeClock();
-    const bodies = new RequestBodies(clock);
+    const bodies = new RequestBodyReader(clock);
     const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
     const writer = writable.getWriter();
     const request = new Request("http://localhost", { method: "PUT", body: readable });
     const received = bodies.read(request, { id: "socket", name: "socket", scopes: [] });
     for (let piece = 0; piece < 100; piece++) {
       await writer.write(new Uint8Array(MIN_PROGRESS_BYTES).fill(piece));
-      await clock.advance(PROGRESS_MS);
+      await clock.advance(PROGRESS_INTERVAL_MS);
     }
     await writer.close();
     const { bytes } = await received;
@@ -152,7 +154,7 @@ describe("cached responses to repeated requests", () => {
   });
 
   test("a caller with many large cached responses evicts only its own, not those of other callers", async () => {
-    const answers = new KeptAnswers(() => 0, 100_000);
+    const answers = new IdempotencyCache(() => 0, 100_000);
     let runs = 0;
     const ask = async (caller: string, key: string, length: number): Promise<void> => {
       const c = {
@@ -160,7 +162,7 @@ describe("cached responses to repeated requests", () => {
         get: () => ({ id: caller }),
         res: new Response("x".repeat(length)),
       } as unknown as ApiContext;
-      await answers.answer(c, new Uint8Array(), async () => void (runs += 1));
+      await answers.handle(c, new Uint8Array(), async () => void (runs += 1));
     };
     await ask("small", "first", 10);
     for (let at = 0; at < 40; at++) await ask("large", `key ${at}`, 5_000);

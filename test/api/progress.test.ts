@@ -59,7 +59,7 @@ test("progress reports a rollback as a failure, unless a user requested it", () 
   const view = () => progressView(world.world(), "web", false);
   expect(view()).toMatchObject({ state: "rolled_back", done: true, ok: false });
   world.broken.clear();
-  world.goBack("web", 2);
+  world.rollBack("web", 2);
   world.run(30_000);
   expect(view()).toMatchObject({ state: "rolled_back", done: true, ok: true });
 });
@@ -112,7 +112,7 @@ test("progress of a new update ignores the failures of the previous update", () 
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "continue" });
   world.run(20_000);
   world.deploy("web", two, template({ image: "web:v3" }));
-  world.rest();
+  world.planUntilIdle();
   expect(progressView(world.world(), "web", false)).toMatchObject({ state: "converging", done: false });
   world.run(20_000);
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
@@ -137,7 +137,7 @@ test("progress of a removal counts the stopping tasks and does not wait for task
   const world = running();
   const messages = (): string => progressView(world.world(), "web", false).message;
   world.state.service.delete("web");
-  world.rest();
+  world.planUntilIdle();
   expect(messages()).toBe("2 tasks are stopping");
   world.lose(asId("n2"));
   expect(messages()).toBe("1 task is stopping");

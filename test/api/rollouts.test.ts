@@ -171,7 +171,7 @@ describe("refused rollout requests", () => {
   test("a rollout cannot be promoted while its canaries are not healthy", async () => {
     const { client, backend } = await serveAt(web("web:v1"));
     await deploy(client, stackOf("shop", [web("web:v2", { strategy: CANARY })]));
-    backend.model.rest();
+    backend.model.planUntilIdle();
     expect((await refusal(client("POST /v1/rollouts/{ref}/promote", { ref: "shop_web" }))).message).toMatch(
       /not all healthy yet \(none\)$/,
     );

@@ -40,7 +40,7 @@ test.each([
   "a service whose task has the status %j reports that task, its reason and a hint",
   (status, hint, cause) => {
     const model = deployed();
-    model.rest();
+    model.planUntilIdle();
     const { id } = model.live("web")[0] ?? expect.fail("no task");
     model.status(id, status);
     expect(problemIn(model)).toEqual({
@@ -87,7 +87,7 @@ test("a failed update suggests a rollback, and the rollback clears the problem",
   model.deploy("web", one, template({ image: "web:v2" }));
   model.run(12_000);
   expect(problemIn(model)?.hint).toContain("roll back");
-  model.goBack("web", 1);
+  model.rollBack("web", 1);
   model.run(12_000);
   expect(problemIn(model)).toBeUndefined();
 });
@@ -116,10 +116,10 @@ test.each(["service", "job"])("services that depend on a %s report a problem onl
     serviceViews(backend.world())
       .slice(1)
       .map(({ problem }) => problem?.reason.split(":")[0]);
-  backend.model.rest();
+  backend.model.planUntilIdle();
   expect(reasons()).toEqual([undefined, undefined]);
   for (const { id, nodeId } of backend.model.state.task.values())
     if (nodeId !== undefined) backend.model.status(id, { state: "failed", reason: "exit code 1", exhausted: isJob });
-  backend.model.rest();
+  backend.model.planUntilIdle();
   expect(reasons()).toEqual(["shop_a comes first", "shop_b comes first"]);
 });

@@ -11,11 +11,11 @@ import { Harness } from "../cli/harness.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
-import { furnish } from "./furnish.ts";
+import { populateCluster } from "./furnish.ts";
 import { collect, deploy, serve, type Serving, until } from "./serving.ts";
 
 /** Serves a cluster in which n2 is lost, shop_web crashes, and no node has the label that blog_db needs. */
-async function troubled(): Promise<Serving & { readonly clock: FakeClock }> {
+async function serveWithProblems(): Promise<Serving & { readonly clock: FakeClock }> {
   const clock = new FakeClock();
   const serving = await serve({ clock });
   const { backend, client } = serving;
@@ -44,7 +44,7 @@ async function watchProblems({ url }: Serving, token: string): Promise<() => Wat
 }
 
 test("the status lists node problems before service problems and gives the cause of a service's problem as a field", async () => {
-  const { client } = await troubled();
+  const { client } = await serveWithProblems();
   const status = await client("GET /v1/status");
   expect(getStatus.answer.parse(status)).toEqual(status);
   expect(status.problems).toMatchObject([
@@ -63,16 +63,16 @@ test("the status lists a job as a problem while no node can run it and after its
   backend.run(1_000);
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_blocked", cause: "placement" }]);
   backend.model.node("n1");
-  backend.model.rest();
+  backend.model.planUntilIdle();
   for (const { id } of backend.model.state.task.values())
     backend.model.status(id, { state: "failed", reason: "exit code 3", exhausted: true });
-  backend.model.rest();
+  backend.model.planUntilIdle();
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
 });
 
 test("the status lists a user's own certificate as a problem from two weeks before it expires", async () => {
   const serving = await serve();
-  await furnish(serving);
+  await populateCluster(serving);
   const { client, backend } = serving;
   const kinds = async (): Promise<string[]> => (await client("GET /v1/status")).problems.map(({ kind }) => kind);
   const expiresMs = backend.model.state.certificate.get("mine")?.notAfterMs ?? expect.fail("no certificate");
@@ -83,7 +83,7 @@ test("the status lists a user's own certificate as a problem from two weeks befo
 });
 
 test("a token for one stack sees only the problems of that stack, and no controllers", async () => {
-  const { clientOf } = await troubled();
+  const { clientOf } = await serveWithProblems();
   const client = await clientOf("deployer", "shop");
   expect(await client("GET /v1/status")).toMatchObject({
     stack: "shop",
@@ -97,13 +97,13 @@ test("a token for one stack sees only the problems of that stack, and no control
 });
 
 test("a watch reports that a problem has ended, except to a token that is limited to another stack", async () => {
-  const serving = await troubled();
+  const serving = await serveWithProblems();
   const { client, backend, clock, tokenOf } = serving;
   const { problems } = await client("GET /v1/status");
   const viewer = await watchProblems(serving, await tokenOf("viewer"));
   const limited = await watchProblems(serving, await tokenOf("deployer", "shop"));
   await client("DELETE /v1/stacks/{name}", { name: "blog" });
-  backend.changed();
+  backend.notifyChange();
   await clock.advance(250);
   await until(() => viewer().length === 2 && limited().length === 2);
   expect(viewer()).toEqual([
@@ -114,7 +114,7 @@ test("a watch reports that a problem has ended, except to a token that is limite
 });
 
 test("davit status prints each problem with its reason and remedy, and controllers only with --verbose", async () => {
-  const { client } = await troubled();
+  const { client } = await serveWithProblems();
   const printed = async (...flags: string[]): Promise<string> => {
     const cli = new Harness({ client });
     expect(await cli.run("status", ...flags)).toBe(0);

@@ -52,7 +52,7 @@ describe("events", () => {
     const { client, backend, socketPath } = await serve();
     for (let replicas = 1; replicas < 6; replicas++)
       await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas })]));
-    backend.forgetEvents(3);
+    backend.pruneEvents(3);
     const response = await fetch("http://localhost/v1/events", { unix: socketPath, headers: { "last-event-id": "1" } });
     expect(response.status).toBe(410);
     const { ended } = collect(client.events({ since: 1_000 }));
@@ -65,7 +65,7 @@ describe("events", () => {
       await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas })]));
     const all = backend.history.map(({ seq }) => seq);
     expect((await Array.fromAsync(client.events({ past: true }))).map(({ seq }) => seq)).toEqual(all);
-    backend.forgetEvents(3);
+    backend.pruneEvents(3);
     expect((await Array.fromAsync(client.events({ past: true }))).map(({ seq }) => seq)).toEqual(all.slice(3));
     expect((await Array.fromAsync(client.events({ past: true, since: 4 }))).map(({ seq }) => seq)).toEqual(
       all.slice(4),

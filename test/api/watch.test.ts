@@ -7,15 +7,15 @@ import { createTransport } from "../../src/client/transport.ts";
 import type { EventView } from "../../src/contract/system.ts";
 import { watch, type WatchState } from "../../src/contract/watch.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
-import { furnish } from "./furnish.ts";
+import { populateCluster } from "./furnish.ts";
 import { collect, refusal, serve, type Serving, until } from "./serving.ts";
 
 const LISTS = ["nodes", "services", "tasks", "rollouts", "jobs", "volumes", "certificates"] as const;
 
-async function furnished(): Promise<Serving & { readonly clock: FakeClock }> {
+async function servePopulated(): Promise<Serving & { readonly clock: FakeClock }> {
   const clock = new FakeClock();
   const serving = await serve({ clock });
-  await furnish(serving);
+  await populateCluster(serving);
   return { ...serving, clock };
 }
 
@@ -41,7 +41,7 @@ function listAfter(states: readonly WatchState[], name: (typeof LISTS)[number]):
 }
 
 test("applying a watch's events yields the same data as the list endpoints, also for a watcher that connects between two changes", async () => {
-  const serving = await furnished();
+  const serving = await servePopulated();
   const { client, backend, clock } = serving;
   const early = await follow(serving);
   await client("POST /v1/services/{ref}/update", { ref: "shop_store", body: { env: { PASSWORD: "hunter2" } } });
@@ -61,7 +61,7 @@ test("applying a watch's events yields the same data as the list endpoints, also
 });
 
 test("a watch sends only changes, merges several into one event and sends usage every five seconds", async () => {
-  const serving = await furnished();
+  const serving = await servePopulated();
   const { client, clock } = serving;
   const { states, of } = await follow(serving);
   for (const on of [true, false, true])
@@ -74,7 +74,7 @@ test("a watch sends only changes, merges several into one event and sends usage 
 });
 
 test("a watch ends when its token is revoked, and a new watch starts from the current state", async () => {
-  const serving = await furnished();
+  const serving = await servePopulated();
   const first = await follow(serving);
   await serving.client("DELETE /v1/tokens/{ref}", { ref: "viewer 1" });
   await serving.clock.advance(1_000);
@@ -84,7 +84,7 @@ test("a watch ends when its token is revoked, and a new watch starts from the cu
 });
 
 test("the last parameter limits events and the audit log to their newest entries", async () => {
-  const serving = await furnished();
+  const serving = await servePopulated();
   const { client, backend } = serving;
   const { of, ended } = await follow(serving, "/v1/events?last=2&past=1");
   await ended;
@@ -102,7 +102,7 @@ test("GET /v1/version returns the caller's own name, role and stack", async () =
 });
 
 test("usage history is queried by service or node name, is recorded without a commit, and refuses invalid queries", async () => {
-  const { client, backend } = await furnished();
+  const { client, backend } = await servePopulated();
   const revision = backend.revision();
   await backend.recordUsage(2);
   expect(backend.revision()).toBe(revision);

@@ -1,9 +1,9 @@
 // Tests token signing and verification, key rotation, claims, roles, and the encryption of stored secrets.
 
 import { describe, expect, test } from "vitest";
-import { checkClaims, type Expected } from "../../src/auth/claims.ts";
+import { checkClaims, type ExpectedClaims } from "../../src/auth/claims.ts";
 import { createIssuerKey } from "../../src/auth/keys.ts";
-import { isAllowed, mayDeploySomething, scopesOfRole } from "../../src/auth/roles.ts";
+import { isAllowed, mayDeployAnyStack, scopesOfRole } from "../../src/auth/roles.ts";
 import { seal, unseal } from "../../src/auth/seal.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
@@ -100,7 +100,7 @@ describe("token signatures", () => {
 });
 
 describe("token claims", () => {
-  const right: Expected = {
+  const right: ExpectedClaims = {
     audience: "n1",
     issuer: "cluster",
     scope: "agent:work",
@@ -108,7 +108,7 @@ describe("token claims", () => {
     epoch: { epoch: 3, nonce: "abc" },
     challenge: "q",
   };
-  const wrong: readonly (readonly [string, Partial<Expected>, string])[] = [
+  const wrong: readonly (readonly [string, Partial<ExpectedClaims>, string])[] = [
     ["for another audience", { audience: "n2" }, "unauthenticated"],
     ["from another issuer", { issuer: "other" }, "unauthenticated"],
     ["at the second of its expiry", { nowSeconds: 160 }, "unauthenticated"],
@@ -138,14 +138,14 @@ describe("roles", () => {
       isAllowed(bound, "api:deploy", "shop"),
       isAllowed(bound, "api:deploy", "blog"),
       isAllowed(bound, "api:deploy"),
-      mayDeploySomething(bound),
+      mayDeployAnyStack(bound),
     ]).toEqual([true, false, false, true]);
   });
   test("only the admin role has the admin scope, and a viewer cannot deploy", () => {
     expect(
       (["admin", "deployer", "viewer"] as const).map((role) => isAllowed(scopesOfRole(role), "api:admin")),
     ).toEqual([true, false, false]);
-    expect(mayDeploySomething(scopesOfRole("viewer"))).toBe(false);
+    expect(mayDeployAnyStack(scopesOfRole("viewer"))).toBe(false);
   });
 });
 

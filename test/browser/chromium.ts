@@ -38,12 +38,12 @@ export async function visit(browser: Browser, link: string): Promise<Visit> {
   return { page, faults };
 }
 
-export async function go(page: Page, path: string): Promise<void> {
+export async function navigate(page: Page, path: string): Promise<void> {
   await page.goto(new URL(`#/${path}`, page.url()).href);
 }
 
 /** Presses a button, fills the fields of its dialog by their labels, and confirms. */
-export async function change(
+export async function submitDialog(
   within: Locator,
   verb: string,
   fields: Readonly<Record<string, string>> = {},

@@ -5,10 +5,10 @@ import { join } from "node:path";
 import axe from "axe-core";
 import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
-import { expectText, go, terminalOf } from "./chromium.ts";
-import { shops } from "./shop.ts";
+import { expectText, navigate, terminalOf } from "./chromium.ts";
+import { createShopOpener } from "./shop.ts";
 
-const openShop = shops();
+const openShop = createShopOpener();
 const SCREENSHOTS = join(import.meta.dirname, "..", "..", "dist", "screenshots");
 /** Maps each path to a text that appears when the page has loaded. */
 const PAGES = {
@@ -59,7 +59,7 @@ test.each([
     await page.emulateMedia({ colorScheme });
     await page.evaluate(axe.source);
     for (const [path, text] of Object.entries(PAGES)) {
-      await go(page, path);
+      await navigate(page, path);
       await expectText(main, text);
       await expectUsable(page, `${look}/${path.replaceAll("/", "-") || "overview"}`);
     }
@@ -67,7 +67,7 @@ test.each([
     await page.getByRole("button", { name: "Show the plan" }).click();
     await expectText(main, "This removes");
     await expectUsable(page, `${look}/plan`);
-    await go(page, "services/shop_web");
+    await navigate(page, "services/shop_web");
     await page.getByRole("button", { name: "Change environment" }).click();
     await expectText(page.getByRole("dialog"), "Remove");
     await expectUsable(page, `${look}/dialog`);

@@ -40,13 +40,13 @@ export type Shop = Serving & RunningDashboard & Visit & { readonly main: Locator
  * Starts a browser for the tests of one file. The returned function creates a new sample cluster and opens its
  * dashboard, as the owner or with a token over TCP.
  */
-export function shops(): (role?: Role) => Promise<Shop> {
+export function createShopOpener(): (role?: Role) => Promise<Shop> {
   let browser: Browser;
   beforeAll(async () => void (browser = await startChromium()));
   afterAll(() => browser.close());
   return async (role) => {
     const serving = await serve();
-    await furnishShop(serving);
+    await populateShop(serving);
     const running = await runDashboard({ client: role === undefined ? serving.client : await serving.clientOf(role) });
     const { page, faults } = await visit(browser, running.link());
     onTestFinished(async () => {
@@ -59,7 +59,7 @@ export function shops(): (role?: Role) => Promise<Shop> {
   };
 }
 
-async function furnishShop({ backend, client }: Serving): Promise<void> {
+async function populateShop({ backend, client }: Serving): Promise<void> {
   const { model } = backend;
   model.nowMs = Date.now();
   for (const name of ["n1", "n2", "n3", "n4"]) model.node(name);

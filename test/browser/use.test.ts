@@ -8,10 +8,10 @@ import { asId } from "../../src/core/model/ids.ts";
 import { deploy } from "../api/serving.ts";
 import { runDashboard } from "../dashboard/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { change, expectText, go, terminalOf, visit } from "./chromium.ts";
-import { shops } from "./shop.ts";
+import { submitDialog, expectText, navigate, terminalOf, visit } from "./chromium.ts";
+import { createShopOpener } from "./shop.ts";
 
-const openShop = shops();
+const openShop = createShopOpener();
 
 test("a dashboard user can fix a wrong image, open a shell and leave it with the keyboard alone", async () => {
   const { page, main, backend } = await openShop();
@@ -49,7 +49,7 @@ test("an update can be paused, resumed, promoted and rolled back from the dashbo
     Promote: "of 6 done",
     "Roll back": /rollback from version 2 to 1.* of 6 done/,
   })) {
-    await change(update, verb);
+    await submitDialog(update, verb);
     backend.run(500);
     await expectText(update, text);
   }
@@ -57,34 +57,34 @@ test("an update can be paused, resumed, promoted and rolled back from the dashbo
 
 test("the dashboard's buttons for services, nodes and jobs change the cluster, and a rejected change shows its error in the dialog", async () => {
   const { page, main, client, backend } = await openShop();
-  await go(page, "services/shop_web/versions");
-  await change(main, "Scale", { Replicas: "2" });
-  await change(main, "Change environment", { "Name 1": "SECRET", "Name 2": "LINES", "Value 2": "a\nb" });
+  await navigate(page, "services/shop_web/versions");
+  await submitDialog(main, "Scale", { Replicas: "2" });
+  await submitDialog(main, "Change environment", { "Name 1": "SECRET", "Name 2": "LINES", "Value 2": "a\nb" });
   await expectText(main, "− container.env.PASSWORD: ••••••");
-  await change(main, "Show maintenance page");
+  await submitDialog(main, "Show maintenance page");
   const { spec, maintenance, desired } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
   expect([spec.template.container.env, maintenance, desired]).toEqual([{ SECRET: "hunter2", LINES: "a\nb" }, true, 2]);
-  await change(main, "End maintenance");
-  await change(page.getByLabel("Version 1"), "Roll back");
+  await submitDialog(main, "End maintenance");
+  await submitDialog(page.getByLabel("Version 1"), "Roll back");
   await expectText(page.getByLabel("Version 1"), "current");
-  await change(main, "Restart");
+  await submitDialog(main, "Restart");
   await page.getByRole("button", { name: "Scale" }).click();
   await page.getByLabel("Replicas").fill("99999999");
   await page.keyboard.press("Enter");
   await expectText(page.getByRole("dialog").getByRole("alert"), "replicas");
   await page.keyboard.press("Escape");
-  await go(page, "services/shop_cache/settings");
-  await change(main, "Change command", { "Command, as a list in JSON": '["serve", "a b"]' });
+  await navigate(page, "services/shop_cache/settings");
+  await submitDialog(main, "Change command", { "Command, as a list in JSON": '["serve", "a b"]' });
   await expectText(main, 'container.command["serve","a b"]');
-  await go(page, "nodes/n2");
-  await change(main, "Change labels", { "Name 1": "disk", "Value 1": "ssd" });
-  await change(main, "Drain");
+  await navigate(page, "nodes/n2");
+  await submitDialog(main, "Change labels", { "Name 1": "disk", "Value 1": "ssd" });
+  await submitDialog(main, "Drain");
   await expectText(main, /drained.*disk=ssd/);
-  await go(page, "jobs/shop_report");
-  await change(main, "Run now");
+  await navigate(page, "jobs/shop_report");
+  await submitDialog(main, "Run now");
   backend.run(2_000);
   await expectText(main, /Logs of run 1.*listening/);
-  await go(page, "audit");
+  await navigate(page, "audit");
   await expectText(main, "service.restart");
   await client("POST /v1/jobs/{ref}/suspend", { ref: "shop_report" });
   await expectText(main, "job.suspend");
@@ -95,7 +95,7 @@ test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads
   const showPlan = (): Promise<void> => page.getByRole("button", { name: "Show the plan" }).click();
   const upload = (buffer: Buffer): Promise<void> =>
     page.getByLabel("Or upload it").setInputFiles({ name: "a.yaml", mimeType: "text/plain", buffer });
-  await go(page, "deploy");
+  await navigate(page, "deploy");
   await upload(Buffer.from([0xc3, 0x28]));
   await expectText(page.getByRole("alert"), "is not valid UTF-8");
   await page.getByLabel("Compose file").fill("services:\n  web:\n    imag: web:v1\n");
@@ -135,7 +135,7 @@ test("the dashboard lists a lost node as a problem, but not the services that al
   await expectText(main, /n\d is lost.*shop_db does not run.*its data is on n\d/);
   expect(await page.getByLabel("Problem of shop_web").count()).toBe(0);
   await page.getByLabel(`Problem of ${node}`).getByRole("link").click();
-  await change(main, "Confirm dead");
+  await submitDialog(main, "Confirm dead");
   await expectText(main, `${node} is confirmed dead`);
 });
 
@@ -178,7 +178,7 @@ test("the dashboard shows HTML in names, labels, reasons and logs as text", asyn
     [`services/${name}/logs`]: "log ",
   };
   for (const [path, before] of Object.entries(texts)) {
-    await go(page, path);
+    await navigate(page, path);
     await expectText(main, before + html);
     expect(await main.locator("img").count()).toBe(0);
   }
@@ -196,7 +196,7 @@ test("eight dashboard tabs can follow logs at once, with the lines of all replic
 test("a viewer gets no buttons and no shell in the dashboard, and sees no data after the token is revoked", async () => {
   const { page, main, client } = await openShop("viewer");
   expect(await page.getByRole("button").count()).toBe(0);
-  await go(page, "tasks");
+  await navigate(page, "tasks");
   await expectText(main, "Logs");
   expect(await page.getByRole("link", { name: /Shell|Deploy|Audit/ }).count()).toBe(0);
   await client("DELETE /v1/tokens/{ref}", { ref: "viewer 1" });
@@ -221,7 +221,7 @@ test("the dashboard receives 1,000 new tasks without another request, shows only
   page.on("websocket", (socket) =>
     socket.on("framesent", ({ payload }) => asked.push(...(String(payload).match(/GET [^"]+/) ?? []))),
   );
-  await go(page, "tasks");
+  await navigate(page, "tasks");
   await page.reload();
   await expectText(main, "24 of 24");
   for (let number = 5; number <= 10; number++) backend.model.node(`n${number}`);

@@ -13,7 +13,7 @@ import { FakeClock } from "../fakes/fake-clock.ts";
 
 const HOST = "shop.example.com";
 
-type Spoken = { readonly payload: string; readonly nonce: string; readonly jwk?: JWK };
+type SignedRequest = { readonly payload: string; readonly nonce: string; readonly jwk?: JWK };
 
 /** A fake ACME server for one account and one host name. */
 class Server {
@@ -51,7 +51,7 @@ class Server {
   }
 
   /** Returns the key authorization that the host must serve over HTTP or publish, hashed, in DNS. */
-  async answerTo(token: string): Promise<string> {
+  async keyAuthorization(token: string): Promise<string> {
     return `${token}.${await calculateJwkThumbprint(this.#accountKey ?? {})}`;
   }
 
@@ -77,7 +77,7 @@ class Server {
     return await this.#state(pathname, spoken);
   }
 
-  async #state(pathname: string, { payload }: Spoken): Promise<Response> {
+  async #state(pathname: string, { payload }: SignedRequest): Promise<Response> {
     const at = (path: string): string => `${this.url}${path}`;
     const status = this.#isFinal ? "valid" : this.#isProved ? "ready" : "pending";
     const order = { status, authorizations: [at("/proof")], finalize: at("/final"), certificate: at("/chain") };
@@ -115,7 +115,7 @@ class Server {
     }
   }
 
-  async #read(request: Request): Promise<Spoken> {
+  async #read(request: Request): Promise<SignedRequest> {
     const jws = (await request.json()) as Parameters<typeof flattenedVerify>[0];
     const head = JSON.parse(Buffer.from(jws.protected ?? "", "base64url").toString()) as Record<string, unknown>;
     expect(head["url"]).toBe(request.url);
@@ -180,7 +180,7 @@ async function issue(
 test("the ACME client registers an account, answers an HTTP challenge and gets a certificate, even if some nonces are rejected", async () => {
   server.badNonces = 2;
   const { chainPem, accounts, proofs } = await issue(false);
-  expect(proofs).toEqual([{ kind: "http", token: "token1", answer: await server.answerTo("token1") }]);
+  expect(proofs).toEqual([{ kind: "http", token: "token1", answer: await server.keyAuthorization("token1") }]);
   expect(chainPem).toContain("BEGIN CERTIFICATE");
   expect(accounts).toEqual([`${server.url}/account/1`]);
   expect(server.accounts).toBe(1);
@@ -189,7 +189,7 @@ test("the ACME client registers an account, answers an HTTP challenge and gets a
 test("an ACME DNS challenge publishes the digest of the key authorization in the host's _acme-challenge record", async () => {
   const { proofs } = await issue(true);
   const value = createHash("sha256")
-    .update(await server.answerTo("token1"))
+    .update(await server.keyAuthorization("token1"))
     .digest("base64url");
   expect(proofs).toEqual([{ kind: "dns", name: `_acme-challenge.${HOST}`, value }]);
 });

@@ -35,7 +35,7 @@ class AcmeServer {
     const { url } = this;
     if (pathname === "/directory")
       return Response.json({ newNonce: `${url}/nonce`, newAccount: `${url}/account`, newOrder: `${url}/order` });
-    if (pathname === "/nonce") return this.#say(200, {});
+    if (pathname === "/nonce") return this.#respond(200, {});
     const { protected: header } = (await request.json()) as { readonly protected: string };
     const { nonce, kid } = decodeProtectedHeader({ protected: header }) as { nonce: string; kid?: string };
     if (!this.#nonces.delete(nonce) || this.lostNonces-- > 0)
@@ -44,17 +44,17 @@ class AcmeServer {
       const account = `${url}/account/${this.accounts.length + 1}`;
       this.accounts.push(account);
       this.#known.add(account);
-      return this.#say(201, { status: "valid" }, { location: account });
+      return this.#respond(201, { status: "valid" }, { location: account });
     }
     if (!this.#known.has(kid ?? "")) return this.#refuse({ status: 400, type: "accountDoesNotExist", detail: "who?" });
     return this.#refuse({ status: 429, type: "rateLimited", detail: "too many certificates" });
   }
 
   #refuse({ status, type, detail }: Problem): Response {
-    return this.#say(status, { type: `urn:ietf:params:acme:error:${type}`, detail });
+    return this.#respond(status, { type: `urn:ietf:params:acme:error:${type}`, detail });
   }
 
-  #say(status: number, body: object, headers: Readonly<Record<string, string>> = {}): Response {
+  #respond(status: number, body: object, headers: Readonly<Record<string, string>> = {}): Response {
     const nonce = `nonce${Math.random()}`;
     this.#nonces.add(nonce);
     return Response.json(body, { status, headers: { ...headers, "replay-nonce": nonce } });
@@ -65,7 +65,9 @@ const server = new AcmeServer();
 afterEach(() => server.forgetAll());
 
 /** Requests one certificate. Returns the accounts that the client asked to save, and the error message. */
-async function ask(url?: string): Promise<{ readonly kept: readonly string[]; readonly reason: string }> {
+async function requestCertificate(
+  url?: string,
+): Promise<{ readonly kept: readonly string[]; readonly reason: string }> {
   const settings = { directoryUrl: `${server.url}/directory`, byDns: false };
   const issuer = createAcmeIssuer(settings, new FakeClock());
   const kept: string[] = [];
@@ -84,17 +86,17 @@ async function ask(url?: string): Promise<{ readonly kept: readonly string[]; re
 
 describe("ACME accounts", () => {
   test("an ACME account is saved even if its first order is rejected, because servers limit the number of accounts", async () => {
-    const { kept, reason } = await ask();
+    const { kept, reason } = await requestCertificate();
     expect(kept).toEqual([server.accounts.at(-1)]);
     expect(reason).toContain("get a certificate for shop.example.com from 127.0.0.1");
     expect(reason).toContain("too many certificates (rateLimited)");
     const before = server.accounts.length;
-    expect((await ask(kept[0])).kept).toEqual([]);
+    expect((await requestCertificate(kept[0])).kept).toEqual([]);
     expect(server.accounts).toHaveLength(before);
   });
 
   test("an ACME account that the server no longer knows is registered again and saved", async () => {
-    const { kept, reason } = await ask(`${server.url}/account/gone`);
+    const { kept, reason } = await requestCertificate(`${server.url}/account/gone`);
     expect(kept).toEqual([server.accounts.at(-1)]);
     expect(reason).toContain("rateLimited");
   });
@@ -103,14 +105,14 @@ describe("ACME accounts", () => {
 describe("ACME nonces", () => {
   test("an ACME request with a rejected nonce is retried a limited number of times", async () => {
     server.lostNonces = 2;
-    expect((await ask()).reason).toContain("rateLimited");
+    expect((await requestCertificate()).reason).toContain("rateLimited");
     server.lostNonces = 100;
-    expect((await ask()).reason).toContain("used before (badNonce)");
+    expect((await requestCertificate()).reason).toContain("used before (badNonce)");
     server.lostNonces = 0;
   });
 });
 
 test("requesting a certificate from a stopped ACME server fails with an error that says it does not answer", async () => {
   await server.stop();
-  expect((await ask()).reason).toContain("it does not answer");
+  expect((await requestCertificate()).reason).toContain("it does not answer");
 });

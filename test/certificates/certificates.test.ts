@@ -17,7 +17,7 @@ function certificate(hosts: readonly string[], nowMs = NOW, lifetimeMs = YEAR): 
   return newCertificate({ hosts, keyPem: key, authority, nowMs, lifetimeMs });
 }
 
-function faults(certificates: string, keyPem: string): readonly string[] {
+function validationErrors(certificates: string, keyPem: string): readonly string[] {
   try {
     inspectCertificate("mine", certificates, keyPem, NOW);
     return [];
@@ -84,6 +84,6 @@ describe("user-supplied certificates", () => {
     ],
     ["none with a name", authority.certificatePem, authorityKey, "certificate: is for no host name"],
   ])("a certificate upload with %s is rejected with a clear message", (_, certificates, keyPem, fault) => {
-    expect(faults(certificates, keyPem).some((each) => each.startsWith(fault))).toBe(true);
+    expect(validationErrors(certificates, keyPem).some((each) => each.startsWith(fault))).toBe(true);
   });
 });

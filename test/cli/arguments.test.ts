@@ -10,9 +10,9 @@ import { parseLabelChanges, parseLabels, parseVariables } from "../../src/cli/la
 
 describe("argument preprocessing", () => {
   test("no arguments and the help command are both turned into --help", () => {
-    expect(prepareArguments([]).words).toEqual(["--help"]);
-    expect(prepareArguments(["help"]).words).toEqual(["--help"]);
-    expect(prepareArguments(["help", "node", "add"]).words).toEqual(["node", "add", "--help"]);
+    expect(prepareArguments([]).args).toEqual(["--help"]);
+    expect(prepareArguments(["help"]).args).toEqual(["--help"]);
+    expect(prepareArguments(["help", "node", "add"]).args).toEqual(["node", "add", "--help"]);
   });
 
   test("--host is accepted before or after the command and requires a value", () => {
@@ -28,16 +28,16 @@ describe("argument preprocessing", () => {
     expect(prepareArguments(["service", "exec", "-it", "-u", "root", "web", "ls", "-la", "--host", "x"])).toEqual({
       host: undefined,
       wantsJson: false,
-      words: ["service", "exec", "-it", "-u", "root", "web", "--", "ls", "-la", "--host", "x"],
+      args: ["service", "exec", "-it", "-u", "root", "web", "--", "ls", "-la", "--host", "x"],
     });
     expect(prepareArguments(["--host", "/s", "service", "exec", "web", "env", "--json"])).toEqual({
       host: "/s",
       wantsJson: false,
-      words: ["service", "exec", "web", "--", "env", "--json"],
+      args: ["service", "exec", "web", "--", "env", "--json"],
     });
     const escaped = ["service", "exec", "web", "--", "ls", "-la"];
-    expect(prepareArguments(escaped).words).toEqual(escaped);
-    expect(prepareArguments(["service", "exec", "web"]).words).toEqual(["service", "exec", "web"]);
+    expect(prepareArguments(escaped).args).toEqual(escaped);
+    expect(prepareArguments(["service", "exec", "web"]).args).toEqual(["service", "exec", "web"]);
   });
 
   test("--json among davit's own arguments selects JSON error output", () => {

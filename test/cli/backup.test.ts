@@ -17,7 +17,7 @@ function folder(): string {
   return made;
 }
 
-const ABOUT = { davitVersion: "1.2.3", createdAt: "2026-01-02T03:04:05Z", clusterId: "c", epoch: 1, revision: 2 };
+const METADATA = { davitVersion: "1.2.3", createdAt: "2026-01-02T03:04:05Z", clusterId: "c", epoch: 1, revision: 2 };
 const FILES = { "davit.db": new Uint8Array(10_000).fill(7), "secret.key": new Uint8Array(32) };
 
 describe("davit backup", () => {
@@ -49,7 +49,7 @@ describe("davit backup", () => {
   });
 
   test("davit backup writes nothing when the received archive is truncated", async () => {
-    const whole = await packBackup(ABOUT, FILES);
+    const whole = await packBackup(METADATA, FILES);
     const cwd = folder();
     const broken = { backup: async () => whole.bytes.slice(0, -20) } as Partial<DavitClient> as DavitClient;
     const harness = new Harness({ client: broken, cwd });
@@ -91,7 +91,7 @@ describe("invalid backups", () => {
   const archiveOf = async (files: Readonly<Record<string, string | Uint8Array<ArrayBuffer>>>): Promise<Uint8Array> =>
     await new Bun.Archive(files).bytes();
   const manifestOf = async (change: object = {}): Promise<string> =>
-    JSON.stringify({ ...(await packBackup(ABOUT, FILES)).manifest, ...change });
+    JSON.stringify({ ...(await packBackup(METADATA, FILES)).manifest, ...change });
 
   test("a backup is rejected when its manifest or key is missing, or when a file was modified", async () => {
     const manifest = await manifestOf();

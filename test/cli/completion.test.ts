@@ -8,7 +8,7 @@ import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
-async function offered(cli: Harness, ...typed: string[]): Promise<readonly string[]> {
+async function completions(cli: Harness, ...typed: string[]): Promise<readonly string[]> {
   cli.stdout = "";
   expect(await cli.run("__complete", "--", ...typed)).toBe(0);
   expect(cli.stderr).toBe("");
@@ -18,13 +18,15 @@ async function offered(cli: Harness, ...typed: string[]): Promise<readonly strin
 describe("completion candidates", () => {
   test("shell completion offers commands, subcommands, flags and flag values", async () => {
     const cli = new Harness();
-    expect(await offered(cli, "")).toEqual(expect.arrayContaining(["up", "deploy", "node", "service", "completion"]));
-    expect(await offered(cli, "no")).toEqual(["node"]);
-    expect(await offered(cli, "node", "co")).toEqual(["confirm-dead"]);
-    expect(await offered(cli, "deploy", "--d")).toEqual(expect.arrayContaining(["--detach", "--dry-run"]));
-    expect(await offered(cli, "token", "create", "--role", "d")).toEqual(["deployer"]);
-    expect(await offered(cli, "completion", "")).toEqual(expect.arrayContaining(["bash", "zsh", "fish"]));
-    expect(await offered(cli, "--host", "/run/x.sock", "node", "l")).toEqual(["ls", "label"]);
+    expect(await completions(cli, "")).toEqual(
+      expect.arrayContaining(["up", "deploy", "node", "service", "completion"]),
+    );
+    expect(await completions(cli, "no")).toEqual(["node"]);
+    expect(await completions(cli, "node", "co")).toEqual(["confirm-dead"]);
+    expect(await completions(cli, "deploy", "--d")).toEqual(expect.arrayContaining(["--detach", "--dry-run"]));
+    expect(await completions(cli, "token", "create", "--role", "d")).toEqual(["deployer"]);
+    expect(await completions(cli, "completion", "")).toEqual(expect.arrayContaining(["bash", "zsh", "fish"]));
+    expect(await completions(cli, "--host", "/run/x.sock", "node", "l")).toEqual(["ls", "label"]);
   });
 
   test("shell completion fetches the names of nodes, services and stacks from the coordinator", async () => {
@@ -32,17 +34,17 @@ describe("completion candidates", () => {
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "web"), serviceOf("shop", "api")]));
     const cli = new Harness({ client, passes: () => false });
-    expect(await offered(cli, "node", "drain", "")).toContain("n1");
-    expect(await offered(cli, "service", "logs", "shop_w")).toEqual(["shop_web"]);
-    expect(await offered(cli, "service", "scale", "shop_web=2", "shop_a")).toEqual(["shop_api="]);
-    expect(await offered(cli, "stack", "rm", "s")).toEqual(["shop"]);
+    expect(await completions(cli, "node", "drain", "")).toContain("n1");
+    expect(await completions(cli, "service", "logs", "shop_w")).toEqual(["shop_web"]);
+    expect(await completions(cli, "service", "scale", "shop_web=2", "shop_a")).toEqual(["shop_api="]);
+    expect(await completions(cli, "stack", "rm", "s")).toEqual(["shop"]);
   });
 
   test("shell completion prints nothing, not even an error, when there are no candidates", async () => {
     const cli = new Harness();
-    expect(await offered(cli, "nonsense", "")).toEqual([]);
-    expect(await offered(cli, "node", "drain", "n")).toEqual([]);
-    expect(await offered(cli, "--host")).toEqual([]);
+    expect(await completions(cli, "nonsense", "")).toEqual([]);
+    expect(await completions(cli, "node", "drain", "n")).toEqual([]);
+    expect(await completions(cli, "--host")).toEqual([]);
   });
 });
 

@@ -7,7 +7,7 @@ import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts"
 import type { ExecOptions } from "../../src/ports/host-shell.ts";
 
 /** A fake binary that starts like an x64 ELF header (see elf(5)). */
-export const NEW = Buffer.concat([
+export const NEW_BINARY = Buffer.concat([
   Buffer.from("\u007fELF"),
   Buffer.alloc(14),
   Buffer.from([62, 0]),

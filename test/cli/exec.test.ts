@@ -9,7 +9,7 @@ import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 /** Starts a service whose fake containers record their input and send the output that the test specifies. */
-async function running(options: HarnessOptions = {}) {
+async function startService(options: HarnessOptions = {}) {
   const { backend, client } = await serve();
   backend.model.node("n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "web")]));
@@ -38,7 +38,7 @@ async function running(options: HarnessOptions = {}) {
 
 describe("davit service exec", () => {
   test("service exec passes the command's flags on, forwards stdout and stderr, and returns the command's exit code", async () => {
-    const { cli, asked, received, say, end } = await running();
+    const { cli, asked, received, say, end } = await startService();
     const done = cli.run("service", "exec", "-u", "root", "-w", "/srv", "shop_web", "ls", "-la", "--json");
     await until(() => received.includes(`${EXEC_FRAME.stdin}:`));
     say(EXEC_FRAME.stdout, "a file\n");
@@ -51,7 +51,7 @@ describe("davit service exec", () => {
   });
 
   test("service exec -it forwards raw keystrokes and the window size, and restores the terminal afterwards", async () => {
-    const { cli, asked, received, end } = await running({ isTerminal: true, size: { columns: 100, rows: 30 } });
+    const { cli, asked, received, end } = await startService({ isTerminal: true, size: { columns: 100, rows: 30 } });
     const done = cli.run("service", "exec", "-it", "shop_web.2", "sh");
     await until(() => cli.onKey !== undefined);
     cli.onKey?.(Buffer.from("\u0003"));
@@ -70,14 +70,14 @@ describe("davit service exec", () => {
   });
 
   test("service exec -it is rejected without a terminal", async () => {
-    const { cli, asked } = await running();
+    const { cli, asked } = await startService();
     expect(await cli.run("service", "exec", "-it", "shop_web", "sh")).toBe(2);
     expect(cli.stderr).toContain("--tty needs a terminal");
     expect(asked).toEqual([]);
   });
 
   test("service exec restores the terminal when the connection breaks", async () => {
-    const { cli, streams } = await running({ isTerminal: true });
+    const { cli, streams } = await startService({ isTerminal: true });
     const done = cli.run("service", "exec", "-it", "shop_web", "sh");
     await until(() => cli.onKey !== undefined);
     streams[0]?.destroy(new Error("reset"));
@@ -87,10 +87,10 @@ describe("davit service exec", () => {
   });
 
   test("service exec fails when no task is running or the name is unknown", async () => {
-    const { backend, cli } = await running();
+    const { backend, cli } = await startService();
     backend.model.presence.clear();
     for (const task of backend.model.state.task.values()) backend.model.status(task.id, { state: "failed" });
-    backend.changed();
+    backend.notifyChange();
     expect(await cli.run("service", "exec", "shop_web", "true")).toBe(5);
     expect(cli.stderr).toContain("none of its tasks is running\n  hint: davit service ps shop_web shows why");
     expect(await cli.run("service", "exec", "nope", "true")).toBe(3);

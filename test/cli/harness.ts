@@ -6,7 +6,7 @@ import type { CliContext, StreamName, Terminal } from "../../src/cli/context.ts"
 import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts";
 import type { Restorer } from "../../src/ports/restorer.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
-import { runOn } from "../../src/cli/run.ts";
+import { runCommandLine } from "../../src/cli/run.ts";
 import { UP_HELP } from "../../src/coordinator/options.ts";
 
 export type HarnessOptions = {
@@ -53,7 +53,7 @@ export class Harness {
 
   /** Runs a command to completion and returns its exit code. */
   async run(...argv: string[]): Promise<number> {
-    return await runOn(argv, {
+    return await runCommandLine(argv, {
       contextFor: () => this.context(),
       writeError: (text) => this.#write("stderr", text),
       withStack: false,
@@ -96,7 +96,7 @@ export class Harness {
       terminal: this.#terminal(),
       nowMs: () => this.nowMs,
       calendar: async () => createCalendar(),
-      after: (delayMs, run) => this.#after(delayMs, run),
+      setTimer: (delayMs, run) => this.#after(delayMs, run),
       client: async () => {
         if (client === undefined) throw new Error("this command needs no coordinator");
         return client;
@@ -165,7 +165,7 @@ export class Harness {
  * Returns the text that a terminal shows after these writes. Supports line breaks, cursor up, and clearing the screen
  * below the cursor.
  */
-export function shownBy(writes: string): string {
+export function renderScreen(writes: string): string {
   const lines: string[] = [""];
   let row = 0;
   // Replaces the escape character with a visible one, so that the patterns need no control characters.

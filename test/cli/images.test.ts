@@ -6,8 +6,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
-import type { Pushed } from "../../src/cli/image/upload.ts";
-import { collectImages, KEEP_CURRENT_MS, KEEP_REPLACED_MS } from "../../src/core/commands/images.ts";
+import type { PushedImage } from "../../src/cli/image/upload.ts";
+import {
+  collectImages,
+  CURRENT_IMAGE_RETENTION_MS,
+  REPLACED_IMAGE_RETENTION_MS,
+} from "../../src/core/commands/images.ts";
 import { shortReference } from "../../src/core/model/image.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -34,7 +38,7 @@ async function user() {
     await write(files);
     const { code, stdout, stderr } = await run(["image", "push", "app.tar", "--json", ...flags]);
     expect(code, stderr).toBe(0);
-    return (JSON.parse(stdout) as Pushed[])[0] ?? expect.fail("nothing was pushed");
+    return (JSON.parse(stdout) as PushedImage[])[0] ?? expect.fail("nothing was pushed");
   };
   const imageIn = async (stack: string) => (await client("GET /v1/services", { stack }))[0]?.image;
   const deployed = async (stack: string, image: string) => {
@@ -99,8 +103,8 @@ test("removing an image that a service version needs removes only its name, and 
     return (await client("GET /v1/images")).map(({ digest }) => digest);
   };
   expect(await leftAt(0)).toHaveLength(3);
-  expect(await leftAt(KEEP_REPLACED_MS)).toEqual([current.digest, used.digest]);
-  expect(await leftAt(KEEP_CURRENT_MS)).toEqual([used.digest]);
+  expect(await leftAt(REPLACED_IMAGE_RETENTION_MS)).toEqual([current.digest, used.digest]);
+  expect(await leftAt(CURRENT_IMAGE_RETENTION_MS)).toEqual([used.digest]);
   expect((await run(["image", "ls"])).stdout).toMatch(/team\/app:latest@\w{12} .*shop_web +earlier/);
 });
 

@@ -2,12 +2,12 @@
 // about missing nodes, and authentication.
 
 import { describe, expect, test } from "vitest";
-import type { IngressFigures } from "../../src/core/model/ingress-figures.ts";
+import type { TrafficStats } from "../../src/core/model/ingress-figures.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";
 
-const FIGURES: IngressFigures = {
+const FIGURES: TrafficStats = {
   answers: { "1": 0, "2": 90, "3": 0, "4": 8, "5": 2 },
   requests: 100,
   bytesIn: 2_048,

@@ -24,7 +24,7 @@ function release() {
 }
 
 /** Creates a fake `uname` that reports this system and hardware. Returns its folder. */
-function machine(root: string, system: string, hardware: string): string {
+function fakeUname(root: string, system: string, hardware: string): string {
   const bin = join(root, `${system}-${hardware}`);
   mkdirSync(bin);
   writeFileSync(join(bin, "uname"), `#!/bin/sh\n[ "$1" = -s ] && echo ${system} || echo ${hardware}\n`);
@@ -52,7 +52,7 @@ test.each([
   ["Darwin", "arm64", "davit-darwin-arm64"],
 ])("install.sh installs a working binary for %s %s", async (system, hardware, name) => {
   const { root, dist, prefix, installed } = release();
-  const { code, stdout } = await install(dist, prefix, { path: machine(root, system, hardware) });
+  const { code, stdout } = await install(dist, prefix, { path: fakeUname(root, system, hardware) });
   expect(code).toBe(0);
   expect(stdout).toContain(`installed ${installed} (${name})`);
   expect(Bun.spawnSync([installed]).stdout.toString()).toBe(`${name}\n`);
@@ -60,7 +60,7 @@ test.each([
 
 test("install.sh changes nothing on a second run, and replaces the binary when there is a newer one", async () => {
   const { root, dist, prefix, installed } = release();
-  const path = machine(root, "Linux", "x86_64");
+  const path = fakeUname(root, "Linux", "x86_64");
   await install(dist, prefix, { path });
   const before = statSync(installed).ino;
   expect((await install(dist, prefix, { path })).stdout).toBe(`install: ${installed} is current\n`);
@@ -76,7 +76,7 @@ test("install.sh changes nothing on a second run, and replaces the binary when t
 
 test("install.sh rejects a binary with a wrong hash and keeps the installed one", async () => {
   const { root, dist, prefix, installed } = release();
-  const path = machine(root, "Linux", "x86_64");
+  const path = fakeUname(root, "Linux", "x86_64");
   await install(dist, prefix, { path });
   const newer = release();
   writeFileSync(join(newer.dist, "davit-linux-x64"), "#!/bin/sh\necho something else\n");
@@ -89,7 +89,7 @@ test("install.sh rejects a binary with a wrong hash and keeps the installed one"
 
 test("install.sh rejects a SHA256SUMS file that does not match DAVIT_SHA256", async () => {
   const { root, dist, prefix } = release();
-  const path = machine(root, "Linux", "x86_64");
+  const path = fakeUname(root, "Linux", "x86_64");
   const sums = createHash("sha256")
     .update(readFileSync(join(dist, "SHA256SUMS")))
     .digest("hex");
@@ -102,16 +102,16 @@ test("install.sh rejects a SHA256SUMS file that does not match DAVIT_SHA256", as
 
 test("install.sh reports an unsupported platform, a missing release folder and an unwritable prefix", async () => {
   const { root, dist, prefix } = release();
-  expect((await install(dist, prefix, { path: machine(root, "Linux", "riscv64") })).stderr).toContain(
+  expect((await install(dist, prefix, { path: fakeUname(root, "Linux", "riscv64") })).stderr).toContain(
     "davit does not run on riscv64",
   );
-  expect((await install(dist, prefix, { path: machine(root, "FreeBSD", "amd64") })).stderr).toContain(
+  expect((await install(dist, prefix, { path: fakeUname(root, "FreeBSD", "amd64") })).stderr).toContain(
     "davit does not run on FreeBSD",
   );
-  expect((await install(dist, prefix, { path: machine(root, "Darwin", "x86_64") })).stderr).toContain(
+  expect((await install(dist, prefix, { path: fakeUname(root, "Darwin", "x86_64") })).stderr).toContain(
     "SHA256SUMS has no davit-darwin-x64",
   );
-  const path = machine(root, "Linux", "x86_64");
+  const path = fakeUname(root, "Linux", "x86_64");
   expect((await install(join(root, "nothing"), prefix, { path })).stderr).toContain(
     "SHA256SUMS\n  hint: npm run build makes it",
   );
@@ -133,7 +133,7 @@ test("install.sh can download from a server, and names a file that it cannot dow
     },
   });
   onTestFinished(() => server.stop(true));
-  const path = machine(root, "Linux", "x86_64");
+  const path = fakeUname(root, "Linux", "x86_64");
   expect(await install(`http://127.0.0.1:${server.port}/`, prefix, { path })).toMatchObject({ code: 0 });
   expect(Bun.spawnSync([installed]).exitCode).toBe(0);
   const absent = await install(`http://127.0.0.1:${server.port}/none`, join(root, "other"), { path });

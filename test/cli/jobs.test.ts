@@ -26,7 +26,7 @@ async function shop(): Promise<Serving & { readonly cli: Harness }> {
     serving.client,
     stackOf("shop", [jobOf("backup", { schedule }), jobOf("report", { after: ["shop_backup"] })]),
   );
-  model.rest();
+  model.planUntilIdle();
   return { ...serving, cli: new Harness({ client: serving.client, nowMs: model.nowMs }) };
 }
 
@@ -37,7 +37,7 @@ function endAll({ backend }: Serving, isFine: boolean): void {
     const how = isFine ? ({ state: "complete" } as const) : ({ state: "failed", reason: "exit code 3" } as const);
     backend.model.status(task.id, { ...how, exhausted: true });
   }
-  backend.model.rest();
+  backend.model.planUntilIdle();
 }
 
 describe("davit job", () => {
@@ -65,7 +65,7 @@ describe("davit job", () => {
     ] as const) {
       const ended = cli.run("job", "run", "shop_backup");
       await until(() => (backend.model.state.service.get("shop_backup")?.job?.requested ?? 0) > 0 || cli.stdout !== "");
-      backend.model.rest();
+      backend.model.planUntilIdle();
       endAll(serving, isFine);
       expect(await ended).toBe(code);
       cli.stdout = "";
@@ -79,7 +79,7 @@ describe("davit job", () => {
     const { cli, backend } = await shop();
     await cli.run("job", "history", "shop_backup");
     await cli.run("job", "suspend", "shop_backup");
-    backend.model.rest();
+    backend.model.planUntilIdle();
     await cli.run("job", "ls");
     await cli.run("job", "resume", "shop_backup");
     expect(cli.stdout).toContain("shop_backup has not run yet; it runs next at 2026-01-06T02:00:00.000Z");

@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { JoinProgress, JoinRequest } from "../../src/contract/nodes.ts";
 import { newHostKeyOf } from "../../src/cli/node/host-keys.ts";
-import { JoinBoard } from "../../src/cli/node/join-board.ts";
+import { JoinProgressPrinter } from "../../src/cli/node/join-board.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
-import { fingerprint, refusalOfHostKey } from "../../src/ssh/host-keys.ts";
+import { fingerprint, hostKeyError } from "../../src/ssh/host-keys.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { Harness, type HarnessOptions, shownBy } from "./harness.ts";
+import { Harness, type HarnessOptions, renderScreen } from "./harness.ts";
 
 const STEPS: readonly JoinProgress[] = [
   { step: "connect", state: "done", message: "logged in as root", elapsedMs: 50 },
@@ -21,7 +21,7 @@ const STEPS: readonly JoinProgress[] = [
   { step: "agent", state: "skipped", message: "the agent is current", elapsedMs: 10 },
 ];
 
-type Joining = Serving & {
+type JoinFixture = Serving & {
   readonly cli: Harness;
   readonly requests: JoinRequest[];
   readonly key: string;
@@ -29,10 +29,10 @@ type Joining = Serving & {
 };
 
 /** Starts a coordinator that fails a join whenever `failWith` returns an error for the request. */
-async function joining(
+async function createJoinFixture(
   options: HarnessOptions = {},
   failWith: (request: JoinRequest) => DavitError | undefined = () => undefined,
-): Promise<Joining> {
+): Promise<JoinFixture> {
   const serving = await serve();
   const { backend, client } = serving;
   const requests: JoinRequest[] = [];
@@ -58,7 +58,7 @@ async function joining(
 const keyOf = (host: string): string => Buffer.from(host).toString("base64");
 
 /** Returns the coordinator's error for a request whose known hosts lack the host's key. */
-function refusalOfKey({ knownHosts, host: target }: JoinRequest, host = target): DavitError | undefined {
+function unknownHostKeyError({ knownHosts, host: target }: JoinRequest, host = target): DavitError | undefined {
   const message = `${host} ssh-ed25519 ${keyOf(host)}`;
   if (knownHosts.includes(message)) return undefined;
   return new DavitError(
@@ -74,7 +74,7 @@ function refusalOfKey({ knownHosts, host: target }: JoinRequest, host = target):
 
 describe("davit node add", () => {
   test("node add joins several hosts at once and prints each step on a line with its host", async () => {
-    const { cli, add, requests, backend } = await joining();
+    const { cli, add, requests, backend } = await createJoinFixture();
     expect(await add("root@10.0.0.11", "web-2", "--label", "disk=ssd")).toBe(0);
     expect(requests.map(({ user, host, port, labels }) => ({ user, host, port, labels }))).toEqual([
       { user: "root", host: "10.0.0.11", port: 22, labels: { disk: "ssd" } },
@@ -93,10 +93,10 @@ describe("davit node add", () => {
   });
 
   test("node add on a terminal keeps the lines of finished steps and erases those of running steps", async () => {
-    const { cli, add } = await joining({ isTerminal: true });
+    const { cli, add } = await createJoinFixture({ isTerminal: true });
     expect(await add("root@n1", "--name", "first")).toBe(0);
     expect(cli.screen).toContain("root@n1  engine: installing docker.io …");
-    expect(shownBy(cli.screen)).toBe(
+    expect(renderScreen(cli.screen)).toBe(
       [
         "root@n1  connect: logged in as root",
         "root@n1  engine: docker.io 20.10 is installed (31 s)",
@@ -108,7 +108,7 @@ describe("davit node add", () => {
   });
 
   test("node add continues with the other hosts when one fails, and lists all failures with their hints at the end", async () => {
-    const { cli, add } = await joining({}, ({ host }) =>
+    const { cli, add } = await createJoinFixture({}, ({ host }) =>
       host === "bad"
         ? new DavitError("preflight_failed", "join bad: 2 problems", {
             details: [{ message: "no systemd" }, { message: "disk is full" }],
@@ -127,7 +127,7 @@ describe("davit node add", () => {
   test("node add skips a host that is already a node, but fails if the node is registered under another address", async () => {
     const message = "the host is already node n1 of this cluster";
     const details = [{ where: "membership", kind: "already_node", node: "n1", message } as const];
-    const { cli, add, backend, requests } = await joining(
+    const { cli, add, backend, requests } = await createJoinFixture(
       {},
       () => new DavitError("preflight_failed", `root@n1 cannot join: ${message}`, { details }),
     );
@@ -143,7 +143,7 @@ describe("davit node add", () => {
   });
 
   test("node add does not contact a host that is already a ready node", async () => {
-    const { cli, add, backend, requests } = await joining();
+    const { cli, add, backend, requests } = await createJoinFixture();
     backend.model.node("n1");
     expect(await add("root@10.0.0.11")).toBe(0);
     expect(requests).toEqual([]);
@@ -151,12 +151,12 @@ describe("davit node add", () => {
   });
 
   test("node add shows all new host keys in one table and prompts once, even if other hosts fail or are already known", async () => {
-    const { cli, add, requests } = await joining({ answers: ["y"], isTerminal: true }, (request) =>
+    const { cli, add, requests } = await createJoinFixture({ answers: ["y"], isTerminal: true }, (request) =>
       request.host === "off"
         ? new DavitError("ssh_failed", "cannot connect to root@off: the host cannot be reached")
         : request.host === "known"
           ? undefined
-          : refusalOfKey(request),
+          : unknownHostKeyError(request),
     );
     expect(await add("root@n1", "root@off", "root@n2", "root@known")).toBe(1);
     expect(cli.asked).toHaveLength(1);
@@ -172,7 +172,7 @@ describe("davit node add", () => {
       "only the keys that were shown",
     ).toBe(false);
     expect(cli.stderr).toContain("1 of 4 hosts could not be added");
-    expect(shownBy(cli.screen)).not.toContain("not known");
+    expect(renderScreen(cli.screen)).not.toContain("not known");
   });
 
   test("the key in an unknown-host-key error can be extracted, and the host is then accepted with that key only", () => {
@@ -181,24 +181,26 @@ describe("davit node add", () => {
       Buffer.from(line.split(" ")[1] ?? "", "base64"),
     ) as [Buffer, Buffer];
     const ruleOf = (knownHosts: readonly string[]) => ({ kind: "known", knownHosts, acceptNew: false }) as const;
-    const key = newHostKeyOf(refusalOfHostKey(ruleOf([]), target, first));
+    const key = newHostKeyOf(hostKeyError(ruleOf([]), target, first));
     expect(key).toMatchObject({ host: "[10.0.0.11]:2222", type: "ssh-ed25519", fingerprint: fingerprint(first) });
     const known = ruleOf([key?.knownHostsLine ?? ""]);
-    expect(refusalOfHostKey(known, target, first)).toBeUndefined();
-    expect(refusalOfHostKey(known, target, other)?.message).toContain("host key");
+    expect(hostKeyError(known, target, first)).toBeUndefined();
+    expect(hostKeyError(known, target, other)?.message).toContain("host key");
   });
 
   test("node add prompts for the key of a new jump host first, then for the hosts behind it", async () => {
-    const { cli, add } = await joining(
+    const { cli, add } = await createJoinFixture(
       { answers: ["y", "y"] },
-      (request) => refusalOfKey(request, "hop") ?? refusalOfKey(request),
+      (request) => unknownHostKeyError(request, "hop") ?? unknownHostKeyError(request),
     );
     expect(await add("root@n1", "root@n2")).toBe(0);
     expect(cli.asked.map((question) => question.match(/^\w+(?= +ssh-)/gm))).toEqual([["hop"], ["n1", "n2"]]);
   });
 
   test("node add adds no host and prints one error line when the user declines the host keys", async () => {
-    const { cli, add, requests } = await joining({ answers: ["no"] }, (request) => refusalOfKey(request));
+    const { cli, add, requests } = await createJoinFixture({ answers: ["no"] }, (request) =>
+      unknownHostKeyError(request),
+    );
     expect(await add("root@n1", "root@n2")).toBe(1);
     expect(requests).toHaveLength(2);
     expect(cli.stderr).toBe("davit: no host was added: you did not accept the host keys\n");
@@ -206,20 +208,20 @@ describe("davit node add", () => {
 
   test("join progress that arrives during a prompt is printed after the prompt", async () => {
     const cli = new Harness({ isTerminal: true });
-    const board = new JoinBoard(cli.context());
+    const board = new JoinProgressPrinter(cli.context());
     board.step("n1", { step: "agent", state: "started", message: "upload the agent", elapsedMs: 0 });
-    const before = await board.hold(async () => {
+    const before = await board.withOutputPaused(async () => {
       board.step("n1", { step: "agent", state: "done", message: "uploaded", elapsedMs: 1 });
       board.step("n1", { step: "start", state: "started", message: "start the agent", elapsedMs: 0 });
-      return shownBy(cli.screen);
+      return renderScreen(cli.screen);
     });
     expect(before).toBe("");
-    expect(shownBy(cli.screen)).toBe("n1  agent: uploaded\nn1  start: start the agent …\n");
+    expect(renderScreen(cli.screen)).toBe("n1  agent: uploaded\nn1  start: start the agent …\n");
   });
 
   test("without a terminal, a long join step prints its progress every ten seconds", () => {
     const cli = new Harness();
-    const board = new JoinBoard(cli.context());
+    const board = new JoinProgressPrinter(cli.context());
     const ages = [0, 4_000, 10_000, 12_000, 21_000];
     for (const elapsedMs of ages)
       board.step("n1", { step: "agent", state: "started", message: `sent ${elapsedMs} bytes`, elapsedMs });
@@ -227,7 +229,7 @@ describe("davit node add", () => {
   });
 
   test("node add suggests davit rebalance when that would move tasks, except with --json", async () => {
-    const { cli, add, backend, client } = await joining();
+    const { cli, add, backend, client } = await createJoinFixture();
     backend.model.node("n1");
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { replicas: 4 })]));
     backend.run(10_000);
@@ -239,8 +241,8 @@ describe("davit node add", () => {
   });
 
   test("without a terminal, node add rejects an unknown host key unless --accept-host-key is given", async () => {
-    const refuse = (request: JoinRequest) => (request.acceptNewHostKey ? undefined : refusalOfKey(request));
-    const { cli, add } = await joining({}, refuse);
+    const refuse = (request: JoinRequest) => (request.acceptNewHostKey ? undefined : unknownHostKeyError(request));
+    const { cli, add } = await createJoinFixture({}, refuse);
     expect(await add("root@n1")).toBe(1);
     expect(cli.asked).toEqual([]);
     expect(await add("root@n1", "--accept-host-key")).toBe(0);
@@ -258,20 +260,20 @@ describe("davit node add", () => {
               },
             ],
           });
-    const asking = await joining({ answers: ["wrong", "right"] }, check);
+    const asking = await createJoinFixture({ answers: ["wrong", "right"] }, check);
     expect(await asking.add("admin@n1")).toBe(0);
     expect(asking.cli.asked).toEqual([
       "sudo password of admin on n1: ",
       "that was not it; sudo password of admin on n1: ",
     ]);
-    const piped = await joining({ stdin: "right\n" }, check);
+    const piped = await createJoinFixture({ stdin: "right\n" }, check);
     expect(await piped.add("admin@n1", "--sudo-password-stdin")).toBe(0);
-    const silent = await joining({}, check);
+    const silent = await createJoinFixture({}, check);
     expect(await silent.add("admin@n1")).toBe(1);
   });
 
   test("Ctrl-C stops node add, which then explains how to continue", async () => {
-    const { cli, backend, add } = await joining();
+    const { cli, backend, add } = await createJoinFixture();
     backend.join = (_request, _onProgress, ...rest: readonly unknown[]) =>
       new Promise((_resolve, reject) => {
         const [signal] = rest as [AbortSignal?];
@@ -283,7 +285,7 @@ describe("davit node add", () => {
   });
 
   test("node add rejects invalid arguments before it contacts any host", async () => {
-    const { cli, add, requests } = await joining();
+    const { cli, add, requests } = await createJoinFixture();
     expect(await add("root@n1", "root@n2", "--name", "one")).toBe(2);
     expect(await add("root@n1", "--label", "ssd")).toBe(2);
     expect(await add("root@")).toBe(2);
@@ -297,7 +299,7 @@ describe("davit node add", () => {
 describe("SSH keys with a passphrase", () => {
   const PASSPHRASE = "correct horse";
 
-  async function locked(type: string): Promise<{ readonly path: string; readonly publicKey: string }> {
+  async function createEncryptedKey(type: string): Promise<{ readonly path: string; readonly publicKey: string }> {
     const path = join(mkdtempSync(join(tmpdir(), "davit-key-")), "id");
     // Uses few rounds and bits, because the defaults take a minute on a busy machine.
     const cheap = ["-a", "1", ...(type === "rsa" ? ["-b", "1024"] : [])];
@@ -308,8 +310,8 @@ describe("SSH keys with a passphrase", () => {
   }
 
   /** Starts a coordinator that rejects join requests without a private key. */
-  async function keyed(options: HarnessOptions) {
-    return await joining(options, ({ identities }) =>
+  async function createFixtureRequiringKey(options: HarnessOptions) {
+    return await createJoinFixture(options, ({ identities }) =>
       identities.some((text) => text.includes("PRIVATE KEY"))
         ? undefined
         : new DavitError("ssh_failed", "cannot connect to root@n1: there is no key to offer", { kind: "no_ssh_key" }),
@@ -320,8 +322,8 @@ describe("SSH keys with a passphrase", () => {
     "node add prompts for the passphrase of an encrypted %s key and decrypts it",
     async (type) => {
       const { publicKeyLine } = await import("../ssh/public-key.ts");
-      const { path, publicKey } = await locked(type);
-      const { cli, requests } = await keyed({ answers: ["wrong", PASSPHRASE] });
+      const { path, publicKey } = await createEncryptedKey(type);
+      const { cli, requests } = await createFixtureRequiringKey({ answers: ["wrong", PASSPHRASE] });
       expect(await cli.run("node", "add", "--identity", path, "root@n1", "root@n2")).toBe(0);
       expect(cli.asked).toEqual(Array(2).fill(`passphrase of ${path} (empty: go on without it): `));
       const given = requests.at(-1)?.identities[0] ?? "";
@@ -332,8 +334,8 @@ describe("SSH keys with a passphrase", () => {
   );
 
   test("node add names an encrypted key in its error when it cannot prompt for the passphrase", async () => {
-    const { path } = await locked("ed25519");
-    const { cli } = await keyed({});
+    const { path } = await createEncryptedKey("ed25519");
+    const { cli } = await createFixtureRequiringKey({});
     expect(await cli.run("node", "add", "--identity", path, "root@n1")).toBe(1);
     expect(cli.stderr).toContain(`${path} has a passphrase: load it into ssh-agent (ssh-add ${path})`);
   });

@@ -7,7 +7,7 @@ import { DavitError } from "../../src/core/model/errors.ts";
 import { serve, type Serving } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
-async function three(): Promise<Serving & { readonly cli: Harness; readonly asked: string[] }> {
+async function startThreeNodes(): Promise<Serving & { readonly cli: Harness; readonly asked: string[] }> {
   const serving = await serve();
   for (const name of ["n1", "n2", "n3"]) serving.backend.model.node(name);
   const asked: string[] = [];
@@ -21,7 +21,7 @@ async function three(): Promise<Serving & { readonly cli: Harness; readonly aske
 
 describe("node check", () => {
   test("node check measures both directions: between all nodes with --all, to and from one given node, or between two given nodes", async () => {
-    const { cli, asked } = await three();
+    const { cli, asked } = await startThreeNodes();
     expect(await cli.run("node", "check", "--all")).toBe(0);
     expect(asked.splice(0)).toEqual(["n1 n2", "n1 n3", "n2 n1", "n2 n3", "n3 n1", "n3 n2"]);
     expect(await cli.run("node", "check", "n2")).toBe(0);
@@ -31,7 +31,7 @@ describe("node check", () => {
   });
 
   test("node check prints its measurements, and for a bad connection explains the problem, gives a hint and exits with 1", async () => {
-    const { cli, backend } = await three();
+    const { cli, backend } = await startThreeNodes();
     const good = backend.measureOf;
     backend.measureOf = (peer) =>
       peer === asId("n3")
@@ -46,7 +46,7 @@ describe("node check", () => {
   });
 
   test("node check continues when one node is unreachable", async () => {
-    const { cli, backend, asked } = await three();
+    const { cli, backend, asked } = await startThreeNodes();
     const measure = backend.measurePeer.bind(backend);
     backend.measurePeer = (id, peer, withStream) =>
       id === asId("n1")
@@ -60,7 +60,7 @@ describe("node check", () => {
   });
 
   test("node check fails with a clear error without arguments, for an unknown node, and in a single-node cluster", async () => {
-    const { cli } = await three();
+    const { cli } = await startThreeNodes();
     expect(await cli.run("node", "check")).toBe(2);
     expect(cli.stderr).toContain("davit node check --all");
     expect(await cli.run("node", "check", "n9")).toBe(3);

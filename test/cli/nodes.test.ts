@@ -12,7 +12,7 @@ test("node ls lists joining hosts with their current steps until they become nod
     ["agent", "upload the agent"],
   ]);
   const hostAt = (host: string) => ({ address: { host, port: 22 }, name: undefined, startedAtMs: 30_000, steps });
-  backend.joiningHosts = [hostAt("10.0.0.11"), { ...hostAt("10.0.0.12"), name: "store" }];
+  backend.hostsJoining = [hostAt("10.0.0.11"), { ...hostAt("10.0.0.12"), name: "store" }];
   expect(await cli.run("node", "ls")).toBe(0);
   expect(cli.stdout).toMatch(/^- +10\.0\.0\.11 +joining \(12 s\) .* engine: install Docker; agent: upload the agent$/m);
   expect(cli.stdout).toMatch(/^store +10\.0\.0\.12 +joining/m);

@@ -2,16 +2,16 @@
 
 import { describe, expect, test } from "vitest";
 import { renderNodes } from "../../src/cli/node/verbs.ts";
-import { clean, cleanBut, jsonText } from "../../src/cli/render/clean.ts";
+import { sanitize, sanitizeKeepingColors, toSafeJson } from "../../src/cli/render/clean.ts";
 import { paintFor, plain } from "../../src/cli/render/color.ts";
 import { renderError, renderErrorAsJson } from "../../src/cli/render/error.ts";
 import { LiveLines } from "../../src/cli/render/live.ts";
 import { progressLines } from "../../src/cli/render/progress.ts";
-import { cut, renderTable } from "../../src/cli/render/table.ts";
+import { truncate, renderTable } from "../../src/cli/render/table.ts";
 import { renderTasks } from "../../src/cli/render/tasks.ts";
-import { ago, bytes, duration } from "../../src/cli/render/units.ts";
+import { formatAge, formatBytes, formatDuration } from "../../src/cli/render/units.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
-import { shownBy } from "./harness.ts";
+import { renderScreen } from "./harness.ts";
 import { nodeView, NOW_MS, progressView, taskView } from "./views.ts";
 
 describe("tables", () => {
@@ -88,7 +88,7 @@ describe("tables", () => {
   });
 
   test("durations and byte counts are formatted in human-readable units", () => {
-    expect([0, 999, 1_500, 119_000, 120_000, 7_200_000, 200_000_000].map(duration)).toEqual([
+    expect([0, 999, 1_500, 119_000, 120_000, 7_200_000, 200_000_000].map(formatDuration)).toEqual([
       "0 ms",
       "999 ms",
       "1 s",
@@ -97,8 +97,8 @@ describe("tables", () => {
       "2 h",
       "2 d",
     ]);
-    expect(ago("2026-01-01T00:02:00Z", NOW_MS)).toBe("0 ms");
-    expect([0, 1_023, 1_536, 10_240, 5 * 1024 ** 3].map(bytes)).toEqual([
+    expect(formatAge("2026-01-01T00:02:00Z", NOW_MS)).toBe("0 ms");
+    expect([0, 1_023, 1_536, 10_240, 5 * 1024 ** 3].map(formatBytes)).toEqual([
       "0 B",
       "1023 B",
       "1.5 KiB",
@@ -110,14 +110,14 @@ describe("tables", () => {
 
 describe("text from containers and hosts", () => {
   test("escape sequences and control characters are stripped from text, except newlines and tabs", () => {
-    expect(clean("a\u001b[31mred\u001b[0m\u0007\r\nb\tc\u009b2J")).toBe("ared\nb\tc");
+    expect(sanitize("a\u001b[31mred\u001b[0m\u0007\r\nb\tc\u009b2J")).toBe("ared\nb\tc");
   });
 
   test("a line is truncated by display width, and its line breaks become spaces", () => {
-    expect(cut("one\n  two", 20)).toBe("one two");
-    expect(cut("abcdefgh", 5)).toBe("abcd…");
-    expect(Bun.stringWidth(cut("安安安安", 5))).toBeLessThanOrEqual(5);
-    expect(Bun.stripANSI(cut(paintFor(true)("good", "abcdefgh"), 5))).toBe("abcd…");
+    expect(truncate("one\n  two", 20)).toBe("one two");
+    expect(truncate("abcdefgh", 5)).toBe("abcd…");
+    expect(Bun.stringWidth(truncate("安安安安", 5))).toBeLessThanOrEqual(5);
+    expect(Bun.stripANSI(truncate(paintFor(true)("good", "abcdefgh"), 5))).toBe("abcd…");
   });
 });
 
@@ -151,11 +151,11 @@ describe("progress", () => {
     live.show(["one: starting", "two: starting"]);
     live.print("a line that stays");
     live.show(["one: running and much longer than the terminal"]);
-    expect(shownBy(writes)).toBe("a line that stays\none: running and m…\n");
+    expect(renderScreen(writes)).toBe("a line that stays\none: running and m…\n");
     live.show(["1", "2", "3", "4", "5"]);
-    expect(shownBy(writes)).toBe("a line that stays\n1\n2\n… and 3 more lines\n");
+    expect(renderScreen(writes)).toBe("a line that stays\n1\n2\n… and 3 more lines\n");
     live.clear();
-    expect(shownBy(writes)).toBe("a line that stays\n");
+    expect(renderScreen(writes)).toBe("a line that stays\n");
   });
 });
 
@@ -198,14 +198,14 @@ describe("untrusted escape sequences", () => {
   test("untrusted escape sequences are removed, and davit's own colours are kept when colour is enabled", () => {
     const red = paintFor(true)("bad", "failed");
     const hostile = "web\u001b[2J\u001b]0;title\u0007:v1\u009b31m";
-    expect(cleanBut(`${red} ${hostile}`, true)).toBe(`${red} web:v1`);
-    expect(cleanBut(`${red} ${hostile}`, false)).toBe("failed web:v1");
+    expect(sanitizeKeepingColors(`${red} ${hostile}`, true)).toBe(`${red} web:v1`);
+    expect(sanitizeKeepingColors(`${red} ${hostile}`, false)).toBe("failed web:v1");
   });
 
   test("JSON output escapes control characters so that a terminal does not interpret them", () => {
     const value = { image: "a\u001b[2J\u009b2J" };
-    expect(jsonText(value)).toBe('{"image":"a\\u001b[2J\\u009b2J"}');
-    expect(JSON.parse(jsonText(value))).toEqual(value);
+    expect(toSafeJson(value)).toBe('{"image":"a\\u001b[2J\\u009b2J"}');
+    expect(JSON.parse(toSafeJson(value))).toEqual(value);
   });
 
   test("a newline in a table cell does not create a second row", () => {

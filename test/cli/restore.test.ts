@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { newRecoveryKey, sealCopy } from "../../src/auth/recovery-key.ts";
+import { newRecoveryKey, encryptStateBackup } from "../../src/auth/recovery-key.ts";
 import { createRestorer } from "../../src/coordinator/restore/restorer.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { openStore, replaceStoreData } from "../../src/store/open.ts";
@@ -23,7 +23,7 @@ const restorer = createRestorer({
   files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
   dial: () => ({
     close: () => undefined,
-    readOld: () => Promise.reject(new Error("no way in")),
+    readLegacyAgent: () => Promise.reject(new Error("no way in")),
     dialer: { control: () => Promise.reject(new Error("no answer")) },
   }),
 });
@@ -37,12 +37,12 @@ function folder(): string {
 let backup: Uint8Array;
 beforeAll(async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "davit-cli-restore-"));
-  const { store, copy } = await openStore({ dataDir, clock });
+  const { store, snapshot } = await openStore({ dataDir, clock });
   await store.beginEpoch({ epoch: 1, nonce: "a" });
   const record = { id: asId<"cluster">("c".repeat(25)), name: "default", createdAtMs: 0, addressPool: "10.210.0.0/16" };
   const changes = [{ op: "put", kind: "cluster", record }] as const;
   await store.commit({ epoch: 1, atMs: 0, changes, guards: [], events: [], audit: [] });
-  const { bytes, revision } = await copy();
+  const { bytes, revision } = await snapshot();
   await store.close();
   rmSync(dataDir, { recursive: true });
   const options = { "--acme-email": "ops@example.com", "--address-pool": "10.210.0.0/16" };
@@ -52,7 +52,7 @@ beforeAll(async () => {
 });
 
 /** Creates a folder that contains the backup, and returns a data directory that does not exist yet. */
-function prepared(options: HarnessOptions = {}): { harness: Harness; dataDir: string; cwd: string } {
+function prepareRestore(options: HarnessOptions = {}): { harness: Harness; dataDir: string; cwd: string } {
   const cwd = folder();
   writeFileSync(join(cwd, "b.tar.gz"), backup);
   return { cwd, dataDir: join(cwd, "data"), harness: new Harness({ restorer, cwd, ...options }) };
@@ -60,7 +60,7 @@ function prepared(options: HarnessOptions = {}): { harness: Harness; dataDir: st
 
 describe("davit restore", () => {
   test("davit restore describes the backup, asks once for confirmation, and prints the command that starts the coordinator with its old options", async () => {
-    const { harness, dataDir } = prepared({ answers: ["y"] });
+    const { harness, dataDir } = prepareRestore({ answers: ["y"] });
     expect(await harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(0);
     expect(harness.asked).toHaveLength(1);
     expect(harness.stdout).toContain("state of 2026-01-31T00:00:00Z, revision 1");
@@ -71,17 +71,17 @@ describe("davit restore", () => {
   });
 
   test("davit restore changes nothing when the user declines or when it cannot prompt", async () => {
-    const refused = prepared({ answers: ["n"] });
+    const refused = prepareRestore({ answers: ["n"] });
     expect(await refused.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(0);
     expect(refused.harness.stderr).toContain("nothing was changed");
-    const alone = prepared();
+    const alone = prepareRestore();
     expect(await alone.harness.run("restore", "b.tar.gz", "--data-dir", "data")).toBe(2);
     expect(alone.harness.stderr).toContain("--yes");
     for (const { dataDir } of [refused, alone]) expect(existsSync(join(dataDir, "davit.db"))).toBe(false);
   });
 
   test("davit restore reports a file that is missing, truncated or not a backup", async () => {
-    const { harness, cwd } = prepared();
+    const { harness, cwd } = prepareRestore();
     writeFileSync(join(cwd, "cut"), backup.slice(0, -20));
     writeFileSync(join(cwd, "text"), "hello");
     for (const [file, problem] of Object.entries({
@@ -98,9 +98,11 @@ describe("davit restore", () => {
   test("a state backup from a node can be decrypted only with its cluster's recovery key", () => {
     const key = newRecoveryKey(createSystemRandom());
     const header = { format: 1, clusterId: "c", createdAt: "", davitVersion: "1", epoch: 1, revision: 1 } as const;
-    const copy = sealCopy(key, header, backup);
-    expect(new Uint8Array(restorer.openCopy(copy, key))).toEqual(new Uint8Array(backup));
-    expect(() => restorer.openCopy(copy, newRecoveryKey(createSystemRandom()))).toThrow("another recovery key");
+    const snapshot = encryptStateBackup(key, header, backup);
+    expect(new Uint8Array(restorer.decryptStateBackup(snapshot, key))).toEqual(new Uint8Array(backup));
+    expect(() => restorer.decryptStateBackup(snapshot, newRecoveryKey(createSystemRandom()))).toThrow(
+      "another recovery key",
+    );
   });
 });
 

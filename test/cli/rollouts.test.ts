@@ -9,7 +9,7 @@ import { Harness } from "./harness.ts";
 const CANARY: UpdateStrategy = { kind: "canary", canaries: { tasks: 1 }, weight: 10 };
 const GREEN: UpdateStrategy = { kind: "blue-green", holdMs: 0, keepMs: 600_000 };
 
-async function web(strategy: UpdateStrategy): Promise<Serving & { readonly cli: Harness }> {
+async function deployWeb(strategy: UpdateStrategy): Promise<Serving & { readonly cli: Harness }> {
   const serving = await serve();
   const { model } = serving.backend;
   for (const name of ["n1", "n2"]) model.node(name);
@@ -21,7 +21,7 @@ async function web(strategy: UpdateStrategy): Promise<Serving & { readonly cli: 
 
 describe("canary and blue-green rollouts", () => {
   test("service update returns when a canary awaits promotion and prints the next commands, and rollout promote waits for convergence", async () => {
-    const { backend, cli } = await web(CANARY);
+    const { backend, cli } = await deployWeb(CANARY);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
     backend.run(5_000);
@@ -42,7 +42,7 @@ describe("canary and blue-green rollouts", () => {
   });
 
   test("after a blue-green switch the CLI explains how to roll back, and rollout abort creates no new tasks", async () => {
-    const { backend, cli } = await web(GREEN);
+    const { backend, cli } = await deployWeb(GREEN);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
     backend.run(5_000);
@@ -61,7 +61,7 @@ describe("canary and blue-green rollouts", () => {
 
 describe("paused rollouts", () => {
   test("a paused rollout cannot be promoted until it is resumed", async () => {
-    const { backend, cli } = await web(CANARY);
+    const { backend, cli } = await deployWeb(CANARY);
     await cli.run("service", "update", "shop_web", "--image", "web:v2", "--detach");
     backend.run(5_000);
     expect(await cli.run("rollout", "pause", "shop_web")).toBe(0);
@@ -80,13 +80,13 @@ describe("paused rollouts", () => {
 
 describe("rollout lists", () => {
   test("rollout ls prints a message when there are no rollouts", async () => {
-    const { cli } = await web(CANARY);
+    const { cli } = await deployWeb(CANARY);
     expect(await cli.run("rollout", "ls")).toBe(0);
     expect(cli.stdout).toBe("there are no rollouts: no service has changed since it was first deployed\n");
   });
 
   test("rollout history shows each version with its author, changes and outcome, as a table or as JSON", async () => {
-    const { backend, cli } = await web(CANARY);
+    const { backend, cli } = await deployWeb(CANARY);
     await cli.run("service", "update", "shop_web", "--image", "web:v2", "--detach");
     backend.run(5_000);
     await cli.run("rollout", "abort", "shop_web", "--detach");

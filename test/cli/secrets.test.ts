@@ -4,11 +4,11 @@ import { chmodSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { secretSealer } from "../../src/auth/secret-values.ts";
+import { createSecretSealer } from "../../src/auth/secret-values.ts";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
-const PLANTED = "planted-value-7";
+const SECRET_VALUE = "planted-value-7";
 
 function folderWith(files: Readonly<Record<string, string>>): string {
   const folder = mkdtempSync(join(tmpdir(), "davit-secrets-"));
@@ -24,11 +24,11 @@ const composeWith = (secret: string): string =>
 
 describe("davit deploy", () => {
   test.each([
-    ["a file, as it is", "{file: db.txt}", `${PLANTED}\n`],
-    ["a variable", "{environment: DB}", PLANTED],
-    ["a program's output, without its last line break", "{x-davit: {command: [cat, db.txt]}}", PLANTED],
-    ["a file that age encrypted", "{file: db.age}", `age ${PLANTED}`],
-    ["a file that SOPS encrypted", "{file: db.sops}", `sops ${PLANTED}`],
+    ["a file, as it is", "{file: db.txt}", `${SECRET_VALUE}\n`],
+    ["a variable", "{environment: DB}", SECRET_VALUE],
+    ["a program's output, without its last line break", "{x-davit: {command: [cat, db.txt]}}", SECRET_VALUE],
+    ["a file that age encrypted", "{file: db.age}", `age ${SECRET_VALUE}`],
+    ["a file that SOPS encrypted", "{file: db.sops}", `sops ${SECRET_VALUE}`],
   ])("deploy reads a secret from %s", async (_, secret, value) => {
     const { client, backend } = await serve();
     // There is no node for the service, so the deployment does not wait for it.
@@ -40,19 +40,19 @@ describe("davit deploy", () => {
     };
     const cwd = folderWith({
       "compose.yaml": composeWith(secret),
-      "db.txt": `${PLANTED}\n`,
+      "db.txt": `${SECRET_VALUE}\n`,
       "db.age": "age-encryption.org/v1\n-> X25519\n",
       "db.sops": "db: ENC[AES256_GCM,data:x]\nsops:\n  mac: x\n",
       // Fake age and sops programs that print a value only when they are called with --decrypt.
-      age: `#!/bin/sh\n[ "$1" = --decrypt ] && head -c3 "$2" && printf ' ${PLANTED}'\n`,
-      sops: `#!/bin/sh\n[ "$1" = --decrypt ] && printf 'sops ${PLANTED}'\n`,
+      age: `#!/bin/sh\n[ "$1" = --decrypt ] && head -c3 "$2" && printf ' ${SECRET_VALUE}'\n`,
+      sops: `#!/bin/sh\n[ "$1" = --decrypt ] && printf 'sops ${SECRET_VALUE}'\n`,
     });
-    const env = { PATH: `${cwd}:${process.env["PATH"] ?? ""}`, HOME: cwd, DB: PLANTED };
+    const env = { PATH: `${cwd}:${process.env["PATH"] ?? ""}`, HOME: cwd, DB: SECRET_VALUE };
     const cli = new Harness({ client, cwd, env });
     expect(await cli.run("deploy", "--detach"), cli.stderr).toBe(0);
     expect(seen).toEqual([value]);
     expect(cli.stdout).toContain("+ secret shop_db");
-    expect(cli.screen).not.toContain(PLANTED);
+    expect(cli.screen).not.toContain(SECRET_VALUE);
   });
 
   test.each([
@@ -82,8 +82,8 @@ test("stack config shows a service's secret without running the secret's command
 describe("davit secret", () => {
   test("davit secret creates, lists, inspects, replaces and removes a secret without printing its value", async () => {
     const { client } = await serve();
-    const cwd = folderWith({ "token.txt": PLANTED });
-    const cli = new Harness({ client, cwd, answers: [PLANTED], stdin: `${PLANTED} new` });
+    const cwd = folderWith({ "token.txt": SECRET_VALUE });
+    const cli = new Harness({ client, cwd, answers: [SECRET_VALUE], stdin: `${SECRET_VALUE} new` });
     expect(await cli.run("secret", "ls")).toBe(0);
     expect(await cli.run("secret", "create", "asked")).toBe(0);
     expect(await cli.run("secret", "create", "token", "token.txt")).toBe(0);
@@ -95,7 +95,7 @@ describe("davit secret", () => {
     expect(await cli.run("secret", "rm", "token", "asked")).toBe(0);
     expect(cli.asked).toEqual(["value of asked: "]);
     expect(cli.stdout).toMatch(/^NAME +STACK +CHANGED +SERVICES$/m);
-    expect(cli.screen).not.toContain(PLANTED);
+    expect(cli.screen).not.toContain(SECRET_VALUE);
     expect(await client("GET /v1/secrets")).toEqual([]);
   });
 
@@ -117,8 +117,9 @@ describe("davit secret", () => {
 });
 
 test("a secret's ID is deterministic and depends on its name, its value and the cluster's key", () => {
-  const [one, other] = [1, 2].map((byte) => secretSealer(new Uint8Array(32).fill(byte)));
-  const idOf = (seal = one, name = "db", value = PLANTED): string | undefined => seal?.(name, Buffer.from(value)).id;
+  const [one, other] = [1, 2].map((byte) => createSecretSealer(new Uint8Array(32).fill(byte)));
+  const idOf = (seal = one, name = "db", value = SECRET_VALUE): string | undefined =>
+    seal?.(name, Buffer.from(value)).id;
   expect(idOf()).toBe(idOf());
   expect(new Set([idOf(), idOf(other), idOf(one, "other"), idOf(one, "db", "x")]).size).toBe(4);
 });

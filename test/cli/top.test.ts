@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { EXIT } from "../../src/cli/exit-codes.ts";
 import { deploy, serve, type Serving, until } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { Harness, shownBy } from "./harness.ts";
+import { Harness, renderScreen } from "./harness.ts";
 
 async function shop(): Promise<Serving> {
   const serving = await serve();
@@ -18,7 +18,7 @@ async function shop(): Promise<Serving> {
   return serving;
 }
 
-async function printed({ client }: Serving, ...argv: string[]): Promise<Harness> {
+async function runTop({ client }: Serving, ...argv: string[]): Promise<Harness> {
   const cli = new Harness({ client });
   expect(await cli.run("top", ...argv)).toBe(0);
   return cli;
@@ -26,7 +26,7 @@ async function printed({ client }: Serving, ...argv: string[]): Promise<Harness>
 
 test("without a terminal, davit top prints once, lists the busiest service first, and warns about missing nodes", async () => {
   const serving = await shop();
-  const { stdout, stderr } = await printed(serving);
+  const { stdout, stderr } = await runTop(serving);
   expect(stdout).toMatchInlineSnapshot(`
     "NODE  CPU        MEMORY              IN        OUT
     n1    0.50 of 4  320 MiB of 7.5 GiB  10 KiB/s  40 KiB/s
@@ -37,18 +37,18 @@ test("without a terminal, davit top prints once, lists the busiest service first
     "
   `);
   expect(stderr).toBe("warning: n2 is not included: it is lost\n");
-  expect((await printed(serving, "--sort", "name", "--tasks")).stdout).toMatch(/shop_db .*shop_web .*shop_db\.1 /s);
+  expect((await runTop(serving, "--sort", "name", "--tasks")).stdout).toMatch(/shop_db .*shop_web .*shop_db\.1 /s);
 });
 
 test("davit top for one service shows only that service's tasks, as a table or as JSON", async () => {
   const serving = await shop();
-  expect((await printed(serving, "shop_web")).stdout.match(/^shop\S+/gm)).toEqual([
+  expect((await runTop(serving, "shop_web")).stdout.match(/^shop\S+/gm)).toEqual([
     "shop_web",
     "shop_web.1",
     "shop_web.2",
   ]);
-  expect(JSON.parse((await printed(serving, "--json")).stdout)).toEqual(await serving.client("GET /v1/usage"));
-  expect(JSON.parse((await printed(serving, "shop_db", "--json")).stdout)).toMatchObject({
+  expect(JSON.parse((await runTop(serving, "--json")).stdout)).toEqual(await serving.client("GET /v1/usage"));
+  expect(JSON.parse((await runTop(serving, "shop_db", "--json")).stdout)).toMatchObject({
     tasks: [{ name: "shop_db.1" }],
   });
   expect(await new Harness({ client: serving.client }).run("top", "nobody")).toBe(EXIT.notFound);
@@ -65,11 +65,11 @@ test("on a terminal, davit top redraws its tables in place until Ctrl-C", async 
   await until(() => cli.screen.includes("0.15"));
   cli.interrupt();
   expect(await ended).toBe(0);
-  expect(shownBy(cli.screen).match(/^shop\S+ +\S+/gm)).toEqual(["shop_db   0.15", "shop_web  0.10"]);
+  expect(renderScreen(cli.screen).match(/^shop\S+ +\S+/gm)).toEqual(["shop_db   0.15", "shop_web  0.10"]);
 });
 
 test("davit top in a cluster without nodes explains how to add one", async () => {
-  expect((await printed(await serve())).stdout).toContain("davit node add");
+  expect((await runTop(await serve())).stdout).toContain("davit node add");
 });
 
 test("the metrics contain the resource usage of nodes and tasks, and mark nodes that could not be scraped", async () => {

@@ -4,7 +4,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { type CoordinatorFacts, takeCoordinatorBack } from "../../src/cli/upgrade/coordinator-host.ts";
+import { type CoordinatorFacts, downgradeCoordinator } from "../../src/cli/upgrade/coordinator-host.ts";
 import { KilledHost } from "../fakes/killed-host.ts";
 
 /** A fake davit that records the schema that it is asked to migrate to. It fails if the file `full` exists. */
@@ -30,7 +30,7 @@ function upgradedHost() {
     writeFileSync(place(name), text, { mode: 0o755 });
   mkdirSync(place("data"));
   const facts = { binary: place("davit"), unit: "davit.service", dataDir: place("data") } as CoordinatorFacts;
-  return { host, read, place, back: () => takeCoordinatorBack(host.shell, facts, 7) };
+  return { host, read, place, back: () => downgradeCoordinator(host.shell, facts, 7) };
 }
 
 test("a coordinator rollback that is killed before any of its steps leaves an intact binary, and the next attempt finishes", async () => {

@@ -9,13 +9,13 @@ import { DavitError } from "../../src/core/model/errors.ts";
 import type { World } from "../../src/core/model/world.ts";
 import type { ExecOptions, ExecResult } from "../../src/ports/host-shell.ts";
 import { serve, type Serving } from "../api/serving.ts";
-import { CoordinatorMachine, hash, NEW } from "./coordinator-machine.ts";
+import { CoordinatorMachine, hash, NEW_BINARY } from "./coordinator-machine.ts";
 import { Harness } from "./harness.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "davit-killed-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 const NEW_FILE = join(folder, "davit");
-writeFileSync(NEW_FILE, NEW);
+writeFileSync(NEW_FILE, NEW_BINARY);
 
 const NODES = ["n1", "n2"];
 /** How long systemd and the nodes take to recover after a kill. */
@@ -32,7 +32,7 @@ class Cluster {
   readonly machine = new CoordinatorMachine();
   readonly agents = new Map(NODES.map((name) => [name, 1]));
   /** The number of kill points passed in the current run. There is one before and one after each step. */
-  moments = 0;
+  killPoints = 0;
   killAt = Infinity;
   readonly #victim: Victim;
   readonly #serving: Serving;
@@ -58,7 +58,7 @@ class Cluster {
     const shell = {
       target: "root@c1",
       exec: (argv: readonly string[], options?: ExecOptions): Promise<ExecResult> =>
-        this.#act(() => exec(argv, options), false),
+        this.#runStep(() => exec(argv, options), false),
     };
     const cli = new Harness({
       client,
@@ -66,7 +66,7 @@ class Cluster {
       env: { HOME: folder, SSH_AUTH_SOCK: "/run/ssh-agent" },
     });
     cli.nowMs = this.#nowMs;
-    this.moments = 0;
+    this.killPoints = 0;
     this.#isCommandDead = false;
     backend.nowMs = () => cli.nowMs;
     backend.world = () => {
@@ -82,23 +82,26 @@ class Cluster {
       return this.#worldOf();
     };
     backend.upgradeNode = (id, { previous = false }) =>
-      this.#act(async () => void this.agents.set(backend.model.state.node.get(id)?.name ?? "", previous ? 1 : 2), true);
+      this.#runStep(
+        async () => void this.agents.set(backend.model.state.node.get(id)?.name ?? "", previous ? 1 : 2),
+        true,
+      );
     const exitCode = await cli.run("upgrade", "--binary", NEW_FILE, "--yes", ...words);
     this.#nowMs = cli.nowMs;
     return { exitCode, said: cli.stderr };
   }
 
-  async #act<Result>(act: () => Promise<Result>, isOfAgent: boolean): Promise<Result> {
-    this.#pass(isOfAgent);
+  async #runStep<Result>(act: () => Promise<Result>, isOfAgent: boolean): Promise<Result> {
+    this.#passKillPoint(isOfAgent);
     const result = await act();
-    this.#pass(isOfAgent);
+    this.#passKillPoint(isOfAgent);
     return result;
   }
 
   /** Passes a kill point. If the kill happens here, a step that depends on the killed process fails. */
-  #pass(isOfAgent: boolean): void {
-    this.moments += 1;
-    if (this.moments === this.killAt) {
+  #passKillPoint(isOfAgent: boolean): void {
+    this.killPoints += 1;
+    if (this.killPoints === this.killAt) {
       if (this.#victim === "the command") this.#isCommandDead = true;
       else {
         this.#silentUntilMs = this.#nowMs + SILENT_MS;
@@ -113,8 +116,8 @@ class Cluster {
   }
 }
 
-const WAYS = [
-  { words: [], from: "old", to: hash(NEW), protocols: [2, 2] },
+const DIRECTIONS = [
+  { words: [], from: "old", to: hash(NEW_BINARY), protocols: [2, 2] },
   { words: ["--back"], from: "new", to: hash("old"), protocols: [1, 1] },
 ] as const;
 
@@ -124,18 +127,22 @@ test.each(["the command", "the coordinator", "an agent"] as const)(
     const serving = await serve();
     for (const name of NODES) serving.backend.model.node(name);
     const worldOf = serving.backend.world.bind(serving.backend);
-    for (const { words, from, to, protocols } of WAYS) {
+    for (const { words, from, to, protocols } of DIRECTIONS) {
       const begin = (): Cluster => {
         const cluster = new Cluster(victim, serving, worldOf);
         if (from === "new") {
           for (const name of NODES) cluster.agents.set(name, 2);
-          Object.assign(cluster.machine, { installed: hash(NEW), running: hash(NEW), previous: hash("old") });
+          Object.assign(cluster.machine, {
+            installed: hash(NEW_BINARY),
+            running: hash(NEW_BINARY),
+            previous: hash("old"),
+          });
         }
         return cluster;
       };
       const whole = begin();
       expect(await whole.run(...words)).toMatchObject({ exitCode: 0 });
-      for (let at = 1; at <= whole.moments; at++) {
+      for (let at = 1; at <= whole.killPoints; at++) {
         const cluster = begin();
         cluster.killAt = at;
         const first = await cluster.run(...words);

@@ -5,12 +5,12 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { lookAtCoordinator } from "../../src/cli/upgrade/coordinator-host.ts";
+import { inspectCoordinator } from "../../src/cli/upgrade/coordinator-host.ts";
 import { planCoordinator, planNodes } from "../../src/cli/upgrade/plan.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { serve } from "../api/serving.ts";
-import { CoordinatorMachine, hash, NEW } from "./coordinator-machine.ts";
+import { CoordinatorMachine, hash, NEW_BINARY } from "./coordinator-machine.ts";
 import { Harness } from "./harness.ts";
 import { nodeView } from "./views.ts";
 
@@ -18,9 +18,9 @@ const folder = mkdtempSync(join(tmpdir(), "davit-upgrade-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const NEW_FILE = join(folder, "davit");
-writeFileSync(NEW_FILE, NEW);
+writeFileSync(NEW_FILE, NEW_BINARY);
 
-async function upgrading(
+async function createUpgradeFixture(
   machine: CoordinatorMachine,
   answers?: readonly string[],
   keys = { SSH_AUTH_SOCK: "/run/ssh-agent" },
@@ -34,7 +34,7 @@ async function upgrading(
   });
   const names = ["n1", "n2", "n3"];
   const ids = names.map((name) => serving.backend.model.node(name));
-  for (const id of ids) serving.backend.model.hasOldAgent(id, 1);
+  for (const id of ids) serving.backend.model.useOldAgent(id, 1);
   const run = (...words: string[]): Promise<number> => cli.run("upgrade", "--binary", NEW_FILE, ...words);
   const knows = (name: string, protocol: number): void => {
     const id = ids[names.indexOf(name)] ?? expect.fail(`there is no ${name}`);
@@ -49,11 +49,11 @@ async function upgrading(
 describe("davit upgrade", () => {
   test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one, using the user's SSH login for old agents", async () => {
     const machine = new CoordinatorMachine();
-    const { run, knows, upgraded, backend, cli } = await upgrading(machine, ["y"]);
+    const { run, knows, upgraded, backend, cli } = await createUpgradeFixture(machine, ["y"]);
     knows("n2", 2);
     expect(await run("--user", "admin"), cli.stderr).toBe(0);
     expect(machine.done).toEqual(["upload", "restart"]);
-    expect(machine.running).toBe(hash(NEW));
+    expect(machine.running).toBe(hash(NEW_BINARY));
     expect(machine.previous).toBe(hash("old"));
     expect(upgraded()).toEqual(["n1", "n2", "n3"]);
     expect(backend.upgraded.map(([, request]) => request.login?.user)).toEqual(["admin", undefined, "admin"]);
@@ -62,13 +62,13 @@ describe("davit upgrade", () => {
 
   test("davit upgrade resumes after it was killed and skips finished steps", async () => {
     const machine = new CoordinatorMachine();
-    machine.installed = hash(NEW);
+    machine.installed = hash(NEW_BINARY);
     machine.previous = hash("old");
-    const first = await upgrading(machine);
+    const first = await createUpgradeFixture(machine);
     expect(await first.run("--yes")).toBe(0);
     expect(machine.done).toEqual(["restart"]);
     expect(machine.previous).toBe(hash("old"));
-    const second = await upgrading(machine);
+    const second = await createUpgradeFixture(machine);
     expect(await second.run("--yes")).toBe(0);
     expect(machine.done).toEqual(["restart"]);
   });
@@ -76,13 +76,13 @@ describe("davit upgrade", () => {
   test("davit upgrade starts a coordinator that a killed upgrade left stopped", async () => {
     const machine = new CoordinatorMachine();
     machine.running = "";
-    const { run } = await upgrading(machine);
+    const { run } = await createUpgradeFixture(machine);
     expect(await run("--yes")).toBe(0);
     expect(machine.done).toEqual(["start", "upload", "restart"]);
   });
 
   test("davit upgrade stops at the first node that fails and explains how to continue", async () => {
-    const { run, backend, upgraded, cli } = await upgrading(new CoordinatorMachine());
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(new CoordinatorMachine());
     backend.joinFails = new DavitError("timeout", "upgrade n1: not ready after 60 s", { wayOut: "see its log" });
     expect(await run("--yes")).toBe(5);
     expect(upgraded()).toEqual(["n1"]);
@@ -90,7 +90,7 @@ describe("davit upgrade", () => {
   });
 
   test("davit upgrade skips lost nodes and names them", async () => {
-    const { run, backend, upgraded, cli, ids } = await upgrading(new CoordinatorMachine());
+    const { run, backend, upgraded, cli, ids } = await createUpgradeFixture(new CoordinatorMachine());
     const [away] = ids;
     if (away !== undefined) backend.model.lose(away);
     expect(await run("--yes")).toBe(0);
@@ -106,7 +106,7 @@ describe("davit upgrade", () => {
   test.each(obstacles)("davit upgrade detects %s before it changes anything", async (_, prepare, words) => {
     const machine = new CoordinatorMachine();
     prepare(machine);
-    const { run, upgraded, cli } = await upgrading(machine);
+    const { run, upgraded, cli } = await createUpgradeFixture(machine);
     expect(await run("--yes")).toBe(1);
     expect(cli.stderr).toContain(words);
     expect([...machine.done, ...upgraded()]).toEqual([]);
@@ -114,7 +114,7 @@ describe("davit upgrade", () => {
 
   test("davit upgrade fails before it changes anything when an agent must be upgraded over SSH and there is no key", async () => {
     const machine = new CoordinatorMachine();
-    const { run, knows, cli } = await upgrading(machine, undefined, { SSH_AUTH_SOCK: "" });
+    const { run, knows, cli } = await createUpgradeFixture(machine, undefined, { SSH_AUTH_SOCK: "" });
     knows("n2", 2);
     expect(await run("--yes")).toBe(1);
     expect(cli.stderr).toMatch(/n1: its agent is upgraded over SSH, but there is no key[^]*n3: /);
@@ -124,18 +124,18 @@ describe("davit upgrade", () => {
 
   test("davit upgrade changes nothing without confirmation or with --dry-run", async () => {
     const machine = new CoordinatorMachine();
-    expect(await (await upgrading(machine)).run()).toBe(2);
-    expect(await (await upgrading(machine, ["n"])).run()).toBe(0);
-    expect(await (await upgrading(machine)).run("--dry-run")).toBe(0);
+    expect(await (await createUpgradeFixture(machine)).run()).toBe(2);
+    expect(await (await createUpgradeFixture(machine, ["n"])).run()).toBe(0);
+    expect(await (await createUpgradeFixture(machine)).run("--dry-run")).toBe(0);
     expect(machine.done).toEqual([]);
   });
 });
 
 test("davit upgrade does not prompt when everything is up to date", async () => {
   const machine = new CoordinatorMachine();
-  machine.installed = hash(NEW);
-  machine.running = hash(NEW);
-  const { run, knows, cli, backend } = await upgrading(machine);
+  machine.installed = hash(NEW_BINARY);
+  machine.running = hash(NEW_BINARY);
+  const { run, knows, cli, backend } = await createUpgradeFixture(machine);
   const { nodeStatus } = backend.model.state;
   const { version: agentVersion } = await (await cli.context().client())("GET /v1/version");
   for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, agentVersion, protocol: PROTOCOL_VERSION });
@@ -149,7 +149,7 @@ test("davit upgrade does not prompt when everything is up to date", async () => 
 test("a binary with an older schema or protocol does not replace the installed coordinator", async () => {
   const machine = new CoordinatorMachine();
   machine.formats = "schema=9 protocol=2";
-  const facts = await lookAtCoordinator(machine.host);
+  const facts = await inspectCoordinator(machine.host);
   const target = { path: "/tmp/davit", sha256: hash("older"), bytes: 1 };
   const plan = (schema: number, protocol: number) => planCoordinator(facts, target, { schema, protocol });
   expect([plan(9, 2), plan(10, 3)]).toEqual(["replace", "replace"]);
@@ -165,7 +165,7 @@ test("an upgrade uses SSH for a node with an incompatible agent, and skips other
     nodeView("n2", { presence: "lost", needsUpgrade: true }),
     nodeView("n3", { protocol: 2 }),
   ];
-  expect(planNodes(nodes).map(({ node, way }) => [node.name, way])).toEqual([
+  expect(planNodes(nodes).map(({ node, method }) => [node.name, method])).toEqual([
     ["n2", "login"],
     ["n3", "agent"],
     ["n1", "away"],
@@ -176,9 +176,9 @@ describe("davit upgrade --back", () => {
   test("upgrade --back rolls back the agents first, then the coordinator, and migrates the data to the older schema", async () => {
     const machine = new CoordinatorMachine();
     machine.previous = hash("old");
-    machine.installed = hash(NEW);
-    machine.running = hash(NEW);
-    const { run, knows, backend, upgraded, cli } = await upgrading(machine);
+    machine.installed = hash(NEW_BINARY);
+    machine.running = hash(NEW_BINARY);
+    const { run, knows, backend, upgraded, cli } = await createUpgradeFixture(machine);
     knows("n1", 2);
     knows("n3", 2);
     expect(await run("--back", "--yes"), cli.stderr).toBe(0);
@@ -190,11 +190,11 @@ describe("davit upgrade --back", () => {
 
   test("upgrade --back fails without a previous version, and does nothing if this version is not installed", async () => {
     const machine = new CoordinatorMachine();
-    const other = await upgrading(machine);
+    const other = await createUpgradeFixture(machine);
     expect(await other.run("--back", "--yes")).toBe(0);
     expect(other.cli.stdout).toContain("nothing to do");
-    machine.installed = hash(NEW);
-    const { run, cli } = await upgrading(machine);
+    machine.installed = hash(NEW_BINARY);
+    const { run, cli } = await createUpgradeFixture(machine);
     expect(await run("--back", "--yes")).toBe(3);
     expect(cli.stderr).toContain("cannot return to the previous version");
     expect(machine.done).toEqual([]);

@@ -7,7 +7,7 @@ import { asId } from "../../src/core/model/ids.ts";
 
 /** One minute after all timestamps in these views. */
 export const NOW_MS = Date.parse("2026-01-01T00:01:00Z");
-const THEN = "2026-01-01T00:00:00.000Z";
+const TIMESTAMP = "2026-01-01T00:00:00.000Z";
 
 export function taskView(name: string, changes: Partial<TaskView> = {}): TaskView {
   const [service = name, slot = "1"] = name.split(".");
@@ -22,7 +22,7 @@ export function taskView(name: string, changes: Partial<TaskView> = {}): TaskVie
     desired: "running",
     desiredReason: "",
     state: "running",
-    stateAt: THEN,
+    stateAt: TIMESTAMP,
     attempt: 1,
     reason: "",
     healthy: true,
@@ -31,7 +31,7 @@ export function taskView(name: string, changes: Partial<TaskView> = {}): TaskVie
     hostPorts: [],
     volumes: [],
     weight: 100,
-    createdAt: THEN,
+    createdAt: TIMESTAMP,
     ...changes,
   };
 }
@@ -77,7 +77,7 @@ export function nodeView(name: string, changes: Partial<NodeView> = {}): NodeVie
     resources: { cpus: 2, memoryBytes: 4 * 1024 ** 3, generic: {} },
     reservedByTasks: { cpus: 0, memoryBytes: 0, generic: {} },
     tasks: 3,
-    joinedAt: THEN,
+    joinedAt: TIMESTAMP,
     ...changes,
   };
 }

@@ -1,7 +1,7 @@
 // Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
-import { backupMade, runFailed } from "../../src/core/commands/volume-backups.ts";
+import { recordBackup, recordRunFailure } from "../../src/core/commands/volume-backups.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
@@ -20,7 +20,7 @@ async function shop(): Promise<Serving> {
 }
 
 /** Waits until a backup run is pending, and returns the fields that identify it. */
-async function ending({ backend }: Serving): Promise<Parameters<typeof runFailed>[0]> {
+async function waitForPendingRun({ backend }: Serving): Promise<Parameters<typeof recordRunFailure>[0]> {
   return await vi.waitFor(() => {
     const [record] = backend.model.state.volumeBackup.values();
     const runId = record?.run?.id ?? expect.fail("nothing is to be done");
@@ -38,14 +38,14 @@ test("volume backup waits for the result, and a failure is reported by the comma
   const done = first.run("volume", "backup", "shop_data", "--to", "/mnt/nas");
   const description = "5 MiB of 5 MiB were new";
   const made = { used: { repository: "/mnt/nas", password: "x" }, snapshot: "1a2b3c4d", bytes: 5_000_000, description };
-  const run = await ending(serving);
-  await backend.mutate((state) => backupMade({ ...run, ...made })(state));
+  const run = await waitForPendingRun(serving);
+  await backend.mutate((state) => recordBackup({ ...run, ...made })(state));
   expect(await done, first.stderr).toBe(0);
   expect(first.stdout).toContain(`volume shop_data is backed up: ${description}`);
   const second = new Harness({ client });
   const failed = second.run("volume", "backup", "shop_data");
-  const other = await ending(serving);
-  await backend.mutate((state) => runFailed(other, "no room on n1", true)(state));
+  const other = await waitForPendingRun(serving);
+  await backend.mutate((state) => recordRunFailure(other, "no room on n1", true)(state));
   expect(await failed).not.toBe(0);
   expect(second.stderr).toContain("backup of shop_data: no room on n1");
   const list = new Harness({ client });

@@ -2,7 +2,7 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
-import { transferArrived } from "../../src/core/commands/volume-transfers.ts";
+import { completeTransfer } from "../../src/core/commands/volume-transfers.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
@@ -92,7 +92,7 @@ test("volume data can be imported from plain or gzipped standard input, exported
     expect(await cli.run("volume", "import", "shop_data", "--detach"), cli.stderr).toBe(0);
     expect(backend.archives.get(`${home}/shop_data`)).toEqual(archive);
     const [transfer] = backend.model.state.volumeTransfer.keys();
-    await backend.mutate(transferArrived(asId(transfer ?? "")));
+    await backend.mutate(completeTransfer(asId(transfer ?? "")));
     backend.run(10_000);
   }
   const cut = new Harness({ client, stdin: archive.subarray(0, 2_000).toString("latin1") });
@@ -109,7 +109,7 @@ test("volume data can be imported from plain or gzipped standard input, exported
     { timeout: 20_000 },
   );
   const [transfer] = backend.model.state.volumeTransfer.keys();
-  await backend.mutate(transferArrived(asId(transfer ?? "")));
+  await backend.mutate(completeTransfer(asId(transfer ?? "")));
   backend.run(20_000);
   expect(await moved, mover.stderr).toBe(0);
   expect(mover.stdout).toContain(`volume shop_data moved from ${home} to ${other}`);
@@ -196,7 +196,7 @@ test("node drain names the services that stop because of their data, and with --
   const drained = mover.run("node", "drain", home, "--move-volumes", "--timeout", "24h");
   await vi.waitFor(() => expect(backend.model.state.volumeTransfer.size).toBe(1), { timeout: 20_000 });
   const [transfer] = backend.model.state.volumeTransfer.keys();
-  await backend.mutate(transferArrived(asId(transfer ?? "")));
+  await backend.mutate(completeTransfer(asId(transfer ?? "")));
   backend.run(20_000);
   await vi.waitFor(() => expect(backend.model.state.node.get(home)?.availability).toBe("drain"), { timeout: 20_000 });
   backend.run(20_000);

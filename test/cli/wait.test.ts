@@ -1,16 +1,16 @@
 // Tests commands that wait for a change, and how the wait ends: by convergence, a timeout, Ctrl-C or a lost connection.
 
 import { describe, expect, test } from "vitest";
-import { createClient, listIfKnown } from "../../src/client/client.ts";
-import type { Ask, DavitClient } from "../../src/client/types.ts";
-import { copyDeleted } from "../../src/core/commands/volume-deletions.ts";
+import { createClient, listIfSupported } from "../../src/client/client.ts";
+import type { CallRoute, DavitClient } from "../../src/client/types.ts";
+import { recordDataDeleted } from "../../src/core/commands/volume-deletions.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { deploy, serve, type Serving, until } from "../api/serving.ts";
-import { Harness, type HarnessOptions, shownBy } from "./harness.ts";
+import { Harness, type HarnessOptions, renderScreen } from "./harness.ts";
 import { progressView, taskView } from "./views.ts";
 
-async function web(options: HarnessOptions = {}): Promise<Serving & { readonly cli: Harness }> {
+async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { readonly cli: Harness }> {
   const serving = await serve();
   serving.backend.model.node("n1");
   await deploy(serving.client, stackOf("shop", [serviceOf("shop", "web")]));
@@ -20,7 +20,7 @@ async function web(options: HarnessOptions = {}): Promise<Serving & { readonly c
 
 describe("waiting for a change", () => {
   test("without a terminal, service update prints one line per change, exits on convergence, and says that monitoring continues", async () => {
-    const { backend, cli } = await web();
+    const { backend, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
     backend.run(5_000);
@@ -34,7 +34,7 @@ describe("waiting for a change", () => {
   });
 
   test("--wait-monitor waits until the monitor period is over", async () => {
-    const { backend, cli } = await web();
+    const { backend, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--wait-monitor");
     await until(() => cli.stderr.includes("shop_web: converging"));
     backend.run(5_000);
@@ -46,12 +46,12 @@ describe("waiting for a change", () => {
   });
 
   test("on a terminal, the progress of a change is redrawn in place and in colour", async () => {
-    const { backend, cli } = await web({ isTerminal: true, hasColor: true });
+    const { backend, cli } = await deployWeb({ isTerminal: true, hasColor: true });
     const done = cli.run("service", "scale", "shop_web=3");
     await until(() => cli.stderr.includes("converging"));
     backend.run(20_000);
     expect(await done).toBe(0);
-    const shown = shownBy(cli.screen);
+    const shown = renderScreen(cli.screen);
     expect(Bun.stripANSI(shown)).toBe(
       [
         "shop_web is scaled to 3",
@@ -66,7 +66,7 @@ describe("waiting for a change", () => {
   });
 
   test("a command that waits for a failed rollout exits with 6, the task's failure reason and a rollback hint", async () => {
-    const { backend, cli } = await web();
+    const { backend, cli } = await deployWeb();
     backend.model.broken.add("web:bad");
     const done = cli.run("service", "update", "shop_web", "--image", "web:bad");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -98,7 +98,7 @@ describe("waiting for a change", () => {
   });
 
   test("a command that times out names the service it waited for and says that the change continues", async () => {
-    const { cli } = await web();
+    const { cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--timeout", "30s");
     await until(() => cli.stderr.includes("shop_web: converging"));
     cli.elapse(30_000);
@@ -108,7 +108,7 @@ describe("waiting for a change", () => {
   });
 
   test("Ctrl-C stops the wait with exit code 130, and the CLI says that the change continues and how to follow it", async () => {
-    const { cli, client } = await web();
+    const { cli, client } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
     cli.interrupt();
@@ -120,7 +120,7 @@ describe("waiting for a change", () => {
   });
 
   test("stack rm waits until the stack's services and tasks are gone", async () => {
-    const { backend, cli } = await web();
+    const { backend, cli } = await deployWeb();
     const done = cli.run("stack", "rm", "shop");
     await until(() => cli.stderr.includes("removing"));
     backend.run(30_000);
@@ -131,7 +131,7 @@ describe("waiting for a change", () => {
   });
 
   test("stack rm --volumes waits for the deletion of data on connected nodes, and names the lost nodes that still have data", async () => {
-    const { backend, cli, client } = await web();
+    const { backend, cli, client } = await deployWeb();
     const [up, down] = [backend.model.node("up"), backend.model.node("down")];
     backend.model.lose(down);
     const copies = [up, down].map((nodeId) => ({ nodeId, wasUsed: true }) as const);
@@ -141,8 +141,8 @@ describe("waiting for a change", () => {
     await until(() => cli.stderr.includes("removing"));
     backend.run(30_000);
     await until(() => cli.stderr.includes("shop_web: removed"));
-    expect((await listIfKnown(client("GET /v1/volume-deletions")))[0]?.nodes).toHaveLength(2);
-    await backend.mutate(copyDeleted("shop_data", up, true));
+    expect((await listIfSupported(client("GET /v1/volume-deletions")))[0]?.nodes).toHaveLength(2);
+    await backend.mutate(recordDataDeleted("shop_data", up, true));
     expect(await done).toBe(0);
     expect(cli.stderr).toMatch(
       /removed volume shop_data still has data on down: the node is down: it is deleted when the node is back\n$/,
@@ -151,7 +151,7 @@ describe("waiting for a change", () => {
   });
 
   test("Ctrl-C while stack rm waits for data deletion ends the command and leaves the remaining stacks in place", async () => {
-    const { backend, cli, client } = await web();
+    const { backend, cli, client } = await deployWeb();
     await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
     const copies = [{ nodeId: backend.model.node("up"), wasUsed: true }] as const;
     backend.model.state.volumeDeletion.set("shop_data", { id: "shop_data", stack: "shop", copies, askedAtMs: 0 });
@@ -169,7 +169,7 @@ describe("waiting for a change", () => {
   });
 
   test("service update --detach returns without waiting", async () => {
-    const { cli } = await web();
+    const { cli } = await deployWeb();
     expect(await cli.run("service", "update", "shop_web", "--force", "--detach")).toBe(0);
     expect(cli.stderr).toBe("");
   });
@@ -196,12 +196,12 @@ describe("a coordinator that becomes unreachable during a wait", () => {
   }
 
   function withProgress(client: DavitClient, progress: DavitClient["progress"]): DavitClient {
-    const ask: Ask = (route, ...rest) => client(route, ...rest);
+    const ask: CallRoute = (route, ...rest) => client(route, ...rest);
     return Object.assign(ask, client, { progress });
   }
 
   async function updateWith(failures: number): Promise<{ readonly code: number; readonly cli: Harness }> {
-    const { client } = await web();
+    const { client } = await deployWeb();
     const cli = new Harness({ client: flaky(client, failures) });
     return { code: await cli.run("service", "update", "shop_web", "--force"), cli };
   }
@@ -219,11 +219,11 @@ describe("a coordinator that becomes unreachable during a wait", () => {
     failures: number,
     ...flags: string[]
   ): Promise<{ readonly code: number; readonly cli: Harness }> {
-    const { backend, client } = await web();
+    const { backend, client } = await deployWeb();
     const node = backend.model.node("empty");
     const isDraining = (): boolean => backend.model.state.node.get(node)?.availability === "drain";
     let left = failures;
-    const ask: Ask = (route, ...rest) =>
+    const ask: CallRoute = (route, ...rest) =>
       route === "GET /v1/nodes/{ref}/tasks" && isDraining() && left-- > 0
         ? Promise.reject(broken)
         : client(route, ...rest);
@@ -249,7 +249,7 @@ describe("a coordinator that becomes unreachable during a wait", () => {
   );
 
   test("a waiting command exits with 5 when the coordinator stays unreachable", async () => {
-    const { client } = await web();
+    const { client } = await deployWeb();
     const gone = createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" });
     const cli = new Harness({ client: withProgress(client, (...query) => gone.progress(...query)) });
     expect(await cli.run("service", "update", "shop_web", "--force")).toBe(5);

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { posix } from "node:path";
-import { type Loaded, loadStack } from "../../src/compose/load.ts";
+import { type LoadResult, loadStack } from "../../src/compose/load.ts";
 import type { FileContent, FolderContents } from "../../src/compose/tree/disk.ts";
 import { renderProblem } from "../../src/compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "../../src/compose/tree/parse.ts";
@@ -22,11 +22,11 @@ export type Options = {
   readonly files?: Record<string, string | Uint8Array>;
 };
 
-const nextTick = createCalendar();
+const nextRunTime = createCalendar();
 const DIRECTORY = "/projects/Shop";
 
 /** Loads one text, or several as if each were passed with -f. */
-export function load(texts: string | readonly string[], options: Options = {}): Loaded {
+export function load(texts: string | readonly string[], options: Options = {}): LoadResult {
   const list = typeof texts === "string" ? [texts] : texts;
   const environment = options.environment ?? {};
   return loadStack({
@@ -42,7 +42,7 @@ export function load(texts: string | readonly string[], options: Options = {}): 
     profiles: options.profiles ?? [],
     read: diskOf(options.files ?? {}),
     hash: sha256,
-    nextTick,
+    nextRunTime,
     bundle: (path) => ({ files: new Map([["source", Buffer.from(path)]]), problems: [], warnings: [] }),
     ...(options.name === undefined ? {} : { name: options.name }),
     hasVolume: (_stack, folder) => options.known?.includes(folder) === true,
@@ -93,16 +93,16 @@ export function sha256(bytes: Uint8Array): string {
 }
 
 /** Returns the errors as they are shown to the user. */
-export function problems(loaded: Loaded): string[] {
+export function problems(loaded: LoadResult): string[] {
   return loaded.problems.map(renderProblem);
 }
 
-export function warnings(loaded: Loaded): string[] {
+export function warnings(loaded: LoadResult): string[] {
   return loaded.warnings.map(renderProblem);
 }
 
 /** Returns the services by short name. Throws if the files have errors. */
-export function services(loaded: Loaded): Record<string, ServiceSpec> {
+export function services(loaded: LoadResult): Record<string, ServiceSpec> {
   const { stack } = loaded;
   if (stack === undefined) throw new Error(problems(loaded).join("\n"));
   return Object.fromEntries(stack.services.map((service) => [service.name.slice(stack.name.length + 1), service]));

@@ -8,8 +8,8 @@ import { describe, expect, test } from "vitest";
 import { readDiskFile } from "../../src/cli/compose-disk.ts";
 import { type Options, load, problems } from "./harness.ts";
 
-const FEW = 5_000;
-const RUNS = Number(process.env["FUZZ"] ?? FEW);
+const DEFAULT_RUNS = 5_000;
+const RUNS = Number(process.env["FUZZ"] ?? DEFAULT_RUNS);
 
 const bomb = `a: &a [x,x,x,x,x,x,x,x,x,x]\n${["b", "c", "d", "e", "f", "g"].map((name, at) => `${name}: &${name} [${Array.from({ length: 10 }, () => `*${"abcdef"[at]}`).join(",")}]`).join("\n")}\nservices: {}`;
 const many = (count: number): string =>
@@ -18,9 +18,9 @@ const many = (count: number): string =>
 /**
  * A load that takes longer counts as unbounded. The limit is generous because other tests may keep the machine busy.
  */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** The timeout of the fuzz tests: about ten times the expected duration of the requested runs. */
-const FUZZ_MS = Math.max(PATIENCE_MS, 10 * RUNS);
+const FUZZ_TIMEOUT_MS = Math.max(TIMEOUT_MS, 10 * RUNS);
 
 describe("a single hostile Compose file", () => {
   test.each([
@@ -67,7 +67,7 @@ describe("a single hostile Compose file", () => {
     ["nested variables without an end", `services: {web: {image: "${"${A:-".repeat(10_000)}"}}`, "closing brace"],
   ])(
     "a Compose file with %s is rejected with an error of bounded size",
-    { timeout: PATIENCE_MS },
+    { timeout: TIMEOUT_MS },
     (_what, text, said) => {
       const loaded = load(text, { environment: { A: "x".repeat(1_000) } });
       expect(loaded.stack).toBeUndefined();
@@ -198,10 +198,10 @@ describe("fuzzed Compose files", () => {
 
   test(
     "random sequences of YAML fragments load as a stack or fail with errors, but never crash the loader",
-    { timeout: FUZZ_MS },
+    { timeout: FUZZ_TIMEOUT_MS },
     () => {
       const isAnswered = property(array(tuple(piece, anyString({ maxLength: 3 })), { maxLength: 40 }), (pieces) =>
-        answers(pieces.flat().join("")),
+        loadsOrReportsErrors(pieces.flat().join("")),
       );
       expect(() => check(isAnswered, { numRuns: RUNS / 2 })).not.toThrow();
     },
@@ -209,7 +209,7 @@ describe("fuzzed Compose files", () => {
 
   test(
     "real Compose files with random parts cut, doubled, inserted or swapped load as a stack or fail with errors, but never crash the loader",
-    { timeout: FUZZ_MS },
+    { timeout: FUZZ_TIMEOUT_MS },
     () => {
       const edit = tuple(
         constantFrom("cut", "double", "insert", "swap"),
@@ -218,7 +218,7 @@ describe("fuzzed Compose files", () => {
         piece,
       );
       const isAnswered = property(constantFrom(...texts), array(edit, { minLength: 1, maxLength: 4 }), (text, edits) =>
-        answers(edits.reduce(edited, text)),
+        loadsOrReportsErrors(edits.reduce(edited, text)),
       );
       expect(() => check(isAnswered, { numRuns: RUNS / 2 })).not.toThrow();
     },
@@ -239,7 +239,7 @@ describe("fuzzed Compose files", () => {
     }
   }
 
-  function answers(text: string): boolean {
+  function loadsOrReportsErrors(text: string): boolean {
     const loaded = load([text], { files: { ...files, "compose.yaml": text }, environment: { A: "1" } });
     const isWhole = loaded.problems.every(({ at, message }) => at.line >= 1 && at.column >= 1 && message !== "");
     return isWhole && (loaded.stack === undefined) === loaded.problems.length > 0;

@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import type { Loaded } from "../../src/compose/load.ts";
+import type { LoadResult } from "../../src/compose/load.ts";
 import { KEYS } from "../../src/compose/keys/table.ts";
 import type { ComposeNode } from "../../src/compose/tree/node.ts";
 import { parseFile } from "../../src/compose/tree/parse.ts";
@@ -35,7 +35,7 @@ const names = readdirSync(FIXTURES)
 test.each(names)("the fixture for the Compose key %s matches its golden file", async (name) => {
   const text = readFileSync(join(FIXTURES, `${name}.yaml`), "utf8");
   const loaded = load(text, { files: FILES, environment: ENVIRONMENT });
-  const { stack: partly, secrets = [] } = loaded.stack === undefined ? (withoutFaults(text) ?? loaded) : loaded;
+  const { stack: partly, secrets = [] } = loaded.stack === undefined ? (loadValidServices(text) ?? loaded) : loaded;
   const plain = web("");
   const golden = {
     ...(partly === undefined
@@ -66,7 +66,7 @@ test.each(names)("the fixture for the Compose key %s matches its golden file", a
 });
 
 /** Loads only the services without errors, because a fixture has valid and invalid services side by side. */
-function withoutFaults(text: string): Loaded | undefined {
+function loadValidServices(text: string): LoadResult | undefined {
   const all = load(text, { files: FILES, environment: ENVIRONMENT });
   const faulty = new Set(all.problems.map(({ path }) => /^services\.([a-z]+)/.exec(path)?.[1]));
   const drop = [...faulty].flatMap((name) => (name === undefined ? [] : [`  ${name}: !reset null`]));

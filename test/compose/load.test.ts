@@ -262,7 +262,7 @@ describe("errors in Compose files", () => {
     const without = paths.filter((path) => {
       const own = KEYS[nearest(path)];
       return (
-        own === undefined || (KEYS[path] === undefined && !["refused", "ignored", "not yet"].includes(own.verdict))
+        own === undefined || (KEYS[path] === undefined && !["refused", "ignored", "not yet"].includes(own.support))
       );
     });
     expect(without).toEqual([]);

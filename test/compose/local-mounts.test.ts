@@ -16,14 +16,14 @@ function volumesOf(text: string, options: Options = {}): readonly Pick<VolumeSpe
   );
 }
 
-const USED = "services: {web: {image: a, volumes: ";
+const WEB_VOLUMES_PREFIX = "services: {web: {image: a, volumes: ";
 
 describe("mounts of a missing or empty local folder", () => {
   test.each([
     ["missing", {}, "'./data' does not exist"],
     ["empty", { "data/": "" }, "'./data' is empty"],
   ])("a mount of a local folder that is %s becomes a volume of the stack, with a warning", (_, files, found) => {
-    const loaded = load(`${USED}['./data:/data']}}`, { files });
+    const loaded = load(`${WEB_VOLUMES_PREFIX}['./data:/data']}}`, { files });
     expect(services(loaded)["web"]?.template.container.mounts).toEqual([
       { kind: "volume", volume: "shop_data", target: "/data", readOnly: false },
     ]);
@@ -55,7 +55,7 @@ describe("mounts of a missing or empty local folder", () => {
   });
 
   test("the volume for a local folder never gets the name of a declared volume or of another folder's volume", () => {
-    const text = `${USED}['data:/a', './data:/b', './data/db:/c', './data-db:/d']}}\nvolumes: {data: }`;
+    const text = `${WEB_VOLUMES_PREFIX}['data:/a', './data:/b', './data/db:/c', './data-db:/d']}}\nvolumes: {data: }`;
     const names = volumesOf(text).map(({ name }) => name);
     expect(names[0]).toBe("shop_data");
     expect(names[1]).toMatch(/^shop_data-[0-9a-f]{8}$/);
@@ -64,7 +64,7 @@ describe("mounts of a missing or empty local folder", () => {
 
   test("local folders next to the project, in the home directory and inside the project become volumes named after their paths", () => {
     const environment = { HOME: "/home/ann" };
-    const text = `${USED}['../shared:/a', '~/notes:/b', '\${HOME}/notes:/c', './.config/app:/d']}}`;
+    const text = `${WEB_VOLUMES_PREFIX}['../shared:/a', '~/notes:/b', '\${HOME}/notes:/c', './.config/app:/d']}}`;
     expect(volumesOf(text, { environment })).toEqual([
       { name: "shop_shared", folder: { path: "../shared" } },
       { name: "shop_notes", folder: { path: "~/notes" } },
@@ -84,12 +84,12 @@ describe("mounts of a missing or empty local folder", () => {
   });
 
   test("a mount of a missing local folder is rejected when create_host_path is false", () => {
-    const text = `${USED}[{type: bind, source: ./data, target: /data, bind: {create_host_path: false}}]}}`;
+    const text = `${WEB_VOLUMES_PREFIX}[{type: bind, source: ./data, target: /data, bind: {create_host_path: false}}]}}`;
     expect(problems(load(text)).join()).toContain("'./data' does not exist, and create_host_path is false");
   });
 
   test("a missing mount source whose target looks like a file name causes a warning that suggests creating the file", () => {
-    expect(warnings(load(`${USED}['./app.conf:/etc/app.conf']}}`)).join()).toContain(
+    expect(warnings(load(`${WEB_VOLUMES_PREFIX}['./app.conf:/etc/app.conf']}}`)).join()).toContain(
       "if it should be a file, create it and deploy again",
     );
   });
@@ -103,7 +103,7 @@ describe("mounts of a small local folder", () => {
   };
 
   test("a small read-only folder is copied to the nodes as world-readable files, independent of the local owner and mode", () => {
-    const loaded = load(`${USED}['./conf:/etc/app:ro']}}`, { files });
+    const loaded = load(`${WEB_VOLUMES_PREFIX}['./conf:/etc/app:ro']}}`, { files });
     const [mount] = services(loaded)["web"]?.template.container.mounts ?? [];
     expect(mount).toMatchObject({ kind: "folder", name: "./conf", target: "/etc/app" });
     expect(contentsOf(loaded, mount?.kind === "folder" ? mount.parts : [])).toEqual([
@@ -115,7 +115,7 @@ describe("mounts of a small local folder", () => {
   });
 
   test("a small writable folder becomes a volume that is seeded with its files, keeping their owner and mode", () => {
-    const loaded = load(`${USED}['./conf:/etc/app']}}`, { files });
+    const loaded = load(`${WEB_VOLUMES_PREFIX}['./conf:/etc/app']}}`, { files });
     const [volume] = loaded.stack?.volumes ?? [];
     expect(volume).toMatchObject({ name: "shop_conf", folder: { path: "./conf" } });
     expect(contentsOf(loaded, volume?.folder?.parts)[0]).toMatchObject({ path: "app.conf", mode: 0o640, uid: 1_000 });
@@ -131,7 +131,7 @@ describe("mounts of a small local folder", () => {
   });
 
   test("a read-only mount of a missing local folder becomes an empty folder, with a warning", () => {
-    const loaded = load(`${USED}['./certs:/certs:ro']}}`);
+    const loaded = load(`${WEB_VOLUMES_PREFIX}['./certs:/certs:ro']}}`);
     const [mount] = services(loaded)["web"]?.template.container.mounts ?? [];
     expect(contentsOf(loaded, mount?.kind === "folder" ? mount.parts : [])).toEqual([
       { kind: "directory", path: ".", mode: 0o555 },
@@ -148,8 +148,8 @@ test.each([
   (_, files, fault) => {
     const refused = `'./data' ${fault}: add it to the image, or copy it into a named volume`;
     for (const options of ["", ":ro"])
-      expect(problems(load(`${USED}['./data:/data${options}']}}`, { files })).join()).toContain(refused);
-    const known = load(`${USED}['./data:/data']}}`, { files, known: ["./data"] });
+      expect(problems(load(`${WEB_VOLUMES_PREFIX}['./data:/data${options}']}}`, { files })).join()).toContain(refused);
+    const known = load(`${WEB_VOLUMES_PREFIX}['./data:/data']}}`, { files, known: ["./data"] });
     expect(services(known)["web"]?.template.container.mounts).toMatchObject([{ kind: "volume", volume: "shop_data" }]);
   },
 );
@@ -158,7 +158,7 @@ describe("declared volumes whose device is a local folder", () => {
   const volume = (device: string, more = ""): string =>
     `volumes: {data: {driver_opts: {type: none, o: bind, device: '${device}'}${more}}}`;
   const used = (device: string, more = "", mount = "data:/data"): string =>
-    `${USED}['${mount}']}}\n${volume(device, more)}`;
+    `${WEB_VOLUMES_PREFIX}['${mount}']}}\n${volume(device, more)}`;
 
   test.each(["./db", "db", "${PWD}/db"])(
     "a declared volume whose device is the local folder %s keeps its name and labels and represents that folder",
@@ -203,11 +203,11 @@ describe("mounts of a local file", () => {
     const [readOnly] = mounts("['./nginx.conf:/etc/nginx/nginx.conf:ro']", { files });
     expect(readOnly).toMatchObject({ kind: "config", name: "./nginx.conf", target: "/etc/nginx/nginx.conf" });
     expect(mounts("['./nginx.conf:/etc/nginx/nginx.conf']", { files })).toEqual([readOnly]);
-    const told = warnings(load(`${USED}['./nginx.conf:/etc/nginx/nginx.conf']}}`, { files }));
+    const told = warnings(load(`${WEB_VOLUMES_PREFIX}['./nginx.conf:/etc/nginx/nginx.conf']}}`, { files }));
     expect(told).toEqual([
       "compose.yaml:1:38 services.web.volumes[0]: './nginx.conf' is read-only in the container, because davit copies it to the nodes: add :ro, or use a volume for files that the container changes",
     ]);
-    expect(warnings(load(`${USED}['./nginx.conf:/etc/nginx/nginx.conf:ro']}}`, { files }))).toEqual([]);
+    expect(warnings(load(`${WEB_VOLUMES_PREFIX}['./nginx.conf:/etc/nginx/nginx.conf:ro']}}`, { files }))).toEqual([]);
   });
 });
 

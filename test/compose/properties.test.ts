@@ -7,7 +7,7 @@ import { array, assert as check, constantFrom, property, record, string as anySt
 import { describe, expect, test } from "vitest";
 import { renderCompose, renderExplained } from "../../src/compose/render.ts";
 import { interpolateText } from "../../src/compose/tree/interpolate.ts";
-import { isSame } from "../../src/core/model/canonical.ts";
+import { deepEqual } from "../../src/core/model/canonical.ts";
 import { specHashes } from "../../src/core/model/spec-hash.ts";
 import { load, problems, services, sha256 } from "./harness.ts";
 
@@ -202,5 +202,5 @@ describe("printing", () => {
 });
 
 function isEqual(a: unknown, b: unknown): boolean {
-  return a !== undefined && isSame(a, b);
+  return a !== undefined && deepEqual(a, b);
 }

@@ -9,7 +9,7 @@ import { load, type Options, problems } from "./harness.ts";
 
 const USES = "services: {web: {image: nginx, secrets: [db]}}\n";
 
-function complaint(secret: string, options: Options = {}): string | undefined {
+function firstError(secret: string, options: Options = {}): string | undefined {
   return problems(load(`${USES}secrets: {db: ${secret}}\n`, options))[0]?.replace(/^\S+ /, "");
 }
 
@@ -30,7 +30,7 @@ describe("secrets that a service uses", () => {
   ] as const)(
     "the invalid secret definition %s is rejected with its key path and the reason",
     (secret, options, message) => {
-      expect(complaint(secret, options)).toBe(message);
+      expect(firstError(secret, options)).toBe(message);
     },
   );
 

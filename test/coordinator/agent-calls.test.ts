@@ -25,14 +25,14 @@ let folder: string;
 let agent: Server;
 let calls: AgentCalls;
 /** The bytes that the agent sends before it closes the connection. */
-let begin: string;
+let partialResponse: string;
 
 beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), "davit-agent-"));
   const path = join(folder, "agent.sock");
   agent = createServer((socket) => {
     socket.on("error", () => {});
-    socket.once("data", () => socket.end(begin));
+    socket.once("data", () => socket.end(partialResponse));
   });
   await new Promise<void>((resolve) => agent.listen(path, resolve));
   calls = createAgentCalls(
@@ -49,22 +49,22 @@ afterEach(async () => {
 });
 
 /** Encodes one chunk of a chunked HTTP body. */
-function piece(text: string): string {
+function encodeChunk(text: string): string {
   return `${text.length.toString(16)}\r\n${text}\r\n`;
 }
 
-const BROKE_OFF = {
+const TRUNCATED_ERROR = {
   code: "unavailable",
   message: expect.stringMatching(/^the agent of n1 did not finish its answer: /) as unknown,
 };
 
 test("a truncated response from an agent fails with an error that names the node", async () => {
-  begin = HEAD + piece('{"half":');
-  await expect(calls.state(node)).rejects.toMatchObject(BROKE_OFF);
+  partialResponse = HEAD + encodeChunk('{"half":');
+  await expect(calls.state(node)).rejects.toMatchObject(TRUNCATED_ERROR);
 });
 
 test("a truncated log stream delivers the lines received so far, then fails with an error that names the node", async () => {
-  begin = HEAD + piece(`${LINE}\n`);
+  partialResponse = HEAD + encodeChunk(`${LINE}\n`);
   const lines: AgentLogLine[] = [];
   const reading = calls.logs(
     node,
@@ -73,12 +73,12 @@ test("a truncated log stream delivers the lines received so far, then fails with
     (line) => void lines.push(line),
     new AbortController().signal,
   );
-  await expect(reading).rejects.toMatchObject(BROKE_OFF);
+  await expect(reading).rejects.toMatchObject(TRUNCATED_ERROR);
   expect(lines.map(({ text }) => text)).toEqual(["up"]);
 });
 
 test("a caller that aborts a log stream gets no error", async () => {
   const stop = new AbortController();
-  begin = HEAD + piece(`${LINE}\n`);
+  partialResponse = HEAD + encodeChunk(`${LINE}\n`);
   await expect(calls.logs(node, "t1", { follow: "0" }, () => stop.abort(), stop.signal)).resolves.toBeUndefined();
 });

@@ -11,7 +11,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { createAgentCalls } from "../../src/coordinator/agent-client/agent-calls.ts";
 import { createAgentShell } from "../../src/coordinator/agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "../../src/coordinator/agent-client/client.ts";
-import { createHostStream, drain } from "../../src/coordinator/agent-client/host-stream.ts";
+import { createHostStream, discardOutput } from "../../src/coordinator/agent-client/host-stream.ts";
 import { matchAgentRoute } from "../../src/core/protocol/agent-api.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
@@ -73,7 +73,7 @@ test("each request to an agent has the method, path, scope and body that release
   (await calls.exec(node, TASK, { argv: '["sh"]', tty: "1" })).destroy();
   await calls.state(node);
   await calls.measurePeer(node, node.id, true);
-  await calls.ingressFigures(node);
+  await calls.trafficStats(node);
   await calls.usage(node);
   await createAgentShell(client, node).exec(["cat"], { stdin: "input", timeoutMs: 5_000 });
   (await client.frames(node, "hostStream", { query: { argv: '["tar"]' } })).destroy();
@@ -108,7 +108,7 @@ test("host commands and streams report an agent without their endpoint as too ol
   status = 404;
   const tooOld = { code: "not_supported", message: expect.stringContaining("too old") as unknown };
   await expect(createAgentShell(client, node).exec(["true"])).rejects.toMatchObject(tooOld);
-  await expect(drain(createHostStream(client)(node, ["true"]))).rejects.toMatchObject(tooOld);
+  await expect(discardOutput(createHostStream(client)(node, ["true"]))).rejects.toMatchObject(tooOld);
   expect(sockets.filter((socket) => !socket.destroyed)).toEqual([]);
 });
 

@@ -13,7 +13,7 @@ import { PREFLIGHT_SCRIPT } from "../../src/ssh/bootstrap/preflight-script.ts";
 import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
-import { answerOf } from "../ssh/host-facts.ts";
+import { preflightOutput } from "../ssh/host-facts.ts";
 
 const hash = (content: string | Uint8Array): string => createHash("sha256").update(content).digest("hex");
 const [OLD, NEW] = [hash("old"), hash("new")];
@@ -22,7 +22,7 @@ const KEY = "ssh-ed25519 AAAA cluster";
 const SETTLES_MS = 2_000;
 
 /** A fake clock that advances whenever a caller sleeps. */
-class PassingClock extends FakeClock {
+class AutoAdvancingClock extends FakeClock {
   override sleep(delayMs: number): Promise<void> {
     return this.advance(delayMs);
   }
@@ -32,7 +32,7 @@ type Victim = "the coordinator" | "the agent";
 
 /** A fake host with its files and its running agent. The host is reachable only through that agent. */
 class NodeHost {
-  readonly clock = new PassingClock();
+  readonly clock = new AutoAdvancingClock();
   installed = OLD;
   running = OLD;
   readonly files = new Map<string, string>();
@@ -41,7 +41,7 @@ class NodeHost {
   #sessions = 1;
   #settledAtMs = 0;
   /** The number of kill points passed so far. There is one before and one after each command. */
-  moments = 0;
+  killPoints = 0;
   killAt = Infinity;
   readonly #victim: Victim;
 
@@ -50,7 +50,7 @@ class NodeHost {
   }
 
   get contact() {
-    return { sessions: this.#sessions, isSettled: this.clock.bootMs() >= this.#settledAtMs };
+    return { sessionCount: this.#sessions, isSettled: this.clock.bootMs() >= this.#settledAtMs };
   }
 
   #restart(): void {
@@ -61,15 +61,15 @@ class NodeHost {
   }
 
   async exec(argv: readonly string[], { stdin = "" }: ExecOptions = {}): Promise<ExecResult> {
-    this.#pass();
+    this.#passKillPoint();
     const stdout = this.#run(argv, stdin);
-    this.#pass();
+    this.#passKillPoint();
     return { exitCode: 0, stdout, stderr: "" };
   }
 
-  #pass(): void {
-    this.moments += 1;
-    if (this.moments !== this.killAt) return;
+  #passKillPoint(): void {
+    this.killPoints += 1;
+    if (this.killPoints !== this.killAt) return;
     // systemd restarts the agent.
     if (this.#victim === "the agent") this.#restart();
     throw new DavitError("unavailable", `${this.#victim} was killed`);
@@ -102,7 +102,7 @@ class NodeHost {
   }
 
   #facts(): string {
-    return answerOf({
+    return preflightOutput({
       docker: "/usr/sbin/dockerd\nserver 20.10.24 1.41\nactive",
       tools: TOOL_PROGRAMS.join("\n"),
       user: "davit",
@@ -125,7 +125,7 @@ async function upgrade(host: NodeHost): Promise<void> {
     clusterKey: { publicKey: KEY, privateKey: "" },
     binaryFor: async () => ({ sha256: NEW, pack: async () => gzipSync("new") }),
     agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),
-    coordinator: { contactOf: () => host.contact, messageOf: () => "" },
+    coordinator: { connectionStatusOf: () => host.contact, messageOf: () => "" },
   });
   await upgrades.upgrade(node, {}, () => undefined, new AbortController().signal);
 }
@@ -136,8 +136,8 @@ test.each(["the coordinator", "the agent"] as const)(
     const whole = new NodeHost(victim);
     await upgrade(whole);
     expect([whole.running, whole.contact.isSettled]).toEqual([NEW, true]);
-    expect(whole.moments).toBeGreaterThan(8);
-    for (let at = 1; at <= whole.moments; at++) {
+    expect(whole.killPoints).toBeGreaterThan(8);
+    for (let at = 1; at <= whole.killPoints; at++) {
       const host = new NodeHost(victim);
       host.killAt = at;
       await expect(upgrade(host), `killed at ${at}`).rejects.toThrow(`${victim} was killed`);

@@ -2,9 +2,9 @@
 
 import { expect, test } from "vitest";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
-import { CertificateLoop } from "../../src/coordinator/loops/certificate-loop.ts";
+import { CertificateController } from "../../src/coordinator/loops/certificate-loop.ts";
 import { emptyState } from "../../src/core/model/world.ts";
-import { type CertificateIssuer, IssueRefused, type IssueRequest } from "../../src/ports/certificate-issuer.ts";
+import { type CertificateIssuer, IssueRefusedError, type IssueRequest } from "../../src/ports/certificate-issuer.ts";
 import type { Store } from "../../src/ports/store.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -18,7 +18,7 @@ class Authority implements CertificateIssuer {
   readonly proofKind = () => "http" as const;
   readonly requests: IssueRequest[] = [];
   advice: { readonly fromMs: number; readonly untilMs: number; readonly goodForMs: number } | undefined;
-  refusal: IssueRefused | undefined;
+  refusal: IssueRefusedError | undefined;
   readonly #clock: FakeClock;
 
   constructor(clock: FakeClock) {
@@ -33,10 +33,10 @@ class Authority implements CertificateIssuer {
   renewal = () => Promise.resolve(this.advice);
 }
 
-function start(refusal?: IssueRefused): {
+function start(refusal?: IssueRefusedError): {
   readonly clock: FakeClock;
   readonly authority: Authority;
-  readonly loop: CertificateLoop;
+  readonly loop: CertificateController;
 } {
   const clock = new FakeClock();
   const authority = new Authority(clock);
@@ -49,7 +49,7 @@ function start(refusal?: IssueRefused): {
   state.serviceVersion.set("s1/1", { id: "s1/1", serviceId: "s1", version: 1, spec: { ingress } } as never);
   const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined });
   const context = { ...controllerContext(clock), queue };
-  const loop = new CertificateLoop(context, {
+  const loop = new CertificateController(context, {
     issuer: authority,
     maker: {
       newKey: () => "key",
@@ -62,9 +62,9 @@ function start(refusal?: IssueRefused): {
     },
     seal: (text) => text,
     unseal: (sealed) => sealed,
-    unitOf: () => 0.5,
-    lagging: () => [],
-    troubles: () => new Map(),
+    jitterOf: () => 0.5,
+    laggingNodes: () => [],
+    networkErrors: () => new Map(),
   });
   loop.start();
   return { clock, authority, loop };
@@ -89,7 +89,7 @@ test("a certificate is renewed within hours when its authority asks for an early
 });
 
 test("a rate-limited certificate order is not retried before the time that the authority specifies", async () => {
-  const { clock, authority, loop } = start(new IssueRefused("too many certificates", 5 * 3_600_000));
+  const { clock, authority, loop } = start(new IssueRefusedError("too many certificates", 5 * 3_600_000));
   await clock.advance(5 * 3_600_000 - 1_000);
   expect(authority.requests).toHaveLength(1);
   await clock.advance(2_000);

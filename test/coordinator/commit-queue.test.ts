@@ -7,7 +7,7 @@ import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { Change } from "../../src/core/model/records.ts";
 import { emptyState } from "../../src/core/model/world.ts";
-import type { Commit, Committed, Store } from "../../src/ports/store.ts";
+import type { Commit, CommitResult, Store } from "../../src/ports/store.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
@@ -16,7 +16,7 @@ class GatedStore implements Pick<Store, "commit"> {
   readonly commits: Commit[] = [];
   readonly gates: { resolve: () => void; reject: (error: Error) => void }[] = [];
 
-  commit(commit: Commit): Promise<Committed> {
+  commit(commit: Commit): Promise<CommitResult> {
     this.commits.push(commit);
     const revision = this.commits.length;
     const events = commit.events.map((event, at) => ({
@@ -33,7 +33,7 @@ function put(name: string): Change {
   return { op: "put", kind: "volumePin", record: { id: asId<"volume">(name), nodeIds: [] } };
 }
 
-function doorOn(store: GatedStore): { queue: CommitQueue; fatal: DavitError[] } {
+function createQueue(store: GatedStore): { queue: CommitQueue; fatal: DavitError[] } {
   const fatal: DavitError[] = [];
   const queue = new CommitQueue({
     store: store as unknown as Store,
@@ -49,7 +49,7 @@ function doorOn(store: GatedStore): { queue: CommitQueue; fatal: DavitError[] } 
 describe("the commit queue", () => {
   test("the in-memory state shows a change only after the store has made it durable", async () => {
     const store = new GatedStore();
-    const { queue } = doorOn(store);
+    const { queue } = createQueue(store);
     const done = queue.commit(() => ({ changes: [put("a")], result: "ok" }));
     await settle();
     expect(queue.state.volumePin.size).toBe(0);
@@ -61,7 +61,7 @@ describe("the commit queue", () => {
 
   test("changes queued behind a commit are written as one batch, and each sees the results of those before it", async () => {
     const store = new GatedStore();
-    const { queue } = doorOn(store);
+    const { queue } = createQueue(store);
     const first = queue.commit(() => ({ changes: [put("a")], result: 0 }));
     await settle();
     const seen: number[] = [];
@@ -82,7 +82,7 @@ describe("the commit queue", () => {
 
   test("a batch passes to the store only the preconditions on records that the batch has not already changed", async () => {
     const store = new GatedStore();
-    const { queue } = doorOn(store);
+    const { queue } = createQueue(store);
     const [a, b] = [asId<"service">("a"), asId<"service">("b")];
     const service = (id: typeof a, index: number): Change =>
       ({ op: "put", kind: "service", record: { id, index } }) as unknown as Change;
@@ -105,7 +105,7 @@ describe("the commit queue", () => {
 
   test("a mutation that throws does not fail the other mutations in its batch", async () => {
     const store = new GatedStore();
-    const { queue } = doorOn(store);
+    const { queue } = createQueue(store);
     const refused = queue.commit(() => {
       throw new DavitError("conflict", "no");
     });
@@ -118,7 +118,7 @@ describe("the commit queue", () => {
 
   test("a full disk fails one commit, and the queue accepts the next one", async () => {
     const store = new GatedStore();
-    const { queue, fatal } = doorOn(store);
+    const { queue, fatal } = createQueue(store);
     const refused = queue.commit(() => ({ changes: [put("a")], result: 0 }));
     await settle();
     store.gates[0]?.reject(new DiskFullError("the disk is full"));
@@ -131,14 +131,14 @@ describe("the commit queue", () => {
 
   test("a commit without changes returns its result without writing to the store", async () => {
     const store = new GatedStore();
-    const { queue } = doorOn(store);
+    const { queue } = createQueue(store);
     expect((await queue.commit(() => ({ changes: [], result: 7 }))).result).toBe(7);
     expect(store.commits).toEqual([]);
   });
 
   test("a commit with an unknown outcome is fatal: the state is unchanged, and queued and later commits are rejected", async () => {
     const store = new GatedStore();
-    const { queue, fatal } = doorOn(store);
+    const { queue, fatal } = createQueue(store);
     const lost = queue.commit(() => ({ changes: [put("a")], result: 0 }));
     await settle();
     const waiting = queue.commit(() => ({ changes: [put("b")], result: 0 }));
@@ -152,7 +152,7 @@ describe("the commit queue", () => {
 
   test("a stale index fails only that commit and is not fatal", async () => {
     const store = new GatedStore();
-    const { queue, fatal } = doorOn(store);
+    const { queue, fatal } = createQueue(store);
     const stale = queue.commit(() => ({ changes: [put("a")], result: 0 }));
     await settle();
     store.gates[0]?.reject(new DavitError("out_of_sequence", "changed in between"));

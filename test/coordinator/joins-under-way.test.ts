@@ -1,10 +1,10 @@
 // Tests the list of hosts whose join is in progress.
 
 import { expect, test } from "vitest";
-import { JoinsUnderWay } from "../../src/coordinator/nodes/joins-under-way.ts";
+import { ActiveJoins } from "../../src/coordinator/nodes/joins-under-way.ts";
 
 test("a joining host is listed with its running steps until its join ends", () => {
-  const joins = new JoinsUnderWay();
+  const joins = new ActiveJoins();
   const host = { address: { host: "10.0.0.11", port: 22 }, name: undefined, startedAtMs: 5 };
   const tell = joins.begin("a", host);
   tell({ step: "engine", state: "started", message: "install Docker", elapsedMs: 0 });

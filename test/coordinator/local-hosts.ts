@@ -1,6 +1,6 @@
 // Runs the coordinator's real volume scripts in a local directory. Each node is a ScriptHost.
 
-import type { VolumeHostsInput } from "../../src/coordinator/nodes/volume-hosts.ts";
+import type { VolumeClientInput } from "../../src/coordinator/nodes/volume-hosts.ts";
 import { reasonOf } from "../../src/core/model/errors.ts";
 import type { Node, Volume } from "../../src/core/model/records.ts";
 import type { HostCommands } from "../../src/ports/host-shell.ts";
@@ -18,7 +18,7 @@ export class LocalNode extends ScriptHost {
   }
 }
 
-export function localHosts(...hosts: readonly LocalNode[]): VolumeHostsInput {
+export function localHosts(...hosts: readonly LocalNode[]): VolumeClientInput {
   const start = (node: Node, argv: readonly string[], input?: Uint8Array): ReturnType<ScriptHost["start"]> => {
     const host = hosts.find((one) => one.node === node);
     if (host === undefined) throw new Error(`there is no node ${node.name}`);
@@ -26,7 +26,7 @@ export function localHosts(...hosts: readonly LocalNode[]): VolumeHostsInput {
       word.replaceAll(STATE_DIR, `${host.root}/state`).replaceAll(RUNTIME_DIR, host.root);
     return host.start(argv.map(local), input);
   };
-  const stream: VolumeHostsInput["stream"] = async function* (node, argv, input = []) {
+  const stream: VolumeClientInput["stream"] = async function* (node, argv, input = []) {
     const { stdout, error } = await start(node, argv, Buffer.concat(await Array.fromAsync(input)));
     yield stdout;
     if (error !== undefined) throw error;

@@ -5,8 +5,8 @@ import { expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import type { State } from "../../src/core/model/world.ts";
 import { applyChanges } from "../../src/core/model/world.ts";
-import type { CommitQueue, Draft } from "../../src/coordinator/commit-queue.ts";
-import { Observations } from "../../src/coordinator/nodes/observations.ts";
+import type { CommitQueue, CommitRequest } from "../../src/coordinator/commit-queue.ts";
+import { ReportBatcher } from "../../src/coordinator/nodes/observations.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
@@ -16,9 +16,9 @@ test("a node's network error and protocol version are cleared when its agent sto
   const id = world.node("n1");
   const clock = new FakeClock();
   const queue = {
-    commit: async (build: (state: State) => Draft) => applyChanges(world.state, build(world.state).changes),
+    commit: async (build: (state: State) => CommitRequest) => applyChanges(world.state, build(world.state).changes),
   } as unknown as CommitQueue;
-  const observations = new Observations(queue, clock, silentLog);
+  const observations = new ReportBatcher(queue, clock, silentLog);
   const {
     id: _id,
     lostAtMs: _lost,
@@ -40,17 +40,17 @@ test("an engine outage emits one event when it begins and one when it ends, and 
   const id = world.node("n1");
   const clock = new FakeClock();
   const events: string[] = [];
-  const commit = async (build: (state: State) => Draft): Promise<void> => {
+  const commit = async (build: (state: State) => CommitRequest): Promise<void> => {
     const draft = build(world.state);
     applyChanges(world.state, draft.changes);
     events.push(...(draft.events ?? []).map(({ type }) => type));
   };
-  const observations = new Observations({ commit } as unknown as CommitQueue, clock, silentLog);
+  const observations = new ReportBatcher({ commit } as unknown as CommitQueue, clock, silentLog);
   const { id: _id, lostAtMs: _lost, ...known } = world.state.nodeStatus.get(id) ?? expect.fail("it has a status");
   const facts = { ...known, engineLabels: { disk: "ssd" } };
   const conditions = { engine: { reason: "Docker does not answer" } };
   const restarted = { ...facts, engineVersion: "", engineLabels: {} };
-  const report = async (told: Parameters<Observations["facts"]>[1]): Promise<unknown> => {
+  const report = async (told: Parameters<ReportBatcher["facts"]>[1]): Promise<unknown> => {
     observations.facts(id, told);
     await clock.advance(200);
     return world.state.nodeStatus.get(id);

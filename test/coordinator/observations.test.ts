@@ -2,20 +2,20 @@
 
 import { expect, test } from "vitest";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
-import { BATCH_MS, Observations } from "../../src/coordinator/nodes/observations.ts";
+import { BATCH_MS, ReportBatcher } from "../../src/coordinator/nodes/observations.ts";
 import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
 import type { EventDraft, TaskStatus } from "../../src/core/model/records.ts";
 import { emptyState, type MutableState, versionKey } from "../../src/core/model/world.ts";
-import type { Commit, Committed, Store } from "../../src/ports/store.ts";
+import type { Commit, CommitResult, Store } from "../../src/ports/store.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, with: () => SILENT };
 
 /** Creates Observations on this state and collects the committed events. */
-function observing(state: MutableState, refusalOf: () => DavitError | undefined = () => undefined) {
+function createObservations(state: MutableState, refusalOf: () => DavitError | undefined = () => undefined) {
   const events: EventDraft[] = [];
-  const commit = async (committed: Commit): Promise<Committed> => {
+  const commit = async (committed: Commit): Promise<CommitResult> => {
     const refusal = refusalOf();
     if (refusal !== undefined) throw refusal;
     events.push(...committed.events);
@@ -24,7 +24,7 @@ function observing(state: MutableState, refusalOf: () => DavitError | undefined 
   const clock = new FakeClock();
   const store = { commit } as unknown as Store;
   const queue = new CommitQueue({ store, clock, epoch: 1, state, revision: 0, fatal: () => {} });
-  return { observations: new Observations(queue, clock, SILENT), clock, queue, events };
+  return { observations: new ReportBatcher(queue, clock, SILENT), clock, queue, events };
 }
 
 function status(id: TaskId, attempt: number): TaskStatus {
@@ -43,7 +43,7 @@ test.each([
     for (const id of [task, other])
       state.task.set(id, { id, nodeId: node, serviceId: asId<"service">("s1"), slot: 1 } as never);
     let refusals = 1;
-    const { observations, clock, queue } = observing(state, () => (refusals-- > 0 ? refusal : undefined));
+    const { observations, clock, queue } = createObservations(state, () => (refusals-- > 0 ? refusal : undefined));
     observations.tasks(node, [status(task, 1), status(other, 1)], []);
     await clock.advance(BATCH_MS);
     await settle();
@@ -61,7 +61,7 @@ test("an event about a task whose service was removed names the service and the 
   state.task.set(id, { id, nodeId, serviceId, specVersion: 2, slot: 3, desired: "shutdown" } as never);
   state.node.set(nodeId, { id: nodeId, name: "n1" } as never);
   state.serviceVersion.set(versionKey(serviceId, 2), { serviceId, version: 2, spec: { name: "shop_web" } } as never);
-  const { observations, clock, events } = observing(state);
+  const { observations, clock, events } = createObservations(state);
   observations.tasks(nodeId, [{ ...status(id, 1), state: "shutdown" }], []);
   await clock.advance(BATCH_MS);
   await settle();

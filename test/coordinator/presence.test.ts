@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { DiskFullError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { CommitQueue } from "../../src/coordinator/commit-queue.ts";
-import { PresenceLoop } from "../../src/coordinator/nodes/presence.ts";
+import { PresenceController } from "../../src/coordinator/nodes/presence.ts";
 import type { Commit, Store } from "../../src/ports/store.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -31,7 +31,7 @@ describe("node presence", () => {
     let changes = 0;
     const onChange = (): void => void changes++;
     const context = { ...controllerContext(clock), queue };
-    const loop = new PresenceLoop(context, {
+    const loop = new PresenceController(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange,
@@ -77,7 +77,7 @@ describe("node presence", () => {
     const fatal = (error: Error): void => expect.fail(error.message);
     const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
     const context = { ...controllerContext(clock), queue };
-    const loop = new PresenceLoop(context, {
+    const loop = new PresenceController(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => {},
@@ -108,7 +108,7 @@ describe("node presence", () => {
     const fatal = (error: Error): void => expect.fail(error.message);
     const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
     const context = { ...controllerContext(clock), queue };
-    const loop = new PresenceLoop(context, {
+    const loop = new PresenceController(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => {},
@@ -119,12 +119,12 @@ describe("node presence", () => {
       for (const other of others) loop.heartbeat(other);
       await clock.advance(250);
     }
-    loop.catchUp();
+    loop.refreshIfStale();
     expect(loop.silentMs(id)).toBeGreaterThan(5_000);
     // Simulates a suspended process, in which no timer fires.
     loop.stop();
     await clock.advance(5_000);
-    loop.catchUp();
+    loop.refreshIfStale();
     expect(loop.presence.get(id)).toBe("silent");
     expect(loop.silentMs(id)).toBe(0);
   });
@@ -137,7 +137,7 @@ describe("node presence", () => {
     const fatal = (error: Error): void => expect.fail(error.message);
     const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
     const context = { ...controllerContext(clock), queue };
-    const loop = new PresenceLoop(context, {
+    const loop = new PresenceController(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => {},
@@ -148,7 +148,7 @@ describe("node presence", () => {
     loop.stop();
     await clock.advance(1_500);
     expect(loop.failoverSuspended).toBe(false);
-    loop.catchUp();
+    loop.refreshIfStale();
     expect(loop.failoverSuspended).toBe(true);
   });
 
@@ -172,7 +172,7 @@ describe("node presence", () => {
       fatal: (error) => expect.fail(error.message),
     });
     const context = { ...controllerContext(clock), queue };
-    const loop = new PresenceLoop(context, {
+    const loop = new PresenceController(context, {
       probeThrough: async () => false,
       isLeaving: () => false,
       onChange: () => undefined,

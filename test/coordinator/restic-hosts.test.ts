@@ -4,12 +4,12 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, test } from "vitest";
-import { type BackupPlace, createResticHosts } from "../../src/coordinator/nodes/restic-hosts.ts";
+import { type BackupTarget, createResticClient } from "../../src/coordinator/nodes/restic-hosts.ts";
 import { localHosts, LocalNode, VOLUME } from "./local-hosts.ts";
 
 const host = new LocalNode("n1");
-const restic = createResticHosts(localHosts(host));
-const place: BackupPlace = {
+const restic = createResticClient(localHosts(host));
+const place: BackupTarget = {
   node: host.node,
   volume: VOLUME,
   repository: { kind: "directory", path: "/mnt" },

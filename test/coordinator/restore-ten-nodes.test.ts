@@ -7,16 +7,16 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { seal, unseal } from "../../src/auth/seal.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
-import { assembleCoordinator, beginState } from "../../src/coordinator/assemble.ts";
+import { assembleCoordinator, initializeState } from "../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
 import { ControllerRunner } from "../../src/coordinator/controllers/runner.ts";
-import { issuerSigners } from "../../src/coordinator/keys/begin.ts";
+import { signerFactory } from "../../src/coordinator/keys/begin.ts";
 import { createRestorer } from "../../src/coordinator/restore/restorer.ts";
 import { deployStack } from "../../src/core/commands/deploy-stack.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { Change, Node } from "../../src/core/model/records.ts";
 import type { AgentDialer } from "../../src/ports/node-session.ts";
-import type { DatabaseCopy } from "../../src/store/messages.ts";
+import type { DatabaseSnapshot } from "../../src/store/messages.ts";
 import { openStore, replaceStoreData } from "../../src/store/open.ts";
 import { packBackup } from "../../src/store/pack-backup.ts";
 import { unpackBackup } from "../../src/cli/system/backup-file.ts";
@@ -68,11 +68,11 @@ class Cluster {
   };
 
   /** Returns the IDs of the running containers and the number of containers ever created. */
-  containers(): { readonly running: readonly string[]; readonly made: number } {
+  containers(): { readonly running: readonly string[]; readonly createCalls: number } {
     const worlds = [...this.#worlds.values()];
     return {
       running: worlds.flatMap(({ engine, nodeId }) => engine.running.map(({ id }) => `${nodeId} ${id}`)),
-      made: worlds.reduce((sum, { made }) => sum + made, 0),
+      createCalls: worlds.reduce((sum, { createCalls }) => sum + createCalls, 0),
     };
   }
 
@@ -88,9 +88,9 @@ class Cluster {
   }
 }
 
-type Running = {
+type RunningCoordinator = {
   readonly queue: CommitQueue;
-  readonly copy: () => Promise<DatabaseCopy>;
+  readonly copy: () => Promise<DatabaseSnapshot>;
   readonly isReady: () => boolean;
   readonly stop: () => Promise<void>;
 };
@@ -99,32 +99,32 @@ async function startCoordinator(
   dataDir: string,
   { clock, dialer }: Cluster,
   first: readonly Change[] = [],
-): Promise<Running> {
-  const { store, copy } = await openStore({ dataDir, clock });
+): Promise<RunningCoordinator> {
+  const { store, snapshot } = await openStore({ dataDir, clock });
   const loaded = await store.load();
   const fatal = (error: Error): never => {
     throw error;
   };
-  const ports = { clock, random: createSystemRandom(), hasher: createHasher(), nextTick: createCalendar(), fatal };
-  const begun = await beginState({ ...ports, store, loaded, founding: async () => first });
+  const ports = { clock, random: createSystemRandom(), hasher: createHasher(), nextRunTime: createCalendar(), fatal };
+  const begun = await initializeState({ ...ports, store, loaded, initialRecords: async () => first });
   const opened = (sealed: string): string => unseal(SECRET, sealed);
   const { coordinator, controllers } = assembleCoordinator({
     ...ports,
     ...begun,
     log: silentLog,
     dialer,
-    signerOf: issuerSigners(opened),
+    signerOf: signerFactory(opened),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: () => Promise.reject(new Error("no new key is due")),
     unseal: opened,
-    forget: () => undefined,
+    onNodeRemoved: () => undefined,
   });
   const runner = new ControllerRunner(controllers, silentLog);
   runner.start();
   const { queue } = begun;
   return {
     queue,
-    copy,
+    copy: snapshot,
     isReady: () => [...queue.state.node.keys()].every((id) => coordinator.isReady(asId(id))),
     stop: async () => {
       runner.stop("it is stopped");
@@ -134,7 +134,7 @@ async function startCoordinator(
   };
 }
 
-async function scale({ queue }: Running, { clock }: Cluster, replicas: number): Promise<void> {
+async function scale({ queue }: RunningCoordinator, { clock }: Cluster, replicas: number): Promise<void> {
   const stack = stackOf("shop", [serviceOf("shop", "web", { image: IMAGE, replicas })]);
   await queue.commit((state) => deployStack(stack)(state, commandContext(clock.nowMs())));
 }
@@ -186,7 +186,7 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
     files: { open: (path) => openStore({ dataDir: path, clock: cluster.clock }), replace: replaceStoreData },
     dial: () => ({
       dialer: cluster.dialer,
-      readOld: () => Promise.reject(new Error("every agent is new")),
+      readLegacyAgent: () => Promise.reject(new Error("every agent is new")),
       close: () => undefined,
     }),
   });
@@ -206,7 +206,7 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
   await cluster.until("all are ready", restored.isReady);
   const after = cluster.containers();
   expect(before.running.filter((id) => !after.running.includes(id))).toEqual([]);
-  expect(after.made - before.made).toBe(1);
+  expect(after.createCalls - before.createCalls).toBe(1);
   await restored.stop();
 });
 

@@ -16,7 +16,7 @@ import { openStore, replaceStoreData } from "../../src/store/open.ts";
 import { packBackup } from "../../src/store/pack-backup.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
-import { CLUSTER_ID, NODE_ID, sectionsOf, workOf, NODE } from "../agent/agent-world.ts";
+import { CLUSTER_ID, NODE_ID, sectionsOf, taskAssignmentOf, NODE } from "../agent/agent-world.ts";
 import type { AgentWorld } from "../agent/agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "../agent/coordinator-side.ts";
 import { createLink } from "../agent/link.ts";
@@ -68,8 +68,8 @@ async function writeData(dataDir: string, chain: EpochChain): Promise<void> {
 async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
   const dataDir = folder();
   await writeData(dataDir, chain);
-  const { store, copy } = await openStore({ dataDir, clock: CLOCK });
-  const { bytes, revision } = await copy();
+  const { store, snapshot } = await openStore({ dataDir, clock: CLOCK });
+  const { bytes, revision } = await snapshot();
   await store.close();
   const about = { davitVersion: "1", createdAt: "2026-01-31T00:00:00Z", clusterId: CLUSTER_ID, epoch: 1, revision };
   return await unpackBackup((await packBackup(about, { "davit.db": bytes, "secret.key": SECRET })).bytes);
@@ -79,10 +79,10 @@ async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
 async function nodeAfter(chain: EpochChain): Promise<AgentWorld> {
   const world = await agentWith(keys).start();
   const side = new CoordinatorSide(keys, chain, world.clock);
-  side.sections = sectionsOf([NODE, workOf(1)]);
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
   const { opening } = side.connect(world);
   const session = await opening;
-  session.sendWork();
+  session.sendAssignments();
   await world.clock.advance(3_000);
   session.close("the machine is gone");
   await world.clock.advance(7_000);
@@ -98,7 +98,7 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
     files: { open: (dataDir) => openStore({ dataDir, clock: CLOCK }), replace: replaceStoreData },
     dial: () => ({
       close: () => undefined,
-      readOld: () => Promise.reject(new Error("no way in")),
+      readLegacyAgent: () => Promise.reject(new Error("no way in")),
       dialer: {
         control: async () => {
           if (world === undefined) throw new Error("no answer");
@@ -133,7 +133,7 @@ describe("davit restore", () => {
     expect(readdirSync(dataDir).toSorted()).toEqual(["davit.db", "lock", "secret.key"]);
     await startWith(dataDir, world);
     expect(world.engine.running).toHaveLength(1);
-    expect(world.made).toBe(1);
+    expect(world.createCalls).toBe(1);
   });
 
   test("a restore without a backup makes nodes accept data from a disk snapshot, even after several coordinator starts from it", async () => {
@@ -234,7 +234,7 @@ test("an agent refuses to send its stored documents to a client with a token fro
   const side = new CoordinatorSide(stranger, chainTo(1), world.clock);
   const link = createLink();
   world.core.accept(link.agent);
-  const token = await side.trust.heldToken(side.node, "nonce", undefined);
+  const token = await side.trust.storedStateToken(side.node, "nonce", undefined);
   link.coordinator.send({ type: "askHeld", token, offset: 0 });
   await new Promise<void>((resolve) => link.coordinator.onClose(() => resolve()));
   expect(link.agent.sent.map(({ type }) => type)).toEqual(["challenge", "refuse"]);

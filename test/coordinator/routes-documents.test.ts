@@ -6,7 +6,7 @@ import type { Change } from "../../src/core/model/records.ts";
 import { applyChanges, copyState } from "../../src/core/model/world.ts";
 import { RoutesDocuments } from "../../src/coordinator/documents/routes-documents.ts";
 import { createHasher } from "../../src/system/hasher.ts";
-import { difference } from "../fakes/difference.ts";
+import { diffStates } from "../fakes/difference.ts";
 import { networkOf } from "../fakes/stacks.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
@@ -18,7 +18,7 @@ describe("incremental updates of the routes", () => {
     const documents = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
     let before = copyState(world.state);
     const check = (): void => {
-      documents.follow(difference(before, world.state), world.state);
+      documents.trackChanges(diffStates(before, world.state), world.state);
       before = copyState(world.state);
       const fresh = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
       expect(documents.sections(world.state).sections).toEqual(fresh.sections(world.state).sections);
@@ -33,7 +33,7 @@ describe("incremental updates of the routes", () => {
     world.run(5_000, check);
     world.lose(nodes[0] ?? asId(""));
     world.run(3_000, check);
-    world.comeBack(nodes[0] ?? asId(""));
+    world.reconnect(nodes[0] ?? asId(""));
     world.run(3_000, check);
     world.state.network.delete("a");
     world.state.service.delete("api");
@@ -57,7 +57,7 @@ describe("incremental updates of the routes", () => {
     const tell = (changes: Partial<typeof known>): void => {
       const change: Change = { op: "put", kind: "taskStatus", record: { ...known, ...changes } };
       applyChanges(world.state, [change]);
-      documents.follow([change], world.state);
+      documents.trackChanges([change], world.state);
     };
     tell({ reason: "something that routes do not tell" });
     expect(documents.sections(world.state).version).toBe(first.version);

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { Routes } from "../../src/core/model/routes.ts";
-import { RoutesChanges, RoutesSender } from "../../src/coordinator/documents/routes-sender.ts";
+import { RoutesUpdateCache, RoutesSender } from "../../src/coordinator/documents/routes-sender.ts";
 import type { RoutesFrame } from "../../src/core/protocol/frames.ts";
 
 function network(name: string): Routes["sections"] {
@@ -15,22 +15,22 @@ test("an agent that reports newer routes from an earlier connection is sent the 
   const sender = new RoutesSender(
     {
       epoch: 1,
-      now: () => now,
-      changes: new RoutesChanges(),
-      isFree: () => sender.look(),
+      snapshot: () => now,
+      updateCache: new RoutesUpdateCache(),
+      onReady: () => sender.sendChanges(),
       bootMs: () => 0,
       send: (frame) => sent.push(frame),
-      applied: () => undefined,
+      onApplied: () => undefined,
     },
     undefined,
   );
-  sender.look();
+  sender.sendChanges();
   expect(sent.map(({ delta }) => delta.generation)).toEqual([5]);
   Object.assign(now, { revision: 8, version: 2, sections: network("new") });
   const other = { epoch: 1, generation: 6 };
-  sender.progress({ received: other, applied: other });
+  sender.recordProgress({ received: other, applied: other });
   expect(sent[1]?.delta).toEqual({ epoch: 1, generation: 8, put: network("new"), drop: [] });
   const all = { epoch: 1, generation: 8 };
-  sender.progress({ received: all, applied: all });
+  sender.recordProgress({ received: all, applied: all });
   expect(sent).toHaveLength(2);
 });

@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { checkDataDir, keepSecretKey, loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
+import { checkDataDir, finalizeSecretKey, loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
 
 /** Returns a fake random source that produces a different key on each call. */
 function randomOf(): Parameters<typeof loadSecretKey>[1] {
@@ -25,7 +25,7 @@ test("a coordinator's first start creates a key with mode 0600, and names it sec
   checkDataDir(folder);
   const key = loadSecretKey(folder, randomOf(), false);
   expect(existsSync(join(folder, "secret.key"))).toBe(false);
-  keepSecretKey(folder);
+  finalizeSecretKey(folder);
   expect(new Uint8Array(readFileSync(join(folder, "secret.key")))).toEqual(key);
   expect(statSync(join(folder, "secret.key")).mode & 0o777).toBe(0o600);
   expect(loadSecretKey(folder, randomOf(), true)).toEqual(key);
@@ -44,7 +44,7 @@ test("a coordinator's first start that was interrupted after the cluster was sto
   const random = randomOf();
   const key = loadSecretKey(folder, random, false);
   expect(loadSecretKey(folder, random, true)).toEqual(key);
-  keepSecretKey(folder);
+  finalizeSecretKey(folder);
   expect(loadSecretKey(folder, random, true)).toEqual(key);
 });
 

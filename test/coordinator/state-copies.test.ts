@@ -1,17 +1,17 @@
 // Tests when state backups are sent to nodes: soon after a change, at a limited rate, and a last time at shutdown.
 
 import { describe, expect, test } from "vitest";
-import { COPY_EVERY_MS, StateCopies } from "../../src/coordinator/state-copies.ts";
+import { MIN_BACKUP_INTERVAL_MS, StateBackupController } from "../../src/coordinator/state-copies.ts";
 import type { PackedBackup } from "../../src/core/model/backup.ts";
 import type { Change, Node } from "../../src/core/model/records.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
-const SERVICE = { op: "delete", kind: "service", id: "s" } as const satisfies Change;
-const SEEN = { op: "delete", kind: "taskStatus", id: "t" } as const satisfies Change;
+const SERVICE_CHANGE = { op: "delete", kind: "service", id: "s" } as const satisfies Change;
+const STATUS_CHANGE = { op: "delete", kind: "taskStatus", id: "t" } as const satisfies Change;
 
-class Sending {
+class BackupFixture {
   readonly clock = new FakeClock();
   readonly world = new WorldModel();
   readonly sent: string[] = [];
@@ -19,7 +19,7 @@ class Sending {
   connected: readonly Node[];
   revision = 1;
   #listener: (changes: readonly Change[], revision: number) => void = () => undefined;
-  readonly copies: StateCopies;
+  readonly copies: StateBackupController;
 
   constructor() {
     this.world.node("n1");
@@ -31,7 +31,7 @@ class Sending {
       return () => undefined;
     };
     const observed = { ...context, queue: { ...context.queue, onCommit } };
-    this.copies = new StateCopies(observed, {
+    this.copies = new StateBackupController(observed, {
       backup: async () => this.#backup(),
       seal: (_, bytes) => bytes,
       nodes: () => this.connected,
@@ -53,61 +53,61 @@ class Sending {
   }
 
   /** Returns the backups that were sent since the last call. */
-  take(): readonly string[] {
+  takeSent(): readonly string[] {
     return this.sent.splice(0);
   }
 }
 
 describe("state backups", () => {
   test("state backups are sent to every node at startup, then only after changes and at most every two minutes", async () => {
-    const sending = new Sending();
+    const sending = new BackupFixture();
     await sending.clock.advance(20_000);
-    expect(sending.take()).toEqual(["n1 1", "n2 1"]);
-    await sending.clock.advance(10 * COPY_EVERY_MS);
-    expect(sending.take()).toEqual([]);
-    sending.commit(SERVICE);
+    expect(sending.takeSent()).toEqual(["n1 1", "n2 1"]);
+    await sending.clock.advance(10 * MIN_BACKUP_INTERVAL_MS);
+    expect(sending.takeSent()).toEqual([]);
+    sending.commit(SERVICE_CHANGE);
     await sending.clock.advance(20_000);
-    expect(sending.take()).toEqual(["n1 2", "n2 2"]);
+    expect(sending.takeSent()).toEqual(["n1 2", "n2 2"]);
     for (let second = 0; second < 300; second++) {
-      sending.commit(SERVICE);
+      sending.commit(SERVICE_CHANGE);
       await sending.clock.advance(1_000);
     }
-    expect(sending.take()).toHaveLength(4);
+    expect(sending.takeSent()).toHaveLength(4);
   });
 
   test("status reports from nodes do not trigger a state backup", async () => {
-    const sending = new Sending();
+    const sending = new BackupFixture();
     await sending.clock.advance(20_000);
-    sending.take();
-    sending.commit(SEEN);
-    await sending.clock.advance(COPY_EVERY_MS * 2);
-    expect(sending.take()).toEqual([]);
+    sending.takeSent();
+    sending.commit(STATUS_CHANGE);
+    await sending.clock.advance(MIN_BACKUP_INTERVAL_MS * 2);
+    expect(sending.takeSent()).toEqual([]);
   });
 
   test("a state backup reaches a node that connects later, and a node's full disk is reported and retried", async () => {
-    const sending = new Sending();
+    const sending = new BackupFixture();
     const all = sending.connected;
     sending.connected = all.slice(0, 1);
     sending.full.add("n1");
     await sending.clock.advance(20_000);
-    expect(sending.take()).toEqual([]);
+    expect(sending.takeSent()).toEqual([]);
     expect(sending.copies.list()).toEqual([{ node: "n1", problem: "its disk is almost full" }, { node: "n2" }]);
     sending.full.clear();
     sending.connected = all;
     await sending.clock.advance(20_000);
-    expect(sending.take()).toEqual(["n1 1", "n2 1"]);
+    expect(sending.takeSent()).toEqual(["n1 1", "n2 1"]);
     expect(sending.copies.list()[0]).toEqual({ node: "n1", at: "2026-01-31T00:00:00Z", sizeBytes: 10 });
   });
 
   test("a coordinator that stops sends a final state backup with the latest changes", async () => {
-    const sending = new Sending();
+    const sending = new BackupFixture();
     await sending.clock.advance(20_000);
-    sending.take();
-    sending.commit(SERVICE);
+    sending.takeSent();
+    sending.commit(SERVICE_CHANGE);
     await sending.copies.flush();
-    expect(sending.take()).toEqual(["n1 2", "n2 2"]);
-    await sending.clock.advance(COPY_EVERY_MS * 2);
+    expect(sending.takeSent()).toEqual(["n1 2", "n2 2"]);
+    await sending.clock.advance(MIN_BACKUP_INTERVAL_MS * 2);
     await settle();
-    expect(sending.take()).toEqual([]);
+    expect(sending.takeSent()).toEqual([]);
   });
 });

@@ -5,16 +5,16 @@ import { describe, expect, test } from "vitest";
 import { UpToDateServices } from "../../src/coordinator/loops/up-to-date-services.ts";
 import { asId, idSourceFrom, type NodeId } from "../../src/core/model/ids.ts";
 import { copyState, type World } from "../../src/core/model/world.ts";
-import { plan, type Settled } from "../../src/core/plan/plan.ts";
+import { plan, type UpToDateService } from "../../src/core/plan/plan.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
-import { anyEvent, Story } from "../core/plan/story.ts";
-import { difference } from "../fakes/difference.ts";
+import { anyEvent, RandomScenario } from "../core/plan/story.ts";
+import { diffStates } from "../fakes/difference.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
-const nextTick = createCalendar();
+const nextRunTime = createCalendar();
 
 /** Plans a model's world both fully and incrementally, and expects the same result. */
-class Twice {
+class PlanComparison {
   readonly #model: WorldModel;
   readonly #upToDate: UpToDateServices;
   #before: ReturnType<typeof copyState>;
@@ -27,21 +27,21 @@ class Twice {
   }
 
   /** Compares the two plans and returns the number of services that the incremental one skipped. */
-  look(): number {
+  compare(): number {
     const { state, nowMs } = this.#model;
-    this.#upToDate.follow(difference(this.#before, state));
+    this.#upToDate.trackChanges(diffStates(this.#before, state));
     this.#before = copyState(state);
     const progress = JSON.stringify([...this.#model.progress]);
     if (progress !== this.#progress) this.#upToDate.recheckClusterWide();
     this.#progress = progress;
     // A change of presence is detected by the identity of the map.
     const world: World = { ...this.#model.world(), presence: new Map(this.#model.presence) };
-    const isSettled = this.#upToDate.of(world, nowMs);
+    const isSettled = this.#upToDate.skipPredicate(world, nowMs);
     const skipped = [...state.service.keys()].filter(isSettled).length;
-    const all = plan(world, nowMs, idSourceFrom("new"), nextTick);
-    const some = plan(world, nowMs, idSourceFrom("new"), nextTick, { isSettled });
+    const all = plan(world, nowMs, idSourceFrom("new"), nextRunTime);
+    const some = plan(world, nowMs, idSourceFrom("new"), nextRunTime, { isUpToDate: isSettled });
     expect(some.steps).toEqual(all.steps);
-    this.#upToDate.add(some.settled, nowMs);
+    this.#upToDate.add(some.upToDate, nowMs);
     const wakesMs = [some.wakeAtMs, this.#upToDate.nextMs].filter((wakeAtMs) => wakeAtMs !== undefined);
     if (all.steps.length === 0) expect(Math.min(...wakesMs)).toBe(all.wakeAtMs ?? Number.POSITIVE_INFINITY);
     return skipped;
@@ -53,11 +53,11 @@ describe("incremental planning", () => {
     let skipped = 0;
     fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 30, size: "max" }), (events) => {
-        const story = new Story();
-        const twice = new Twice(story.model);
+        const story = new RandomScenario();
+        const twice = new PlanComparison(story.model);
         for (const one of events) {
-          story.tell(one);
-          skipped += twice.look();
+          story.apply(one);
+          skipped += twice.compare();
         }
       }),
       { numRuns: 100 },
@@ -71,48 +71,52 @@ describe("incremental planning", () => {
     model.deploy("web", { kind: "replicated", replicas: 2 }, template());
     model.deploy("api", { kind: "global" }, template());
     model.run(60_000);
-    const twice = new Twice(model);
-    expect(twice.look()).toBe(0);
-    expect(twice.look()).toBe(2);
+    const twice = new PlanComparison(model);
+    expect(twice.compare()).toBe(0);
+    expect(twice.compare()).toBe(2);
     model.scale("web", 3);
-    expect(twice.look()).toBe(1);
+    expect(twice.compare()).toBe(1);
     if (one === undefined) expect.fail();
-    model.rest();
+    model.planUntilIdle();
     model.run(60_000);
-    twice.look();
-    expect(twice.look()).toBe(2);
+    twice.compare();
+    expect(twice.compare()).toBe(2);
     model.presence.set(one, "silent");
-    expect(twice.look()).toBe(0);
+    expect(twice.compare()).toBe(0);
   });
 
   test("services skipped for 30 seconds are rechecked in batches, oldest first, and those expected to need no steps are returned", () => {
     const settled = new UpToDateServices(new WorldModel().state);
     const rest = { wakeAtMs: undefined, nodes: new Set<NodeId>() };
-    const one = (name: string, isByItself = true): Settled => ({ ...rest, id: asId(name), isByItself });
+    const one = (name: string, isByItself = true): UpToDateService => ({
+      ...rest,
+      id: asId(name),
+      dependsOnlyOnItself: isByItself,
+    });
     settled.add([one("a"), one("b", false)], 0);
     settled.add(
       Array.from({ length: 25 }, (_, at) => one(`c${at}`)),
       1_000,
     );
     settled.add([one("a"), { ...one("due"), wakeAtMs: 0 }], 2_000);
-    expect(settled.hasOldOnes(29_999)).toBe(false);
+    expect(settled.hasOverdueServices(29_999)).toBe(false);
     expect(settled.recheckOldest(0, 29_999)).toEqual([]);
     // A service that depends on others may need steps, so it is not returned.
-    expect(settled.hasOldOnes(30_000)).toBe(true);
+    expect(settled.hasOverdueServices(30_000)).toBe(true);
     expect(settled.recheckOldest(0, 30_000)).toEqual([]);
     const rechecked = settled.recheckOldest(0, 31_000);
     expect(rechecked).toEqual(Array.from({ length: 20 }, (_, at) => `c${at}`));
-    const isSettled = settled.of(new WorldModel().world(), 0);
+    const isSettled = settled.skipPredicate(new WorldModel().world(), 0);
     expect(["a", "b", "c0", "c24"].map(isSettled)).toEqual([true, false, false, true]);
     expect(settled.recheckOldest(0, 31_000)).toHaveLength(5);
-    expect(settled.hasOldOnes(31_000)).toBe(false);
+    expect(settled.hasOverdueServices(31_000)).toBe(false);
     // A service whose wake-up time has passed needs steps, so it is not returned.
     expect(settled.recheckOldest(0, 32_000)).toEqual(["a"]);
   });
 
   test("incremental planning rechecks all services after a status update for an unknown task", () => {
     const settled = new UpToDateServices(new WorldModel().state);
-    settled.add([{ wakeAtMs: undefined, nodes: new Set(), id: asId("a"), isByItself: true }], 0);
+    settled.add([{ wakeAtMs: undefined, nodes: new Set(), id: asId("a"), dependsOnlyOnItself: true }], 0);
     const status = {
       id: asId<"task">("t1"),
       attempt: 1,
@@ -121,8 +125,8 @@ describe("incremental planning", () => {
       reason: "",
       exhausted: false,
     } as const;
-    settled.follow([{ op: "put", kind: "taskStatus", record: status }]);
-    expect(settled.of(new WorldModel().world(), 0)("a")).toBe(false);
+    settled.trackChanges([{ op: "put", kind: "taskStatus", record: status }]);
+    expect(settled.skipPredicate(new WorldModel().world(), 0)("a")).toBe(false);
   });
 
   test("incremental planning still handles the tasks of a removed service", () => {
@@ -131,7 +135,7 @@ describe("incremental planning", () => {
     model.deploy("web", { kind: "replicated", replicas: 1 }, template());
     model.run(60_000);
     model.state.service.delete("web");
-    const { steps } = plan(model.world(), model.nowMs, idSourceFrom("new"), nextTick, { isSettled: () => true });
+    const { steps } = plan(model.world(), model.nowMs, idSourceFrom("new"), nextRunTime, { isUpToDate: () => true });
     expect(steps.map(({ kind }) => kind)).toEqual(["withdraw"]);
   });
 });

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import type { UsageView } from "../../src/contract/usage.ts";
-import { type HistoryFile, historyFileIn } from "../../src/coordinator/usage/history-file.ts";
-import { UsageMeter } from "../../src/coordinator/usage/usage-meter.ts";
+import { type HistoryFile, createHistoryFile } from "../../src/coordinator/usage/history-file.ts";
+import { UsageController } from "../../src/coordinator/usage/usage-meter.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { TaskCounters, UsageReading } from "../../src/core/model/usage-counters.ts";
@@ -19,7 +19,7 @@ import { silentLog } from "../fakes/silent-log.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
 /** A cluster of two nodes, each with one task of "web". */
-class Measured {
+class MeteredCluster {
   readonly model = new WorldModel();
   readonly clock = new FakeClock();
   readonly warnings: string[] = [];
@@ -33,13 +33,13 @@ class Measured {
     this.model.run(5_000);
   }
 
-  async start(file: HistoryFile = historyInMemory()): Promise<UsageMeter> {
+  async start(file: HistoryFile = historyInMemory()): Promise<UsageController> {
     const { model, clock } = this;
     const log = { ...silentLog, warn: (message: string) => void this.warnings.push(message), with: () => log };
     const context = { ...controllerContext(clock, model), log };
-    const meter = new UsageMeter(context, {
+    const meter = new UsageController(context, {
       file,
-      ask: async (node) => {
+      fetchCounters: async (node) => {
         const reading = steadyReading(model.state, node, clock.bootMs());
         if (node.name === "n1") this.asked += 1;
         return node.name === "n2" ? await this.answer(reading) : reading;
@@ -51,7 +51,7 @@ class Measured {
     return meter;
   }
 
-  async present(meter: UsageMeter): Promise<UsageView> {
+  async present(meter: UsageController): Promise<UsageView> {
     const usage = meter.present();
     await this.clock.advance(5_000);
     return await usage;
@@ -70,7 +70,7 @@ function dataDir(): string {
 }
 
 test("a node's usage is polled once a minute when there are no clients, and concurrent callers share one measurement", async () => {
-  const cluster = new Measured();
+  const cluster = new MeteredCluster();
   const meter = await cluster.start();
   await cluster.clock.advance(605_000);
   expect(cluster.asked).toBe(11);
@@ -89,7 +89,7 @@ test.each([
 ])(
   "a node whose agent %s is reported as missing, and the other nodes are still measured",
   async (_, answer, reason) => {
-    const cluster = new Measured();
+    const cluster = new MeteredCluster();
     cluster.answer = answer;
     const usage = await cluster.present(await cluster.start());
     expect(usage.missing).toEqual([{ node: "n2", reason: expect.stringContaining(reason) }]);
@@ -98,7 +98,7 @@ test.each([
 );
 
 test("a new container's usage counts from zero, a decreased counter gives no rate, and a rebooted host is measured again", async () => {
-  const cluster = new Measured();
+  const cluster = new MeteredCluster();
   const meter = await cluster.start();
   await cluster.present(meter);
   cluster.answer = (reading) => withTasks(reading, { containerId: "new", ageMs: 3_000, cpuSeconds: 2 });
@@ -110,7 +110,7 @@ test("a new container's usage counts from zero, a decreased counter gives no rat
 });
 
 test("malformed counters from a node never produce non-numeric usage or affect the tasks of other nodes", async () => {
-  const cluster = new Measured();
+  const cluster = new MeteredCluster();
   const meter = await cluster.start();
   await fc.assert(
     fc.asyncProperty(fc.jsonValue({ maxDepth: 1 }), async (value) => {
@@ -124,7 +124,7 @@ test("malformed counters from a node never produce non-numeric usage or affect t
 });
 
 test("silent nodes leave a gap in the usage history, and a service without tasks records zeros", async () => {
-  const cluster = new Measured();
+  const cluster = new MeteredCluster();
   cluster.model.deploy("off", { kind: "replicated", replicas: 0 }, template());
   const meter = await cluster.start();
   for (const presence of ["ready", "silent", "ready"] as const) {
@@ -137,7 +137,7 @@ test("silent nodes leave a gap in the usage history, and a service without tasks
 });
 
 test("a coordinator crash loses less than five minutes of the usage history", async () => {
-  const [cluster, file] = [new Measured(), historyInMemory()];
+  const [cluster, file] = [new MeteredCluster(), historyInMemory()];
   await cluster.start(file);
   await cluster.clock.advance(605_000);
   const { cpuCores } = await (await cluster.start(file)).history("web", 360);
@@ -145,13 +145,13 @@ test("a coordinator crash loses less than five minutes of the usage history", as
 });
 
 test("the usage history is loaded after a restart, and starts empty with a warning if its file is damaged", async () => {
-  const [cluster, folder] = [new Measured(), dataDir()];
-  const first = await cluster.start(historyFileIn(folder));
+  const [cluster, folder] = [new MeteredCluster(), dataDir()];
+  const first = await cluster.start(createHistoryFile(folder));
   await cluster.clock.advance(62_000);
   await first.flush();
   first.stop();
   await cluster.clock.advance(60_000);
-  const afterStart = async () => (await (await cluster.start(historyFileIn(folder))).history("web", 120)).cpuCores;
+  const afterStart = async () => (await (await cluster.start(createHistoryFile(folder))).history("web", 120)).cpuCores;
   expect([await afterStart(), readdirSync(folder), cluster.warnings]).toEqual([[0.1, null], ["usage.gz"], []]);
   const whole = readFileSync(join(folder, "usage.gz"));
   for (const bytes of [whole.subarray(0, 0), whole.subarray(0, -9), Buffer.from(whole).fill(7, 60, 64)]) {
@@ -162,8 +162,8 @@ test("the usage history is loaded after a restart, and starts empty with a warni
 });
 
 test("a usage history that cannot be saved stays in memory, and a warning is logged", async () => {
-  const cluster = new Measured();
-  const meter = await cluster.start(historyFileIn(join(dataDir(), "gone")));
+  const cluster = new MeteredCluster();
+  const meter = await cluster.start(createHistoryFile(join(dataDir(), "gone")));
   await cluster.clock.advance(62_000);
   await meter.flush();
   meter.stop();

@@ -3,10 +3,10 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { secretSealer } from "../../src/auth/secret-values.ts";
+import { createSecretSealer } from "../../src/auth/secret-values.ts";
 import { unseal } from "../../src/auth/seal.ts";
 import { repositoryFormat } from "../../src/coordinator/nodes/restic-hosts.ts";
-import { VolumeBackups } from "../../src/coordinator/nodes/volume-backups.ts";
+import { VolumeBackupController } from "../../src/coordinator/nodes/volume-backups.ts";
 import { backUpVolume, restoreVolume } from "../../src/core/commands/volume-backups.ts";
 import type { State, World } from "../../src/core/model/world.ts";
 import { Shop } from "../core/commands/shop-with-data.ts";
@@ -15,27 +15,27 @@ import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
 /** The outcome of the next call to a node: it succeeds, or the coordinator dies before it receives the result. */
-type Fate = "works" | "dies";
+type CallOutcome = "works" | "dies";
 
 const KEY = new Uint8Array(randomBytes(32));
 
-class Story {
+class Scenario {
   readonly shop = new Shop();
   readonly clock = new FakeClock();
   readonly done: string[] = [];
   readonly passwords = new Set<string | undefined>();
-  readonly #fates: Fate[];
+  readonly #fates: CallOutcome[];
   readonly context = controllerContext(this.clock, this.shop.world);
-  #part: VolumeBackups;
+  #part: VolumeBackupController;
 
-  constructor(fates: readonly Fate[]) {
+  constructor(fates: readonly CallOutcome[]) {
     this.#fates = [...fates];
     this.#part = this.#start();
   }
 
   worldOf = (state: State): World => ({ ...this.shop.world.world(), state });
 
-  #start(): VolumeBackups {
+  #start(): VolumeBackupController {
     const call = async (what: string, secrets: Readonly<Record<string, string>>): Promise<void> => {
       this.done.push(what);
       this.passwords.add(secrets["RESTIC_PASSWORD"]);
@@ -44,10 +44,10 @@ class Story {
       this.#part = this.#start();
       await new Promise(() => undefined);
     };
-    const part = new VolumeBackups(this.context, {
+    const part = new VolumeBackupController(this.context, {
       commandContext: () => commandContext(this.clock.nowMs()),
       unseal: (sealed) => unseal(KEY, sealed),
-      newPassword: (name) => secretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
+      newPassword: (name) => createSecretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
       hosts: {
         backUp: async ({ secrets }, { newFormat }) => {
           await call(newFormat === undefined ? "again" : "first", secrets);
@@ -80,16 +80,16 @@ test("a restic repository uses format 2 only if every node can read it", () => {
 });
 
 test("a killed coordinator repeats the interrupted backup or restore with the same password, and never repeats a finished one", async () => {
-  const fates = fc.array(fc.constantFrom<Fate>("works", "dies"), { maxLength: 6 });
+  const fates = fc.array(fc.constantFrom<CallOutcome>("works", "dies"), { maxLength: 6 });
   await fc.assert(
     fc.asyncProperty(fates, async (given) => {
-      const story = new Story(given);
+      const story = new Scenario(given);
       const { shop, worldOf } = story;
       for (let turn = 0; turn < 2; turn++) {
         shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf }));
         expect(await story.run()).toBe(true);
       }
-      shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isInContact: () => true }));
+      shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
       expect(await story.run()).toBe(true);
       expect(shop.world.state.volumeTransfer.size).toBe(1);
       expect(story.passwords.size).toBe(1);

@@ -2,7 +2,7 @@
 // backoff.
 
 import { expect, test } from "vitest";
-import { VolumeDeletions } from "../../src/coordinator/nodes/volume-deletions.ts";
+import { VolumeDeletionController } from "../../src/coordinator/nodes/volume-deletions.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
@@ -11,14 +11,14 @@ import { WorldModel } from "../fakes/world-model.ts";
 const MINUTE_MS = 60_000;
 
 /** Starts the controller with data of a removed volume on n1 and n2. `answer` supplies the result of each deletion. */
-function begun(answer: (node: string) => boolean | Error) {
+function startDeletions(answer: (node: string) => boolean | Error) {
   const clock = new FakeClock();
   const model = new WorldModel();
   const copies = ["n1", "n2"].map((name) => ({ nodeId: model.node(name), wasUsed: true }) as const);
   model.state.volumeDeletion.set("data", { id: "data", copies, askedAtMs: 0 });
   const tries: string[] = [];
   const context = controllerContext(clock, model);
-  const deletions = new VolumeDeletions(context, {
+  const deletions = new VolumeDeletionController(context, {
     deleteOn: async (id) => {
       tries.push(id);
       const answered = answer(id);
@@ -32,14 +32,14 @@ function begun(answer: (node: string) => boolean | Error) {
 }
 
 test("a removed volume's data is deleted on connected nodes immediately, and on lost nodes when they return", async () => {
-  const { model, tries, events, deletions, tell } = begun(() => true);
+  const { model, tries, events, deletions, tell } = startDeletions(() => true);
   model.lose(asId("n2"));
   deletions.wake();
   deletions.wake();
   await settle();
   expect(tries).toEqual(["n1"]);
   expect(events()).toEqual(["data of removed volume data deleted on n1"]);
-  model.comeBack(asId("n2"));
+  model.reconnect(asId("n2"));
   tell();
   await settle();
   expect(tries).toEqual(["n1", "n2"]);
@@ -48,7 +48,7 @@ test("a removed volume's data is deleted on connected nodes immediately, and on 
 
 test("a failed deletion of volume data is retried with backoff, and its reason is reported once", async () => {
   let isHeld = true;
-  const { clock, model, tries, events, deletions } = begun((node) =>
+  const { clock, model, tries, events, deletions } = startDeletions((node) =>
     node === "n2" && isHeld ? new Error("container backup has it") : false,
   );
   deletions.wake();

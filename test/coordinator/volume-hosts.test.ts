@@ -2,16 +2,16 @@
 
 import { spawnSync } from "node:child_process";
 import { afterAll, beforeEach, expect, test } from "vitest";
-import { createCopyHosts } from "../../src/coordinator/nodes/copy-hosts.ts";
-import { createVolumeHosts } from "../../src/coordinator/nodes/volume-hosts.ts";
-import { wholeArchive } from "../../src/core/protocol/whole-archive.ts";
+import { createVolumeReplicaClient } from "../../src/coordinator/nodes/copy-hosts.ts";
+import { createVolumeClient } from "../../src/coordinator/nodes/volume-hosts.ts";
+import { validateTarStream } from "../../src/core/protocol/whole-archive.ts";
 import { LIST } from "../ssh/script-host.ts";
 import { tarOf } from "../tar-archive.ts";
 import { localHosts, LocalNode, VOLUME } from "./local-hosts.ts";
 
 const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
-const volumes = createVolumeHosts(localHosts(from, to));
-const copies = createCopyHosts(localHosts(from, to));
+const volumes = createVolumeClient(localHosts(from, to));
+const copies = createVolumeReplicaClient(localHosts(from, to));
 const DATA = "volumes/data/_data";
 const PLACING = { transferId: "t1", replaces: true };
 
@@ -51,7 +51,7 @@ test.each([false, true])(
     await expect(volumes.copy(from.node, to.node, VOLUME, isLast)).rejects.toThrow(READ_ERROR);
     from.sh("rm bin/tar");
     await volumes.copy(from.node, to.node, VOLUME, true);
-    await volumes.place(to.node, VOLUME, PLACING);
+    await volumes.activate(to.node, VOLUME, PLACING);
     expect(listOf(to)).toBe(listOf(from));
   },
 );
@@ -60,29 +60,29 @@ test("a new volume move does not trust the files left by a failed move", async (
   failReads();
   await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
   from.sh("rm bin/tar");
-  await volumes.tidy(from.node, VOLUME);
+  await volumes.cleanUpSource(from.node, VOLUME);
   await volumes.copy(from.node, to.node, VOLUME, true);
-  await volumes.place(to.node, VOLUME, PLACING);
+  await volumes.activate(to.node, VOLUME, PLACING);
   expect(listOf(to)).toBe(listOf(from));
 });
 
 test("a read error fails the sync of a volume replica, and the next sync sends the file again, but only once", async () => {
-  await copies.follow(from.node, to.node, VOLUME, false);
-  await copies.place(to.node, VOLUME, PLACING);
+  await copies.sync(from.node, to.node, VOLUME, false);
+  await copies.activate(to.node, VOLUME, PLACING);
   // The file is sent under a new path, although its content has not changed.
   from.sh(`mv ${DATA}/a ${DATA}/b`);
   failReads();
-  await expect(copies.follow(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
+  await expect(copies.sync(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
   from.sh("rm bin/tar");
-  await copies.follow(from.node, to.node, VOLUME, false);
-  await copies.place(to.node, VOLUME, PLACING);
+  await copies.sync(from.node, to.node, VOLUME, false);
+  await copies.activate(to.node, VOLUME, PLACING);
   expect(listOf(to)).toBe(listOf(from));
-  expect(await copies.follow(from.node, to.node, VOLUME, false)).toBe(false);
+  expect(await copies.sync(from.node, to.node, VOLUME, false)).toBe(false);
 });
 
 test("a folder that cannot be listed fails the sync of a volume replica", async () => {
   wrap("find", `$real "$@"; echo "find: './a': Input/output error" >&2; exit 1`);
-  await expect(copies.follow(from.node, to.node, VOLUME, false)).rejects.toThrow("'./a': Input/output error");
+  await expect(copies.sync(from.node, to.node, VOLUME, false)).rejects.toThrow("'./a': Input/output error");
 });
 
 test("a file that vanishes fails only the last pass of a volume move", async () => {
@@ -107,7 +107,7 @@ test("a read error fails a volume export, and both tar and an import reject the 
   await expect(read()).rejects.toThrow(READ_ERROR);
   const input = Buffer.concat(pieces);
   expect(spawnSync("tar", ["-t"], { input }).status).toBe(2);
-  await expect(Array.fromAsync(wholeArchive("import", once(input)))).rejects.toThrow("cut off");
+  await expect(Array.fromAsync(validateTarStream("import", once(input)))).rejects.toThrow("cut off");
 });
 
 async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
@@ -122,7 +122,7 @@ test.each([
   async (words, mode) => {
     from.sh(`chmod 2750 ${DATA}`);
     expect(await volumes.receive(from.node, VOLUME, once(tarOf("chmod 711 .; touch file", words)))).toBe(2);
-    await volumes.place(from.node, VOLUME, PLACING);
+    await volumes.activate(from.node, VOLUME, PLACING);
     expect(from.sh(`stat -c %a ${DATA}; ls ${DATA}`)).toBe(`${mode}\nfile`);
   },
 );

@@ -15,7 +15,7 @@ test("a node can read only the configs that its tasks mount and those that initi
   const mounting = { ...plain, container: { ...plain.container, mounts: [mount] } };
   model.deploy("web", { kind: "replicated", replicas: 3 }, mounting);
   model.deploy("db", { kind: "replicated", replicas: 1 }, template({ volume: "data" }));
-  model.rest();
+  model.planUntilIdle();
   const tasks = [...state.task.values()].filter(({ nodeId }) => nodeId === own).map(({ id }) => id);
   expect(tasks).toHaveLength(4);
   for (const id of ["mounted", "in data", "in other"]) state.configFile.set(id, { id, data: `data of ${id}` });

@@ -2,11 +2,11 @@
 // not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
-import { fallAsleep, mayFallAsleep, planScale, wakeUp } from "../../src/core/commands/asleep.ts";
+import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../src/core/commands/asleep.ts";
 import { scaleService } from "../../src/core/commands/services.ts";
 import { asId, type ServiceId } from "../../src/core/model/ids.ts";
 import type { Service } from "../../src/core/model/records.ts";
-import { wantedReplicas } from "../../src/core/model/scale.ts";
+import { desiredReplicas } from "../../src/core/model/scale.ts";
 import { applyChanges, emptyState, type MutableState, type World } from "../../src/core/model/world.ts";
 
 const ID = asId<"service">("s1");
@@ -44,39 +44,39 @@ describe("scale-to-zero planning", () => {
   });
 
   test("no service sleeps while a node is disconnected, but a lost node does not prevent it", () => {
-    expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).asleep).toEqual([]);
-    expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).asleep).toEqual([ID]);
+    expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).idle).toEqual([]);
+    expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).idle).toEqual([ID]);
   });
 
   test("a service is not put to sleep if it already sleeps, is at its minimum replicas, or is being updated", () => {
-    expect(mayFallAsleep(stateWith(), serviceOf(stateWith()))).toBe(true);
-    expect(mayFallAsleep(stateWith(), serviceOf(stateWith({ asleep: 0 })))).toBe(false);
-    expect(mayFallAsleep(stateWith(), serviceOf(stateWith({ mode: { kind: "replicated", replicas: 0 } })))).toBe(false);
+    expect(canScaleDown(stateWith(), serviceOf(stateWith()))).toBe(true);
+    expect(canScaleDown(stateWith(), serviceOf(stateWith({ asleep: 0 })))).toBe(false);
+    expect(canScaleDown(stateWith(), serviceOf(stateWith({ mode: { kind: "replicated", replicas: 0 } })))).toBe(false);
     const state = stateWith();
     state.rollout.set(ID, { id: ID, state: "updating" } as never);
-    expect(mayFallAsleep(state, serviceOf(state))).toBe(false);
+    expect(canScaleDown(state, serviceOf(state))).toBe(false);
   });
 });
 
 describe("sleeping and waking", () => {
   test("a sleeping service has its minimum replicas, a woken one has all of them, and both changes emit an event", () => {
     const state = stateWith();
-    const asleep = fallAsleep(state, [ID]);
+    const asleep = scaleDownIdle(state, [ID]);
     expect(asleep.events[0]?.message).toBe("service web asleep: no connections; no task until the next one");
     applyChanges(state, asleep.changes);
-    expect(wantedReplicas(serviceOf(state))).toBe(0);
-    expect(fallAsleep(state, [ID]).changes).toEqual([]);
-    const woken = wakeUp(state, [ID], "n1");
+    expect(desiredReplicas(serviceOf(state))).toBe(0);
+    expect(scaleDownIdle(state, [ID]).changes).toEqual([]);
+    const woken = wakeServices(state, [ID], "n1");
     expect(woken.events[0]?.message).toBe("service web woken: connection on n1");
     applyChanges(state, woken.changes);
-    expect(wantedReplicas(serviceOf(state))).toBe(3);
-    expect(wakeUp(state, [ID, "gone" as ServiceId], "n1").changes).toEqual([]);
+    expect(desiredReplicas(serviceOf(state))).toBe(3);
+    expect(wakeServices(state, [ID, "gone" as ServiceId], "n1").changes).toEqual([]);
   });
 
   test("scaling a sleeping service wakes it, even if the number of replicas is unchanged", () => {
     const state = stateWith({ asleep: 0 });
     const { result, events } = scaleService({ ref: "web", replicas: 3 })(state, { nowMs: 5 } as never);
-    expect(wantedReplicas(result)).toBe(3);
+    expect(desiredReplicas(result)).toBe(3);
     expect(events[0]?.message).toContain("replicas 0 → 3");
   });
 });

@@ -1,7 +1,7 @@
 // Tests how Swarm's template placeholders are expanded in the task assignment that a node receives.
 
 import { describe, expect, test } from "vitest";
-import { taskWork } from "../../src/core/work/work-of.ts";
+import { taskAssignment } from "../../src/core/work/work-of.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 import { fillTemplate } from "../../src/core/work/templates.ts";
@@ -33,7 +33,7 @@ describe("placeholders", () => {
     const model = new WorldModel();
     model.node("n1");
     model.deploy("web", { kind: "replicated", replicas: 1 }, template({ image: "web:v1" }));
-    model.rest();
+    model.planUntilIdle();
     const [task] = model.state.task.values();
     const [version] = model.state.serviceVersion.values();
     if (task === undefined || version === undefined) return expect.fail("nothing was placed");
@@ -49,7 +49,7 @@ describe("placeholders", () => {
       ...version,
       spec: { ...version.spec, template: { ...from, container } },
     });
-    const work = taskWork(model.state, { ...task, nodeId: asId<"node">("n1") });
+    const work = taskAssignment(model.state, { ...task, nodeId: asId<"node">("n1") });
     expect(work.container).toMatchObject({
       env: { NODE: "n1" },
       hostname: "web-1",

@@ -3,9 +3,9 @@
 
 import { expect, test } from "vitest";
 import type { WatchState } from "../../src/contract/watch.ts";
-import { applied } from "../../src/dashboard/model/cluster.ts";
+import { applyWatchState } from "../../src/dashboard/model/cluster.ts";
 import { differences } from "../../src/dashboard/model/differences.ts";
-import { withPoint } from "../../src/dashboard/model/series.ts";
+import { appendPoint } from "../../src/dashboard/model/series.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 
@@ -21,15 +21,17 @@ test("the dashboard keeps showing a task's failure reason during the next attemp
     tasks: { set: tasks.map((task) => ({ ...task, ...change })), removed: [] },
   });
   const again = { state: "running", attempt: 2, reason: "" };
-  const trying = applied(applied(undefined, event({})), event(again));
+  const trying = applyWatchState(applyWatchState(undefined, event({})), event(again));
   expect([...trying.tasks.values()]).toMatchObject([{ reason: "exit code 1" }]);
-  expect([...applied(trying, event({ ...again, healthy: true })).tasks.values()]).toMatchObject([{ reason: "" }]);
+  expect([...applyWatchState(trying, event({ ...again, healthy: true })).tasks.values()]).toMatchObject([
+    { reason: "" },
+  ]);
 });
 
 test("the problems of a coordinator that reports none are unknown, not empty", () => {
-  expect(applied(undefined, { revision: 1 }).problems).toBeUndefined();
-  const reported = applied(undefined, { revision: 1, problems: { set: [], removed: [] } });
-  expect(applied(reported, { revision: 2 }).problems).toEqual(new Map());
+  expect(applyWatchState(undefined, { revision: 1 }).problems).toBeUndefined();
+  const reported = applyWatchState(undefined, { revision: 1, problems: { set: [], removed: [] } });
+  expect(applyWatchState(reported, { revision: 2 }).problems).toEqual(new Map());
 });
 
 test("the diff of two service specifications lists each changed, removed and added setting", () => {
@@ -43,5 +45,5 @@ test("the diff of two service specifications lists each changed, removed and add
 
 test("a dashboard graph drops old points, and points that lie in the future after the clock was set back", () => {
   const points = [0, 50, 200].map((atSeconds) => ({ atSeconds }));
-  expect(withPoint(points, { atSeconds: 100 }, 60)).toEqual([{ atSeconds: 50 }, { atSeconds: 100 }]);
+  expect(appendPoint(points, { atSeconds: 100 }, 60)).toEqual([{ atSeconds: 50 }, { atSeconds: 100 }]);
 });

@@ -9,7 +9,7 @@ import { createClient } from "../../src/client/client.ts";
 import { upgradeHeaders } from "../../src/client/websocket.ts";
 import { serve } from "../api/serving.ts";
 import { Harness } from "../cli/harness.ts";
-import { PATIENT, runDashboard } from "./serving.ts";
+import { POLL_OPTIONS, runDashboard } from "./serving.ts";
 
 type Login = { readonly answer: Response; readonly origin: string; readonly cookie: string; readonly key: string };
 
@@ -24,7 +24,7 @@ async function logIn(link: string, from?: string): Promise<Login> {
 }
 
 /** Sends a message over a new WebSocket. Resolves with the first reply, or with the close code. */
-function say({ origin, cookie, key }: Login, message: unknown): Promise<unknown> {
+function sendMessage({ origin, cookie, key }: Login, message: unknown): Promise<unknown> {
   const socket = new WebSocket(`${origin.replace("http", "ws")}/session/socket`, {
     protocols: [key],
     headers: { origin, cookie },
@@ -60,21 +60,21 @@ test("the dashboard's WebSocket requires the session cookie, the session key, an
   expect(await statusWith({ "sec-websocket-protocol": "other" })).toBe(401);
   for (const other of ["http://127.0.0.1:1", "null", ""]) expect(await statusWith({ origin: other })).toBe(403);
   expect(await statusWith({ host: "localhost.example", origin: "http://localhost.example" })).toBe(403);
-  expect(await say(login, { id: 1, kind: "ask", route: "GET /v1/version" })).toMatchObject({
+  expect(await sendMessage(login, { id: 1, kind: "ask", route: "GET /v1/version" })).toMatchObject({
     value: { version: "1.2.3" },
   });
 });
 
 test("the dashboard does not forward requests for the recovery key or backups, and a malformed message closes only its own socket", async () => {
   const login = await logIn((await runDashboard(await serve())).link());
-  expect(await say(login, null)).toBe(1008);
+  expect(await sendMessage(login, null)).toBe(1008);
   for (const call of [
     { kind: "ask", route: "GET /v1/recovery" },
     { kind: "follow", route: "GET /v1/backup" },
   ])
-    expect(await say(login, { id: 1, ...call })).toMatchObject({ failure: { code: "forbidden" } });
+    expect(await sendMessage(login, { id: 1, ...call })).toMatchObject({ failure: { code: "forbidden" } });
   expect(
-    await say(login, { id: 1, kind: "ask", route: "GET /v1/tasks/{ref}", input: { ref: "../recovery" } }),
+    await sendMessage(login, { id: 1, kind: "ask", route: "GET /v1/tasks/{ref}", input: { ref: "../recovery" } }),
   ).toMatchObject({ failure: { code: "not_found" } });
 });
 
@@ -85,7 +85,7 @@ test("a dashboard session is limited to the role of the token that the command u
     { kind: "shell", task: "web.1", cols: 80, rows: 24 },
   ];
   for (const call of calls)
-    expect(await say(login, { id: 1, ...call })).toMatchObject({ failure: { code: "forbidden" } });
+    expect(await sendMessage(login, { id: 1, ...call })).toMatchObject({ failure: { code: "forbidden" } });
 });
 
 test("the dashboard's content security policy forbids inline code and framing, and Ctrl-C closes its port", async () => {
@@ -107,7 +107,7 @@ test("the dashboard passes the login link to the browser in a private file, whic
   const path = join(home, readdirSync(home).join());
   expect(readFileSync(path, "utf8")).toContain(link());
   expect(statSync(path).mode & 0o777).toBe(0o600);
-  await expect.poll(() => cli.stderr, PATIENT).toContain("Open the link yourself");
+  await expect.poll(() => cli.stderr, POLL_OPTIONS).toContain("Open the link yourself");
   await logIn(link());
   expect(readdirSync(home)).toEqual([]);
 });

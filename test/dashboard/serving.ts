@@ -4,7 +4,7 @@ import { expect, onTestFinished } from "vitest";
 import { Harness, type HarnessOptions } from "../cli/harness.ts";
 
 /** The timeout is so long that only a hang exceeds it, even on a busy machine. */
-export const PATIENT = { timeout: 30_000 };
+export const POLL_OPTIONS = { timeout: 30_000 };
 
 export type RunningDashboard = { readonly cli: Harness; readonly link: () => string; readonly ended: Promise<number> };
 
@@ -15,6 +15,6 @@ export async function runDashboard(
   const cli = new Harness(options);
   const ended = cli.run("dashboard", ...flags);
   onTestFinished(() => cli.interrupt());
-  await expect.poll(() => cli.screen, PATIENT).toContain("#login=");
+  await expect.poll(() => cli.screen, POLL_OPTIONS).toContain("#login=");
   return { cli, ended, link: () => cli.stdout.trim().split("\n").at(-1) ?? "" };
 }

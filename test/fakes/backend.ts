@@ -1,62 +1,63 @@
-// The coordinator's real Backend for tests of the API and of commands, on a store in memory. A WorldModel stands for time, the planner and the
-// agents, and works when the test says so. What nodes and hosts answer is set by the test.
+// Creates the coordinator's real Backend on an in-memory store, for tests of the API and the CLI. A WorldModel
+// simulates time, the planner and the agents, and advances only when the test runs it. The test sets the responses of
+// nodes and hosts.
 
 import { randomBytes } from "node:crypto";
 import { PassThrough, type Duplex } from "node:stream";
 import type { Backend, JoiningHost, TaskLogLine } from "../../src/api/backend.ts";
 import { seal } from "../../src/auth/seal.ts";
-import { secretSealer } from "../../src/auth/secret-values.ts";
-import { beginState } from "../../src/coordinator/assemble.ts";
+import { createSecretSealer } from "../../src/auth/secret-values.ts";
+import { initializeState } from "../../src/coordinator/assemble.ts";
 import { type BackendInput, createBackend } from "../../src/coordinator/backend.ts";
 import { createBackups } from "../../src/coordinator/backups.ts";
-import { unitBy } from "../../src/coordinator/certificates.ts";
+import { createJitter } from "../../src/coordinator/certificates.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
-import { RefusalLog } from "../../src/coordinator/refusal-log.ts";
+import { AuditLogController } from "../../src/coordinator/refusal-log.ts";
 import type { PeerMeasurement } from "../../src/core/mesh/judge-peer.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
-import type { NodeIngressFigures } from "../../src/core/model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../../src/core/model/ingress-figures.ts";
 import type { AuditEntry, DavitEvent } from "../../src/core/model/records.ts";
 import type { JoinProgress, NodeUpgradeRequest } from "../../src/contract/nodes.ts";
 import type { State, World } from "../../src/core/model/world.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ExecRequest } from "../../src/ports/container-engine.ts";
-import { REMOVED } from "../../src/ssh/bootstrap/removal.ts";
+import { REMOVAL_SUCCESS_LINE } from "../../src/ssh/bootstrap/removal.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { readExecRequest } from "../../workers/agent/http/exec.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
-import { Chance } from "../sim/kernel/chance.ts";
-import { Life } from "../sim/kernel/scheduler.ts";
+import { SeededRandom } from "../sim/kernel/chance.ts";
+import { Lifetime } from "../sim/kernel/scheduler.ts";
 import { controllerContext } from "./controller-context.ts";
 import { modelMeter, steadyReading } from "./model-usage.ts";
 import { WorldModel } from "./world-model.ts";
 
 const BOOT_ID = "boot";
 
-/** The cluster around the coordinator, as a test sees and changes it. */
-class Surroundings {
+/** The fake cluster around the coordinator, which a test can inspect and change. */
+class FakeCluster {
   readonly model = new WorldModel();
   readonly file = new StoreFile();
-  /** Nodes by id that take over no routes; all others have those of the newest revision. */
+  /** IDs of nodes that do not apply new routes. All other nodes have the routes of the newest revision. */
   readonly behind = new Set<string>();
-  /** What a task's node answers: lines, then how it ends. */
+  /** The log lines that a task's node returns, and an optional error that ends the stream. */
   logsOf: (id: TaskId) => { readonly lines: readonly TaskLogLine[]; readonly fails?: string } = () => ({ lines: [] });
-  /** What an exec stream does with its frames. */
+  /** Creates the stream for an exec request. */
   execOf: (request: ExecRequest) => Duplex = () => new PassThrough();
-  /** Steps that a join or an upgrade reports, and how it ends. */
+  /** The progress steps that a join or an upgrade reports before it succeeds or throws `joinFails`. */
   joinSteps: readonly JoinProgress[] = [];
   joinFails: DavitError | undefined;
-  /** Hosts that join now. */
-  joiningHosts: readonly JoiningHost[] = [];
-  /** In whose names hosts joined: the real join writes it into the audit trail with the node. */
+  /** Hosts whose join is in progress. */
+  hostsJoining: readonly JoiningHost[] = [];
+  /** The actor of each join. The real join writes it to the audit trail together with the node. */
   readonly joinedBy: string[] = [];
-  /** Requests for upgrades, by node. */
+  /** The upgrade requests received so far, with their nodes. */
   readonly upgraded: (readonly [NodeId, NodeUpgradeRequest])[] = [];
-  /** What is measured towards a node. */
+  /** The result of measuring the connection to a peer. */
   measureOf: (peer: NodeId) => PeerMeasurement = (peer) => ({
     nodeId: peer,
     name: "peer",
@@ -68,57 +69,57 @@ class Surroundings {
     small: { sent: 10, back: 10, medianMs: 0.4 },
     full: { sent: 5, back: 5, bytes: 1_420 },
   });
-  /** Data of volumes that was received, by "node/volume". */
+  /** The received volume archives, keyed by "node/volume". */
   readonly archives = new Map<string, Uint8Array>();
-  /** Bytes that a volume takes up on a node, or an error. */
+  /** Returns the size in bytes of a volume on a node. May throw. */
   sizeOf: (node: string, volume: string) => number = () => 4_096;
-  /** What reading a volume throws after its data. */
+  /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
-  /** Throws what the nodes have against a move. */
+  /** Throws to simulate that the nodes reject a volume move. */
   refuseMove: () => void = () => undefined;
-  /** Backups that a volume has. */
+  /** The backups of a volume. */
   snapshotsOf: (volume: string) => readonly { readonly id: string; readonly atMs: number }[] = () => [];
-  /** What a node's ingress has counted. */
-  figuresOf: (node: NodeId) => NodeIngressFigures = () => [];
-  /** Requests that a node's ingress has logged. */
+  /** The traffic statistics of a node's ingress. */
+  figuresOf: (node: NodeId) => NodeTrafficStats = () => [];
+  /** The access log of a node's ingress. */
   accessLinesOf: (node: NodeId, service: string) => readonly TaskLogLine[] = () => [];
   readonly #listeners = new Set<() => void>();
 
   constructor() {
     const { state } = this.model;
     this.file.state = state;
-    // noted already, as after a first commit
+    // Record the clocks, as the first commit would have done.
     const clock = { bootId: BOOT_ID, wallMs: this.model.nowMs, bootMs: this.model.nowMs };
     state.cluster.set("cluster", { ...clusterOf(state), clock });
   }
 
-  /** Events that the store keeps. */
+  /** The events in the store. */
   get history(): DavitEvent[] {
     return this.file.events;
   }
 
-  /** The audit trail in the store; refusals come to it when it is read through the API. */
+  /** The audit trail in the store. Refused requests are added only when it is read through the API. */
   get entries(): readonly AuditEntry[] {
     return this.file.audit;
   }
 
-  /** The store keeps events up to this number no longer. */
-  forgetEvents(upTo: number): void {
+  /** Deletes the stored events up to this sequence number. */
+  pruneEvents(upTo: number): void {
     this.file.events = this.file.events.filter(({ seq }) => seq > upTo);
   }
 
-  /** Time goes by, agents work, and the API is told. */
+  /** Advances time, lets the agents work, and notifies the API. */
   run(forMs: number): void {
     this.model.run(forMs);
-    this.changed();
+    this.notifyChange();
   }
 
-  /** Something else than a command changed the world. */
-  changed(): void {
+  /** Notifies the API of a change that no command caused. */
+  notifyChange(): void {
     for (const listener of this.#listeners) listener();
   }
 
-  /** The clock of the model. Who sleeps lets time go by. */
+  /** The model's clock. Sleeping advances the model. */
   get clock(): Clock {
     const nowMs = (): number => this.model.nowMs;
     return {
@@ -130,9 +131,9 @@ class Surroundings {
     };
   }
 
-  /** The part of the coordinator that knows nodes. */
+  /** Creates the fake for the part of the coordinator that tracks nodes. */
   coordinatorOn(queue: CommitQueue): BackendInput["coordinator"] {
-    queue.onCommit(() => this.changed());
+    queue.onCommit(() => this.notifyChange());
     return {
       worldOf: (state) => this.#worldOf(state, queue.revision),
       onChange: (listener) => {
@@ -152,10 +153,10 @@ class Surroundings {
     return { ...this.model.world(), state, progress: new Map(nodes.map(({ id }) => [id, upToDate])) };
   }
 
-  /** Calls to agents, and work on hosts. */
+  /** Fakes for calls to agents and for operations on hosts. */
   get hosts(): Pick<
     BackendInput,
-    "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleaningMessageOf" | "shell"
+    "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleanupMessageOf" | "shell"
   > {
     const work = (report: (progress: JoinProgress) => void): void => {
       for (const progress of this.joinSteps) report(progress);
@@ -170,7 +171,7 @@ class Surroundings {
           this.joinedBy.push(actor);
           return this.model.node(request.name ?? request.host);
         },
-        underWay: () => this.joiningHosts,
+        inProgress: () => this.hostsJoining,
       },
       upgrades: {
         upgrade: async (node, request, report) => {
@@ -186,7 +187,7 @@ class Surroundings {
         },
         exec: async (_node, _taskId, query) => this.execOf(readExecRequest(new URLSearchParams(query))),
         state: async ({ id }) => ({ nodeId: id }),
-        ingressFigures: async ({ id }) => this.figuresOf(id),
+        trafficStats: async ({ id }) => this.figuresOf(id),
         usage: async (node) => steadyReading(this.model.state, node, this.model.nowMs),
         accessLog: async ({ id }, { service }, onLine) => {
           for (const line of this.accessLinesOf(id, service)) onLine({ ...line, attempt: 1 });
@@ -208,41 +209,41 @@ class Surroundings {
       },
       transfers: { checkMove: async () => this.refuseMove() },
       backups: { snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? "") },
-      cleaningMessageOf: () => "",
+      cleanupMessageOf: () => "",
       shell: async ({ id, name }) => {
         if (this.model.presence.get(id) === "lost") throw new DavitError("ssh_failed", `connect to ${name}: no answer`);
-        const stdout = `stopped the agent\n${REMOVED}\n`;
+        const stdout = `stopped the agent\n${REMOVAL_SUCCESS_LINE}\n`;
         return { target: name, exec: async () => ({ exitCode: 0, stdout, stderr: "" }) };
       },
     };
   }
 }
 
-export type TestBackend = Surroundings &
+export type TestBackend = FakeCluster &
   Backend & {
-    /** Lets minutes go by in which only usage is recorded. */
+    /** Advances time by some minutes, and only records usage in them. */
     readonly recordUsage: (minutes: number) => Promise<void>;
   };
 
-/** A coordinator that has just started for the first time, without nodes. */
+/** Creates a coordinator without nodes that has just started for the first time. */
 export async function createTestBackend(imagesFolder = "/dev/null/images"): Promise<TestBackend> {
-  const around = new Surroundings();
+  const around = new FakeCluster();
   const { model, file, clock } = around;
   const random = createSystemRandom();
-  const store = new SimStore(file, AT_ONCE, new Chance("store"), new Life("coordinator"));
+  const store = new SimStore(file, IMMEDIATE_SCHEDULER, new SeededRandom("store"), new Lifetime("coordinator"));
   const fatal = (error: DavitError): never => {
     throw error;
   };
-  // the model changes the very state that the coordinator has
+  // The model and the coordinator share one state object.
   const loaded = { ...(await store.load()), state: model.state };
-  const { queue, chain, epoch } = await beginState({ store, loaded, clock, random, fatal });
+  const { queue, chain, epoch } = await initializeState({ store, loaded, clock, random, fatal });
   const hasher = createHasher();
   const secretKey = new Uint8Array(randomBytes(32));
   const copy = async () => ({ bytes: new TextEncoder().encode("a database"), revision: queue.revision });
   const coordinator = around.coordinatorOn(queue);
   const context = { ...controllerContext(clock, model), queue };
   const usage = modelMeter({ ...context, worldOf: (state) => coordinator.worldOf(state) });
-  const refusals = new RefusalLog(context, { store, epoch: epoch.epoch });
+  const refusals = new AuditLogController(context, { store, epoch: epoch.epoch });
   const backend = createBackend({
     ...around.hosts,
     queue,
@@ -253,16 +254,16 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     clock,
     random,
     hasher,
-    nextTick: createCalendar(),
+    nextRunTime: createCalendar(),
     refusals,
     controllers: () => [refusals.status(), usage.status()],
     backup: createBackups({ copy, secretKey, queue, chain, clock }),
     blobs: new BlobStore(imagesFolder),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     seal: (text) => seal(secretKey, text),
-    sealSecret: secretSealer(secretKey),
-    unitOf: unitBy(hasher),
-    provesByDns: false,
+    sealSecret: createSecretSealer(secretKey),
+    jitterOf: createJitter(hasher),
+    hasDnsHook: false,
   });
   const recordUsage = async (minutes: number): Promise<void> => {
     for (let minute = 0; minute < minutes; minute++) {
@@ -273,8 +274,8 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
   return Object.assign(around, backend, { recordUsage });
 }
 
-/** A disk that takes no time. */
-const AT_ONCE: ConstructorParameters<typeof SimStore>[1] = {
+/** A scheduler that makes disk operations complete without delay. */
+const IMMEDIATE_SCHEDULER: ConstructorParameters<typeof SimStore>[1] = {
   after: (_delayMs, _life, run) => {
     queueMicrotask(run);
     return { cancel: () => undefined };

@@ -1,4 +1,4 @@
-// What commands are given in tests besides the state.
+// Creates the CommandContext that tests pass to commands along with the state.
 
 import { randomBytes } from "node:crypto";
 import type { CommandContext } from "../../src/core/commands/command.ts";
@@ -6,7 +6,7 @@ import { ID_BYTES, idFromBytes, idSourceFrom } from "../../src/core/model/ids.ts
 import { createCalendar } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 
-/** Digests are real, ids random unless seeded. */
+/** Uses real hashes. IDs are random unless a seed is given. */
 export function commandContext(nowMs: number, seed: string = idFromBytes(randomBytes(ID_BYTES))): CommandContext {
-  return { nowMs, newId: idSourceFrom(seed), ...createHasher(), nextTick: createCalendar() };
+  return { nowMs, newId: idSourceFrom(seed), ...createHasher(), nextRunTime: createCalendar() };
 }

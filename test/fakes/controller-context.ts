@@ -1,4 +1,5 @@
-// A context for a controller under test. Commits are applied to the state at once, unless the test makes them fail.
+// Creates the context for a controller under test. Commits are applied to the state immediately, unless the test makes
+// them fail.
 
 import type { CommitListener } from "../../src/coordinator/commit-queue.ts";
 import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";

@@ -1,9 +1,9 @@
-// What leads from one state to another, as commits would tell it.
+// Computes the list of changes that turns one state into another, in the form that commits use.
 
 import type { Change } from "../../src/core/model/records.ts";
 import type { MutableState } from "../../src/core/model/world.ts";
 
-export function difference(before: MutableState, after: MutableState): readonly Change[] {
+export function diffStates(before: MutableState, after: MutableState): readonly Change[] {
   const changes: Change[] = [];
   for (const kind of Object.keys(after) as (keyof MutableState)[]) {
     for (const [id, record] of after[kind])

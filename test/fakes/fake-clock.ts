@@ -1,14 +1,15 @@
-// A clock that stands still until it is moved. Timers fire in order of their time, ties in order of their making.
+// Implements a clock that advances only when the test calls `advance`. Timers fire in order of their due time, then of
+// their creation.
 
 import type { Clock, Timer } from "../../src/ports/clock.ts";
 
-type Waiting = { readonly atMs: number; readonly seq: number; readonly run: () => void };
+type PendingTimer = { readonly atMs: number; readonly seq: number; readonly run: () => void };
 
 export class FakeClock implements Clock {
   #bootMs: number;
   #wallOffsetMs: number;
   #seq = 0;
-  #timers: Waiting[] = [];
+  #timers: PendingTimer[] = [];
 
   constructor(bootMs = 1_000_000, wallMs = 1_800_000_000_000) {
     this.#bootMs = bootMs;
@@ -37,12 +38,12 @@ export class FakeClock implements Clock {
     return new Promise((resolve) => void this.after(delayMs, resolve));
   }
 
-  /** Wall time jumps; boot time goes on. */
+  /** Steps the wall clock. The boot clock is not affected. */
   stepWall(byMs: number): void {
     this.#wallOffsetMs += byMs;
   }
 
-  /** Moves time on, firing what becomes due and letting promises settle after each. */
+  /** Advances time, fires the timers that become due, and runs pending promise callbacks after each one. */
   async advance(byMs: number): Promise<void> {
     const untilMs = this.#bootMs + byMs;
     await settle();
@@ -60,7 +61,7 @@ export class FakeClock implements Clock {
   }
 }
 
-/** Lets every promise that can go on do so. */
+/** Runs pending promise callbacks. */
 export async function settle(): Promise<void> {
   for (let turn = 0; turn < 50; turn++) await Promise.resolve();
 }

@@ -1,8 +1,8 @@
-// A container engine in memory: containers are made, start, end and hang as a test says. It tells its events, refuses what a real engine
-// refuses (a name or port twice, an image that is not there), and counts the calls made to it.
+// Implements an in-memory container engine whose containers exit or hang as the test directs. It emits events, records
+// all calls, and rejects duplicate names, duplicate ports and missing images like a real engine.
 
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
-import type { VolumeWork } from "../../src/core/model/work.ts";
+import type { VolumeAssignment } from "../../src/core/model/work.ts";
 import {
   type ConfigPaths,
   type ContainerEngine,
@@ -10,7 +10,7 @@ import {
   type EngineContainer,
   EngineError,
   type EngineEvent,
-  type EngineFault,
+  type EngineErrorKind,
   type EngineImage,
   type EngineInfo,
   type EngineNetwork,
@@ -45,14 +45,14 @@ export class FakeEngine implements ContainerEngine {
   readonly registryImages = new Set<string>();
   /** TCP ports that images declare, by reference. */
   readonly declaredPorts = new Map<string, readonly number[]>();
-  /** Set while no registry answers. */
+  /** While true, pulls fail because the registry is unreachable. */
   isRegistryDown = false;
-  /** Images whose containers ignore every signal but the last. */
+  /** Images whose containers ignore every signal except SIGKILL. */
   readonly stubborn = new Set<string>();
-  /** Each call in order: "startContainer c1". */
+  /** All calls in order, such as "startContainer c1". */
   readonly calls: string[] = [];
   readonly logins: (RegistryLogin | undefined)[] = [];
-  /** What a command in a container does: an exit code, at once or later. Without it this engine runs no commands. */
+  /** Handles an exec and resolves to its exit code. If unset, the engine rejects every exec. */
   onExec: ((containerId: string, request: ExecRequest) => Promise<number>) | undefined;
 
   constructor(clock: Clock, images: readonly string[] = []) {
@@ -60,9 +60,9 @@ export class FakeEngine implements ContainerEngine {
     for (const image of images) this.putImage(image);
   }
 
-  // --- what a test tells it
+  // --- Controls for tests
 
-  /** One that had the tag before stays, without a name. */
+  /** Adds a local image. An image that had the tag before remains as an untagged image. */
   putImage(reference: string, id = `sha256:${reference}`): void {
     const createdAtMs = this.#clock.nowMs();
     const before = this.localImages.get(reference);
@@ -76,8 +76,8 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
-  /** Every call of this name fails so, until `heal`. */
-  fail(call: EngineCall, fault: EngineFault, message: string): void {
+  /** Makes every call of this method fail with the given error until `heal` is called. */
+  fail(call: EngineCall, fault: EngineErrorKind, message: string): void {
     this.#faults.set(call, new EngineError(fault, message));
   }
 
@@ -85,42 +85,42 @@ export class FakeEngine implements ContainerEngine {
     this.#faults.delete(call);
   }
 
-  /** A container's process ends by itself. */
+  /** Simulates that a container's process exits. */
   exit(id: string, exitCode: number, more: { readonly oomKilled?: boolean; readonly output?: string } = {}): void {
-    this.#end(id, exitCode, more);
-    this.#tell({ kind: "container", action: "die", containerId: id });
+    this.#markExited(id, exitCode, more);
+    this.#emit({ kind: "container", action: "die", containerId: id });
   }
 
-  /** Somebody stops a container behind davit's back, as with docker stop. */
+  /** Simulates a `docker stop` from outside davit. */
   stopOutside(id: string, signal: number, exitCode: number): void {
     this.signalOutside(id, signal);
     this.exit(id, exitCode);
   }
 
-  /** Somebody has the engine send a signal, as with docker kill. */
+  /** Simulates a `docker kill` from outside davit. */
   signalOutside(id: string, number: number): void {
     const atMs = this.#clock.nowMs();
-    this.#tell({ kind: "container", action: "kill", containerId: id, signal: { number, atMs } });
+    this.#emit({ kind: "container", action: "kill", containerId: id, signal: { number, atMs } });
   }
 
-  /** As `exit`, but nobody is told: the engine was down, or the event is lost. */
-  exitUnseen(id: string, exitCode: number): void {
-    this.#end(id, exitCode, {});
+  /** Like `exit`, but emits no event, as if the engine was down or the event was lost. */
+  exitWithoutEvent(id: string, exitCode: number): void {
+    this.#markExited(id, exitCode, {});
   }
 
-  /** Somebody removes a container behind davit's back. */
-  vanish(id: string): void {
+  /** Simulates that a container is removed from outside davit. */
+  removeOutside(id: string): void {
     this.containersById.delete(id);
-    this.#tell({ kind: "container", action: "destroy", containerId: id });
+    this.#emit({ kind: "container", action: "destroy", containerId: id });
   }
 
-  /** The engine goes away: followers of its events are told. */
-  hangUp(): void {
+  /** Simulates that the engine goes down: all event streams end with an error. */
+  disconnect(): void {
     for (const listener of this.#listeners) listener.end(new EngineError("unreachable", "the engine hung up"));
   }
 
-  /** A container that was there before. */
-  adopt(container: FakeContainer): void {
+  /** Adds a pre-existing container. */
+  addContainer(container: FakeContainer): void {
     this.containersById.set(container.id, container);
   }
 
@@ -128,14 +128,14 @@ export class FakeEngine implements ContainerEngine {
     return [...this.containersById.values()].filter((container) => container.state === "running");
   }
 
-  // --- the port
+  // --- ContainerEngine implementation
 
   async ping(): Promise<void> {
-    this.#enter("ping");
+    this.#recordCall("ping");
   }
 
   async info(): Promise<EngineInfo> {
-    this.#enter("info");
+    this.#recordCall("info");
     return {
       version: "20.10.24",
       labels: {},
@@ -149,24 +149,24 @@ export class FakeEngine implements ContainerEngine {
   }
 
   async listContainers(label: string): Promise<readonly EngineContainer[]> {
-    this.#enter("listContainers", label);
+    this.#recordCall("listContainers", label);
     const [key = "", value = ""] = label.split("=");
     return [...this.containersById.values()].filter((container) => container.labels[key] === value);
   }
 
   async inspectContainer(id: string): Promise<EngineContainer | undefined> {
-    this.#enter("inspectContainer", id);
+    this.#recordCall("inspectContainer", id);
     return this.containersById.get(id);
   }
 
   async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
-    this.#enter("createContainer", request.name);
+    this.#recordCall("createContainer", request.name);
     const { image } = request.task.container;
     if ([...this.containersById.values()].some((container) => container.name === request.name))
       throw new EngineError("name_taken", `the name ${request.name} is already in use`);
     if (!this.localImages.has(image)) throw new EngineError("image_not_found", `no such image: ${image}`);
     if (!this.networks.has(request.network)) throw new EngineError("not_found", `network ${request.network} not found`);
-    // as the real one does: a volume that is missing is made anew, empty, without a word
+    // Like the real engine, silently create a missing volume as an empty one.
     for (const mount of request.task.container.mounts) if (mount.kind === "volume") this.volumes.add(mount.volume);
     const id = `c${++this.#count}`;
     this.containersById.set(id, {
@@ -179,13 +179,13 @@ export class FakeEngine implements ContainerEngine {
       request,
       configs,
     });
-    this.#tell({ kind: "container", action: "create", containerId: id });
+    this.#emit({ kind: "container", action: "create", containerId: id });
     return id;
   }
 
   async startContainer(id: string): Promise<void> {
-    this.#enter("startContainer", id);
-    const container = this.#the(id);
+    this.#recordCall("startContainer", id);
+    const container = this.#requireContainer(id);
     if (container.state === "running") return;
     const taken = this.running
       .flatMap((other) => other.request?.task.hostPorts ?? [])
@@ -198,11 +198,11 @@ export class FakeEngine implements ContainerEngine {
       startedAtMs: this.#clock.nowMs(),
       pid: ++this.#pids,
     });
-    this.#tell({ kind: "container", action: "start", containerId: id });
+    this.#emit({ kind: "container", action: "start", containerId: id });
   }
 
   async updateContainer(id: string, resources: ResourceSpec): Promise<void> {
-    this.#enter("updateContainer", id);
+    this.#recordCall("updateContainer", id);
     const container = this.containersById.get(id);
     if (container?.request === undefined) throw new EngineError("not_found", `no such container: ${id}`);
     const request = { ...container.request, task: { ...container.request.task, resources } };
@@ -210,7 +210,7 @@ export class FakeEngine implements ContainerEngine {
   }
 
   async stopContainer(id: string, graceMs?: number): Promise<void> {
-    this.#enter("stopContainer", id);
+    this.#recordCall("stopContainer", id);
     const container = this.containersById.get(id);
     if (container?.state !== "running") return;
     const isStubborn = this.stubborn.has(container.request?.task.container.image ?? "");
@@ -219,48 +219,48 @@ export class FakeEngine implements ContainerEngine {
   }
 
   async killContainer(id: string): Promise<void> {
-    this.#enter("killContainer", id);
+    this.#recordCall("killContainer", id);
     if (this.containersById.get(id)?.state === "running") this.exit(id, 137);
   }
 
   async removeContainer(id: string): Promise<void> {
-    this.#enter("removeContainer", id);
-    if (this.containersById.has(id)) this.vanish(id);
+    this.#recordCall("removeContainer", id);
+    if (this.containersById.has(id)) this.removeOutside(id);
   }
 
   async inspectNetwork(name: string): Promise<EngineNetwork | undefined> {
-    this.#enter("inspectNetwork", name);
+    this.#recordCall("inspectNetwork", name);
     return this.networks.get(name);
   }
 
   async createNetwork(name: string, subnet: string, options: Readonly<Record<string, string>>): Promise<void> {
-    this.#enter("createNetwork", name);
+    this.#recordCall("createNetwork", name);
     this.networks.set(name, { id: name, subnet, members: [], options });
   }
 
   async removeNetwork(name: string): Promise<void> {
-    this.#enter("removeNetwork", name);
+    this.#recordCall("removeNetwork", name);
     this.networks.delete(name);
   }
 
   async volumeExists(name: string): Promise<boolean> {
-    this.#enter("volumeExists", name);
+    this.#recordCall("volumeExists", name);
     return this.volumes.has(name);
   }
 
-  async createVolume(volume: VolumeWork): Promise<string> {
-    this.#enter("createVolume", volume.name);
+  async createVolume(volume: VolumeAssignment): Promise<string> {
+    this.#recordCall("createVolume", volume.name);
     this.volumes.add(volume.name);
     return `/var/lib/docker/volumes/${volume.name}/_data`;
   }
 
   async inspectImage(reference: string): Promise<EngineImage | undefined> {
-    this.#enter("inspectImage", reference);
+    this.#recordCall("inspectImage", reference);
     return this.localImages.get(reference) ?? [...this.localImages.values()].find(({ id }) => id === reference);
   }
 
   async pullImage(reference: string, login: RegistryLogin | undefined): Promise<void> {
-    this.#enter("pullImage", reference);
+    this.#recordCall("pullImage", reference);
     this.logins.push(login);
     if (this.isRegistryDown) throw new EngineError("registry_unreachable", "dial tcp: no route to host");
     if (!this.registryImages.has(reference)) throw new EngineError("image_not_found", `${reference} not found`);
@@ -268,12 +268,12 @@ export class FakeEngine implements ContainerEngine {
   }
 
   async listImages(): Promise<readonly EngineImage[]> {
-    this.#enter("listImages");
+    this.#recordCall("listImages");
     return [...this.localImages.values()];
   }
 
   async removeImage(reference: string): Promise<void> {
-    this.#enter("removeImage", reference);
+    this.#recordCall("removeImage", reference);
     this.localImages.delete(reference);
   }
 
@@ -284,7 +284,7 @@ export class FakeEngine implements ContainerEngine {
     onEvent: (event: EngineEvent) => void,
   ): Promise<never> {
     return new Promise((_resolve, reject) => {
-      this.#enter("events", label);
+      this.#recordCall("events", label);
       signal.throwIfAborted();
       const listener = { onEvent, end: reject };
       this.#listeners.add(listener);
@@ -297,35 +297,35 @@ export class FakeEngine implements ContainerEngine {
   }
 
   async *logs(id: string): AsyncGenerator<LogChunk> {
-    this.#enter("logs", id);
+    this.#recordCall("logs", id);
     const text = this.containersById.get(id)?.output ?? "";
     if (text !== "") yield { stream: "stdout", bytes: new TextEncoder().encode(text) };
   }
 
   async exec(containerId: string, request: ExecRequest): Promise<ExecSession> {
-    this.#enter("exec", `${containerId} ${request.argv.join(" ")}`);
+    this.#recordCall("exec", `${containerId} ${request.argv.join(" ")}`);
     if (this.onExec === undefined) throw new EngineError("invalid", "this engine runs no commands");
-    if (this.#the(containerId).state !== "running")
+    if (this.#requireContainer(containerId).state !== "running")
       throw new EngineError("conflict", `container ${containerId} is not running`);
     const exited = this.onExec(containerId, request);
     return { write: () => {}, end: () => {}, resize: async () => {}, exited, close: () => {} };
   }
 
-  #enter(call: EngineCall, subject = ""): void {
+  #recordCall(call: EngineCall, subject = ""): void {
     this.calls.push(subject === "" ? call : `${call} ${subject}`);
     const fault = this.#faults.get(call);
     if (fault !== undefined) throw fault;
   }
 
-  #the(id: string): FakeContainer {
+  #requireContainer(id: string): FakeContainer {
     const container = this.containersById.get(id);
     if (container === undefined) throw new EngineError("not_found", `No such container: ${id}`);
     return container;
   }
 
-  #end(id: string, exitCode: number, more: Partial<FakeContainer>): void {
+  #markExited(id: string, exitCode: number, more: Partial<FakeContainer>): void {
     this.containersById.set(id, {
-      ...this.#the(id),
+      ...this.#requireContainer(id),
       state: "exited",
       exitCode,
       finishedAtMs: this.#clock.nowMs(),
@@ -333,7 +333,7 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
-  #tell(event: EngineEvent): void {
+  #emit(event: EngineEvent): void {
     for (const listener of this.#listeners) listener.onEvent(event);
   }
 }

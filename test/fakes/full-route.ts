@@ -1,15 +1,16 @@
-// An ingress route in which every option is set: one that is added to the model, and not here, is a fault of the types.
+// Defines an ingress route with every option set. Adding an option to the model without adding it here causes a type
+// error.
 
 import type { IngressSpec } from "../../src/core/model/ingress.ts";
 
-/** The same type with nothing optional in it, at any depth. */
+/** Makes all fields of a type required, at any depth. */
 export type Complete<T> = T extends readonly (infer Item)[]
   ? readonly Complete<Item>[]
   : T extends object
     ? { readonly [Key in keyof T]-?: Complete<T[Key]> }
     : T;
 
-/** Each value is another than what it would be anyway. */
+/** Every value differs from its default. */
 export const FULL_ROUTE: Complete<IngressSpec> = {
   host: "app.example.com",
   path: "/app",

@@ -1,5 +1,5 @@
-// Scripts that davit sends to hosts, run for real on this machine and killed before any one of the programs that they start. What stands on the
-// disk then is what a crash, a lost connection or an impatient user leaves.
+// Runs davit's host scripts on this machine and kills them just before the Nth program that they start. The disk is
+// then in the state that a crash, a lost connection or Ctrl-C would leave.
 
 import { spawnSync } from "node:child_process";
 import {
@@ -16,8 +16,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { HostCommands } from "../../src/ports/host-shell.ts";
 
-/** Counts the programs of a script and ends the whole script at one of them. Those of a pipeline may count as one. */
-const COUNTED = `#!/bin/sh
+/**
+ * A wrapper that counts the programs a script starts and kills the whole script at number KILL_AT. The programs of a
+ * pipeline may count as one.
+ */
+const COUNTING_WRAPPER = `#!/bin/sh
 echo "$0" >> "$STARTED"
 at=0
 while read -r _; do at=$((at + 1)); done < "$STARTED"
@@ -27,20 +30,20 @@ exec "\${0##*/}" "$@"
 `;
 
 export class KilledHost {
-  /** Where scripts may write. Gone after the tests. */
+  /** A folder that scripts may write to. It is removed after the tests. */
   readonly folder = mkdtempSync(join(tmpdir(), "davit-killed-"));
-  /** The number of the program at which the next script is killed. */
+  /** The next script is killed when it starts the program with this number. */
   killAt = Infinity;
 
-  /** `programs`: those of the system that count. `own`: programs that the host has beside them, or instead of them, as shell scripts. */
+  /** `programs` are the system programs to count. `own` are shell scripts that add or replace programs on the host. */
   constructor(programs: readonly string[], own: Readonly<Record<string, string>> = {}) {
     for (const name of ["counted", "own"]) mkdirSync(join(this.folder, name));
-    this.#program(join("counted", ".counted"), COUNTED);
-    for (const [name, script] of Object.entries(own)) this.#program(join("own", name), script);
+    this.#writeExecutable(join("counted", ".counted"), COUNTING_WRAPPER);
+    for (const [name, script] of Object.entries(own)) this.#writeExecutable(join("own", name), script);
     for (const name of [...programs, ...Object.keys(own)]) symlinkSync(".counted", join(this.folder, "counted", name));
   }
 
-  #program(path: string, script: string): void {
+  #writeExecutable(path: string, script: string): void {
     writeFileSync(join(this.folder, path), script);
     chmodSync(join(this.folder, path), 0o755);
   }
@@ -64,7 +67,7 @@ export class KilledHost {
     },
   };
 
-  /** Programs that the last script has started. */
+  /** The number of programs that the last script started. */
   get started(): number {
     const path = join(this.folder, "started");
     return existsSync(path) ? readFileSync(path, "utf8").split("\n").length - 1 : 0;

@@ -1,4 +1,5 @@
-// The agent's files in memory: durable ones outlive a reboot, volatile ones do not. Writes can be held back, to see what waits for them.
+// Implements the agent's disk in memory. Durable files survive a reboot and volatile files do not. A test can block
+// writes to check which operations wait for them.
 
 import type { FolderEntry } from "../../src/core/model/folder-contents.ts";
 import type { AgentDisk } from "../../workers/agent/held/disk.ts";
@@ -7,13 +8,13 @@ import type { FileOwnership } from "../../workers/agent/held/write-folder.ts";
 export class MemoryDisk implements AgentDisk {
   readonly durable = new Map<string, string>();
   readonly volatile = new Map<string, string>();
-  /** Of the files that were written as bytes. */
+  /** The ownership of each file that was written as bytes. */
   readonly ownerships = new Map<string, FileOwnership>();
-  /** Folders of files, by their absolute paths. */
+  /** The folders written with `writeFolder`, by absolute path. */
   readonly folders = new Map<string, readonly FolderEntry[]>();
-  /** How many durable writes were done. */
+  /** The number of completed durable writes. */
   writes = 0;
-  /** Why durable writes fail; undefined while they do not. */
+  /** While set, durable writes fail with this message. */
   refusal: string | undefined;
   #gate: Promise<void> = Promise.resolve();
 
@@ -67,7 +68,7 @@ export class MemoryDisk implements AgentDisk {
     this.volatile.set(name, text);
   }
 
-  async showVolatile(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string> {
+  async writeVolatileMount(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string> {
     this.volatile.set(name, Buffer.from(bytes).toString("latin1"));
     this.ownerships.set(name, ownership);
     return `/run/davit/${name}`;
@@ -82,14 +83,14 @@ export class MemoryDisk implements AgentDisk {
     this.volatile.delete(name);
   }
 
-  /** From now on durable writes wait until the function that this gives is called. */
-  hold(): () => void {
+  /** Blocks durable writes until the returned function is called. */
+  blockWrites(): () => void {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#gate = promise;
     return resolve;
   }
 
-  /** What a reboot leaves. */
+  /** Simulates a reboot, which deletes the volatile files. */
   reboot(): void {
     this.volatile.clear();
   }

@@ -1,20 +1,20 @@
-// What the agents of a model world do for their tasks, one step at a time.
+// Simulates the agents of a WorldModel by advancing each task's status one step at a time.
 
-import { isEnded } from "../../src/core/facts/tasks.ts";
+import { hasTerminated } from "../../src/core/facts/tasks.ts";
 import type { Task, TaskStatus } from "../../src/core/model/records.ts";
 import { applyChanges, versionKey } from "../../src/core/model/world.ts";
-import { forgetTask } from "../../src/core/plan/step.ts";
+import { deleteTaskRecords } from "../../src/core/plan/step.ts";
 import type { WorldModel } from "./world-model.ts";
 
-/** Does the next thing for a task on a reachable node. */
-export function workOn(model: WorldModel, task: Task): void {
+/** Performs the next step for a task on a reachable node. */
+export function advanceTask(model: WorldModel, task: Task): void {
   const { state, broken, missing, rigid, nowMs } = model;
   const status = state.taskStatus.get(task.id);
   const template = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec.template;
   const image = template?.container.image ?? "";
-  if (task.desired === "remove") applyChanges(state, forgetTask(state, task.id));
+  if (task.desired === "remove") applyChanges(state, deleteTaskRecords(state, task.id));
   else if (task.desired === "shutdown") shutDown(model, task, status);
-  else if (status?.state !== "running" && (missing.has(image) || isHeldBack(model, task)))
+  else if (status?.state !== "running" && (missing.has(image) || mustWaitToStart(model, task)))
     prepare(model, task, status, image);
   else if (status === undefined || isRetried(status, broken.has(image))) {
     if (broken.has(image)) return model.status(task.id, { state: "failed", reason: "exit code 1", exitCode: 1 });
@@ -32,14 +32,17 @@ export function workOn(model: WorldModel, task: Task): void {
   }
 }
 
-/** It is only to be prepared, and those that it may follow by itself have not ended. */
-function isHeldBack({ state }: WorldModel, { onlyPrepare, startsAfter }: Task): boolean {
+/**
+ * Whether the task is only to be prepared and may not start yet, because it has no `startsAfter` or those tasks have
+ * not ended.
+ */
+function mustWaitToStart({ state }: WorldModel, { onlyPrepare, startsAfter }: Task): boolean {
   const isBefore = (id: string): boolean =>
-    state.task.get(id)?.desired === "running" || (state.task.has(id) && !isEnded(state.taskStatus.get(id)));
+    state.task.get(id)?.desired === "running" || (state.task.has(id) && !hasTerminated(state.taskStatus.get(id)));
   return onlyPrepare === true && (startsAfter?.some(isBefore) ?? true);
 }
 
-/** Makes its container, and does not start it. */
+/** Simulates creating the task's container without starting it. */
 function prepare(model: WorldModel, task: Task, status: TaskStatus | undefined, image: string): void {
   const attempt = status === undefined || status.state === "ready" ? (status?.attempt ?? 1) : status.attempt + 1;
   if (model.missing.has(image))

@@ -1,8 +1,8 @@
-// The real meter of usage over a model world, whose agents count a steady load for each running task.
+// Runs the real UsageMeter on a WorldModel whose agents report a constant load for each running task.
 
 import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
 import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";
-import { UsageMeter } from "../../src/coordinator/usage/usage-meter.ts";
+import { UsageController } from "../../src/coordinator/usage/usage-meter.ts";
 import type { Node } from "../../src/core/model/records.ts";
 import type { Counters, UsageReading } from "../../src/core/model/usage-counters.ts";
 import { type State, versionKey } from "../../src/core/model/world.ts";
@@ -41,8 +41,8 @@ export function historyInMemory(): HistoryFile {
   };
 }
 
-/** The second between two readings passes on the nodes alone, so that measuring does not move the world of a test. */
-export function modelMeter(coordinatorContext: ControllerContext): UsageMeter {
+/** The second between two readings passes only on the nodes, so that measuring does not advance the test's clock. */
+export function modelMeter(coordinatorContext: ControllerContext): UsageController {
   const { clock } = coordinatorContext;
   let sleptMs = 0;
   const nodeClock: Clock = {
@@ -53,8 +53,8 @@ export function modelMeter(coordinatorContext: ControllerContext): UsageMeter {
     sleep: async (delayMs) => void (sleptMs += delayMs),
   };
   const context = { ...coordinatorContext, clock: nodeClock };
-  return new UsageMeter(context, {
-    ask: async (node) => steadyReading(context.queue.state, node, clock.bootMs() + sleptMs),
+  return new UsageController(context, {
+    fetchCounters: async (node) => steadyReading(context.queue.state, node, clock.bootMs() + sleptMs),
     file: historyInMemory(),
   });
 }

@@ -1,33 +1,40 @@
-// How checkers count tasks that are prepared while the tasks that they replace still run.
+// Helps invariant checks count prepared tasks, whose containers are created while the tasks that they replace still
+// run.
 
-import { isEnded, isFinished } from "../../src/core/facts/tasks.ts";
+import { hasTerminated, isCompleted } from "../../src/core/facts/tasks.ts";
 import type { Service, Task } from "../../src/core/model/records.ts";
 import { type State, versionKey } from "../../src/core/model/world.ts";
 
-/** The task on the same node whose place a prepared one takes: until it has ended, both need one place. */
-export function placeTakenBy(state: State, { onlyPrepare, replaces, nodeId }: Task): Task | undefined {
+/**
+ * Returns the task on the same node that a prepared task replaces, unless it has ended. Until then the two share one
+ * reservation.
+ */
+export function predecessorOnSameNode(state: State, { onlyPrepare, replaces, nodeId }: Task): Task | undefined {
   const other = onlyPrepare === true ? state.task.get(replaces ?? "") : undefined;
-  return other?.nodeId === nodeId && other !== undefined && !isEnded(state.taskStatus.get(other.id))
+  return other?.nodeId === nodeId && other !== undefined && !hasTerminated(state.taskStatus.get(other.id))
     ? other
     : undefined;
 }
 
-/** CPUs that a task reserves beyond those of the task whose place it takes. */
+/** Returns the CPUs that a task reserves in addition to those of the task whose reservation it shares. */
 export function reservedCpus(state: State, task: Task): number {
   const cpusOf = ({ serviceId, specVersion }: Task): number =>
     state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template.resources.reservations.cpus ?? 0;
-  const other = placeTakenBy(state, task);
+  const other = predecessorOnSameNode(state, task);
   return Math.max(0, cpusOf(task) - (other === undefined ? 0 : cpusOf(other)));
 }
 
-/** Whether a slot's new task is only prepared, and its old one still runs. `live`: tasks of the slot that are not stopping. */
+/**
+ * Whether a slot's new task is only prepared while its old task still runs. `live` holds the slot's tasks that are not
+ * stopping.
+ */
 export function isOnlyPrepared(live: readonly Task[]): boolean {
   const waits = ({ onlyPrepare, startsAfter }: Task): boolean => onlyPrepare === true && startsAfter === undefined;
   return live.some(waits) && !live.every(waits);
 }
 
-/** Whether no old task of a service works or ever did: then all are replaced at once. */
-export function hasNothingToLose(
+/** Whether none of a service's old tasks works or ever worked. In that case an update replaces all of them at once. */
+export function areAllOldTasksBroken(
   state: State,
   service: Service,
   isHealthy: (task: Task) => boolean,
@@ -35,7 +42,7 @@ export function hasNothingToLose(
 ): boolean {
   const hashOf = (version: number): string | undefined =>
     state.serviceVersion.get(versionKey(service.id, version))?.templateHash;
-  // a version that differs in policies or labels alone has the same tasks
+  // Compare template hashes: a version that differs only in policies or labels keeps the same tasks.
   const old = [...state.task.values()].filter(
     (task) =>
       task.serviceId === service.id &&
@@ -46,7 +53,7 @@ export function hasNothingToLose(
   );
   const isLost = (task: Task): boolean =>
     !isHealthy(task) &&
-    !isFinished(state, task) &&
+    !isCompleted(state, task) &&
     state.serviceVersion.get(versionKey(service.id, task.specVersion))?.stable !== true;
   return old.length > 0 && old.every(isLost);
 }

@@ -1,4 +1,4 @@
-// A log that nobody reads.
+// Defines a logger that discards all messages.
 
 import type { Log } from "../../src/ports/log.ts";
 

@@ -1,4 +1,4 @@
-// Builders of stacks for tests: a service is an image and what differs from the plain case.
+// Builds stack and service specs for tests. A test passes only the fields that differ from the defaults.
 
 import type {
   NetworkSpec,
@@ -20,7 +20,7 @@ export type ServiceChanges = {
   readonly volume?: string;
 };
 
-/** A service named `<stack>_<name>`. */
+/** Builds a service named `<stack>_<name>`. */
 export function serviceOf(stack: string, name: string, changes: ServiceChanges = {}): ServiceSpec {
   const from = template({
     image: changes.image ?? "web:v1",
@@ -37,7 +37,7 @@ export function serviceOf(stack: string, name: string, changes: ServiceChanges =
   };
 }
 
-/** A stack of these services, with the volumes that they mount. */
+/** Builds a stack from these services and the volumes that they mount. */
 export function stackOf(
   name: string,
   services: readonly ServiceSpec[],
@@ -54,8 +54,8 @@ export function stackOf(
   return { name, services, volumes, networks };
 }
 
-/** The same with a volume for each replica. */
-export function withOwnVolumes<Spec extends { readonly template: TaskTemplate }>(spec: Spec): Spec {
+/** Returns the spec with all its volumes changed to per-replica volumes. */
+export function withPerReplicaVolumes<Spec extends { readonly template: TaskTemplate }>(spec: Spec): Spec {
   const { container } = spec.template;
   const mounts = container.mounts.map((mount) =>
     mount.kind === "volume" ? { ...mount, perReplica: true as const } : mount,

@@ -1,5 +1,5 @@
-// A small world for planner tests: builders for records, and agents that do what they are told, one step at a time, without any clock
-// but the one given. It holds no decisions of davit's own.
+// Models a small cluster for planner tests. It provides builders for records, a manual clock, and agents that carry out
+// their assignments one step at a time. All decisions come from the real planner.
 
 import { expect } from "vitest";
 import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
@@ -18,7 +18,7 @@ import {
   applyChange,
   applyChanges,
   emptyState,
-  type Measured,
+  type NodeMetrics,
   type MutableState,
   type NodeProgress,
   type Presence,
@@ -26,13 +26,13 @@ import {
   type World,
 } from "../../src/core/model/world.ts";
 import { plan } from "../../src/core/plan/plan.ts";
-import { changesOf, describeStep, type Step } from "../../src/core/plan/step.ts";
+import { stepToChanges, describeStep, type Step } from "../../src/core/plan/step.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { PREPARATION } from "../../src/core/protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../src/core/protocol/unknown-to-agent.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
-import { workOn } from "./model-agents.ts";
+import { advanceTask } from "./model-agents.ts";
 
-const nextTick = createCalendar();
+const nextRunTime = createCalendar();
 
 export const UPDATE: UpdatePolicy = {
   parallelism: 1,
@@ -43,7 +43,7 @@ export const UPDATE: UpdatePolicy = {
   monitorMs: 5_000,
 };
 
-/** Runs once at each deploy; an hour to begin in, no limit to end in. */
+/** A job that runs once per deploy, with a starting deadline of one hour and no timeout. */
 export const JOB: JobSpec = {
   after: [],
   overlap: "forbid",
@@ -52,7 +52,7 @@ export const JOB: JobSpec = {
   keptRuns: 3,
 };
 
-/** Of tasks that end once they have done their work. */
+/** The restart policy for tasks that exit when their work is done. */
 export const UNTIL_DONE = { condition: "on-failure", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
 
 export function template(
@@ -88,39 +88,39 @@ export function template(
   };
 }
 
-/** A state in which a coordinator has begun: it has a cluster, and nothing else. */
-export function begunState(): MutableState {
+/** Returns the state after a coordinator's first start, which has only the cluster record. */
+export function initialState(): MutableState {
   const state = emptyState();
   const record = { id: asId<"cluster">("cluster"), name: "test", createdAtMs: 0, addressPool: "10.210.0.0/16" };
   applyChange(state, { op: "put", kind: "cluster", record });
   return state;
 }
 
-/** Worlds of the test that runs now: its end looks whether each has come to rest. */
+/** The models created by the current test. After the test, each is checked for having reached a steady state. */
 export const WORLDS: WorldModel[] = [];
 
 export class WorldModel {
-  readonly state: MutableState = begunState();
+  readonly state: MutableState = initialState();
   readonly presence = new Map<NodeId, Presence>();
   /** Nodes that have not connected since the coordinator started. */
   readonly connecting = new Set<NodeId>();
   readonly leaving = new Set<NodeId>();
-  /** When each lost node was last heard. */
+  /** The time of the last contact with each lost node. */
   readonly heardMs = new Map<NodeId, number>();
   nowMs = 1_000_000;
   failoverSuspended = false;
   routesGeneration = 0;
-  readonly measured = new Map<NodeId, Measured>();
+  readonly measured = new Map<NodeId, NodeMetrics>();
   readonly progress = new Map<NodeId, NodeProgress>();
-  /** When the last plan wants to be made again without anything else happening. */
+  /** The time at which the planner asked to run again, even if nothing changes. */
   wakeAtMs: number | undefined;
   /** Images whose containers exit at once. */
   readonly broken = new Set<string>();
   /** Images that no registry has. */
   readonly missing = new Set<string>();
-  /** Images whose running containers no engine gives other limits. */
+  /** Images whose limits the engine cannot change on a running container. */
   readonly rigid = new Set<string>();
-  /** Every sentence of every step so far. */
+  /** The descriptions of all plan steps so far. */
   readonly told: string[] = [];
   readonly #ids: IdSource;
 
@@ -174,8 +174,8 @@ export class WorldModel {
     return id;
   }
 
-  /** The node's agent is of before tasks could be prepared. */
-  hasOldAgent(id: NodeId, protocol = PREPARATION - 1): void {
+  /** Gives the node an old agent, by default one that cannot prepare tasks. */
+  useOldAgent(id: NodeId, protocol = FIRST_PROTOCOL_WITH_PREPARATION - 1): void {
     const status = this.state.nodeStatus.get(id);
     if (status !== undefined) this.state.nodeStatus.set(id, { ...status, protocol });
   }
@@ -185,7 +185,9 @@ export class WorldModel {
     if (node !== undefined) this.state.node.set(id, { ...node, availability });
   }
 
-  /** The node's lease ends, as the presence loop commits it. Its containers run on, unseen. */
+  /**
+   * Marks the node as lost, as the presence loop does when its lease expires. Its containers keep running unobserved.
+   */
   lose(id: NodeId): void {
     this.presence.set(id, "lost");
     this.heardMs.set(id, this.nowMs - LEASE_MS);
@@ -195,15 +197,15 @@ export class WorldModel {
     this.state.nodeStatus.set(id, { ...status, unseenSinceMs: this.nowMs, lostAtMs });
   }
 
-  /** The node answers again. */
-  comeBack(id: NodeId): void {
+  /** Marks a lost node as ready again. */
+  reconnect(id: NodeId): void {
     this.leaving.delete(id);
     this.presence.set(id, "ready");
     this.heardMs.delete(id);
     const status = this.state.nodeStatus.get(id);
     if (status === undefined) return;
-    const { unseenSinceMs: _since, ...rest } = status;
-    this.state.nodeStatus.set(id, rest);
+    const { unseenSinceMs: _since, ...otherFields } = status;
+    this.state.nodeStatus.set(id, otherFields);
   }
 
   volume(name: string): void {
@@ -276,8 +278,8 @@ export class WorldModel {
     ]);
   }
 
-  /** What a user asks of the rollout under way. */
-  wish(name: string, wish: "pause" | "resume" | "promote"): void {
+  /** Simulates a user's request to pause, resume or promote the current rollout. */
+  requestRollout(name: string, request: "pause" | "resume" | "promote"): void {
     const service = this.state.service.get(name);
     if (service === undefined) expect.fail(`there is no ${name}`);
     const { paused, promotions, resumes } = service.asked ?? { paused: false, promotions: 0, resumes: 0 };
@@ -285,17 +287,17 @@ export class WorldModel {
       pause: { paused: true, promotions, resumes },
       resume: { paused: false, promotions, resumes: resumes + 1 },
       promote: { paused, promotions: promotions + 1, resumes },
-    }[wish];
+    }[request];
     this.state.service.set(name, { ...service, asked });
   }
 
-  /** Back to an earlier version, as a user asks for it. */
-  goBack(name: string, to: number): void {
+  /** Simulates a user's rollback to an earlier version. */
+  rollBack(name: string, to: number): void {
     const service = this.state.service.get(name);
     if (service === undefined) expect.fail(`there is no ${name}`);
-    const { asked: _asked, isAutoRollback: _isAuto, version: previousVersion, ...rest } = service;
+    const { asked: _asked, isAutoRollback: _isAuto, version: previousVersion, ...otherFields } = service;
     const changeReason = `rolled back by request: version ${previousVersion} → ${to}`;
-    this.state.service.set(name, { ...rest, version: to, previousVersion, isRollback: true, changeReason });
+    this.state.service.set(name, { ...otherFields, version: to, previousVersion, isRollback: true, changeReason });
   }
 
   scale(name: string, replicas: number): void {
@@ -303,28 +305,31 @@ export class WorldModel {
     if (service !== undefined) this.state.service.set(name, { ...service, mode: { kind: "replicated", replicas } });
   }
 
-  /** One plan, applied. `each` sees every step, and the world before it took effect. */
+  /** Plans once and applies the steps. `each` is called for every step before it is applied. */
   plan(each: (step: Step) => void = () => undefined): readonly Step[] {
-    const { steps, wakeAtMs } = plan(this.world(), this.nowMs, this.#ids, nextTick);
+    const { steps, wakeAtMs } = plan(this.world(), this.nowMs, this.#ids, nextRunTime);
     for (const step of steps) {
       each(step);
       this.told.push(describeStep(step, this.state));
-      applyChanges(this.state, changesOf(step, this.state));
+      applyChanges(this.state, stepToChanges(step, this.state));
     }
     this.wakeAtMs = wakeAtMs;
     return steps;
   }
 
-  /** Plans until nothing is left to do now. */
-  rest(each: (step: Step) => void = () => undefined): void {
+  /** Plans repeatedly until the plan is empty. */
+  planUntilIdle(each: (step: Step) => void = () => undefined): void {
     for (let pass = 0; pass < 30; pass++) if (this.plan(each).length === 0) return;
     expect.fail(`the plan does not come to rest: ${this.told.slice(-5).join(" | ")}`);
   }
 
-  /** Every reachable agent does what its tasks ask for, at once; what has run for its settle time is found healthy. */
-  agents(): void {
+  /**
+   * Advances every task on a reachable node by one step. A task becomes healthy once it has run for its minimum ready
+   * time.
+   */
+  stepAgents(): void {
     for (const task of this.state.task.values())
-      if (task.nodeId !== undefined && this.presence.get(task.nodeId) === "ready") workOn(this, task);
+      if (task.nodeId !== undefined && this.presence.get(task.nodeId) === "ready") advanceTask(this, task);
   }
 
   status(id: TaskId, changes: Partial<TaskStatus>): void {
@@ -339,16 +344,16 @@ export class WorldModel {
     this.state.taskStatus.set(id, { ...known, stateAtMs: this.nowMs, ...changes });
   }
 
-  /** Time goes by in steps of half a second: agents work, the planner plans. */
+  /** Advances time in steps of half a second, running the planner and the agents in each step. */
   run(forMs: number, each: () => void = () => undefined): void {
     for (let passed = 0; passed < forMs; passed += 500) {
-      this.rest();
+      this.planUntilIdle();
       each();
-      this.agents();
+      this.stepAgents();
       each();
       this.nowMs += 500;
     }
-    this.rest();
+    this.planUntilIdle();
   }
 
   tasks(name: string): Task[] {
@@ -359,7 +364,7 @@ export class WorldModel {
     return this.tasks(name).filter((task) => task.desired === "running" && task.withdrawal === undefined);
   }
 
-  /** Tasks that run on reachable nodes now. */
+  /** Returns the service's running tasks on nodes that are not lost. */
   running(name: string): Task[] {
     return this.tasks(name).filter(
       (task) =>

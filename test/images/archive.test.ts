@@ -7,10 +7,10 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { isImageName } from "../../src/core/model/image-name.ts";
-import { builtImageName, isDigestOf, normalName, referenceOf } from "../../src/core/model/image.ts";
+import { builtImageName, isDigestOf, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
 import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
-import { classicFiles, digestOf, layerOf, ociFiles, pieces, tarOf, whole } from "./archives.ts";
+import { classicFiles, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
 
 const LAYERS = [layerOf("base", 3_000), layerOf("app", 700)];
 
@@ -57,7 +57,9 @@ test("a truncated or corrupted image archive is either rejected or still yields 
       const damaged = isCut ? form.subarray(0, at) : form.map((byte, index) => (index === at ? byte ^ 1 : byte));
       const read = async () => {
         await using archive = await readArchive(pieces(damaged, 1_000), tmpdir());
-        const layers = await Promise.all((archive.images[0]?.layers ?? []).map((layer) => whole(archive.read(layer))));
+        const layers = await Promise.all(
+          (archive.images[0]?.layers ?? []).map((layer) => readAll(archive.read(layer))),
+        );
         return layers.map(digestOf).join();
       };
       const outcome = await read().catch((error: unknown) => (error instanceof DavitError ? error.code : error));
@@ -78,8 +80,8 @@ test("a written image archive reads back as the same image, and can omit the lay
   const layers = [layerOf("base", 2_000_000), layerOf("app")];
   await using source = await readArchive(pieces(await tarOf(classicFiles("app:1", layers))), tmpdir());
   const image = source.images[0] ?? expect.fail("no image");
-  expect(await digestsIn(await whole(writeArchive("app:1", image, source, 0)))).toEqual([manifestDigest(image)]);
-  expect((await whole(writeArchive("app:1", image, source, 1))).length).toBeLessThan(110_000);
+  expect(await digestsIn(await readAll(writeArchive("app:1", image, source, 0)))).toEqual([manifestDigest(image)]);
+  expect((await readAll(writeArchive("app:1", image, source, 1))).length).toBeLessThan(110_000);
 });
 
 test("every service name and image name gives a valid image reference", () => {
@@ -87,7 +89,7 @@ test("every service name and image name gives a valid image reference", () => {
   const images = fc.constantFrom("App.example.org:5000/a/b", "[::1]:5000/a:B", `a:${"t".repeat(128)}`);
   fc.assert(
     fc.property(fc.oneof(services, images), (name) => {
-      const reference = referenceOf(normalName(name), digestOf(name));
+      const reference = referenceOf(normalizeImageName(name), digestOf(name));
       expect([
         isImageName(reference),
         isDigestOf(reference, digestOf(name)),

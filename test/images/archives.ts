@@ -59,10 +59,10 @@ export async function tarOf(files: Files) {
   const archive = pack();
   for (const [name, bytes] of Object.entries(files)) archive.entry({ name, mtime: new Date(0) }, bytes);
   archive.finalize();
-  return await whole(archive as AsyncIterable<Uint8Array>);
+  return await readAll(archive as AsyncIterable<Uint8Array>);
 }
 
-export async function whole(bytes: AsyncIterable<Uint8Array>) {
+export async function readAll(bytes: AsyncIterable<Uint8Array>) {
   return Buffer.concat(await Array.fromAsync(bytes));
 }
 

@@ -5,8 +5,8 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { BlobStore, KEEP_UPLOADS_MS } from "../../src/images/blob-store.ts";
-import { digestOf, layerOf, pieces, whole } from "./archives.ts";
+import { BlobStore, UPLOAD_RETENTION_MS } from "../../src/images/blob-store.ts";
+import { digestOf, layerOf, pieces, readAll } from "./archives.ts";
 
 const LAYER = layerOf("layer");
 const digest = digestOf(LAYER);
@@ -26,10 +26,10 @@ test("an interrupted layer upload resumes after a restart, and only at the offse
   }
   await expect(store.receive(BLOB, 0, broken())).rejects.toThrow("cut");
   const restarted = new BlobStore(folder);
-  expect(await restarted.missing([digest], 0)).toEqual([{ digest, offset: 400 }]);
+  expect(await restarted.findMissing([digest], 0)).toEqual([{ digest, offset: 400 }]);
   await expect(restarted.receive(BLOB, 0, pieces(LAYER))).rejects.toThrow("continues at byte 400");
   await restarted.receive(BLOB, 400, pieces(LAYER.subarray(400)));
-  expect(digestOf(await whole(restarted.read(BLOB)))).toBe(digest);
+  expect(digestOf(await readAll(restarted.read(BLOB)))).toBe(digest);
 });
 
 test("an uploaded layer with the wrong digest or too many bytes is not stored", async () => {
@@ -44,7 +44,7 @@ test("a second concurrent upload of the same layer is rejected", async () => {
   const first = store.receive(BLOB, 0, pieces(LAYER));
   await expect(store.receive(BLOB, 0, pieces(LAYER))).rejects.toThrow("under way");
   await first;
-  expect(await store.missing([digest], 0)).toEqual([]);
+  expect(await store.findMissing([digest], 0)).toEqual([]);
 });
 
 test("a layer that would fill the disk is rejected before its bytes are read", async () => {
@@ -57,8 +57,8 @@ test("a layer that is corrupted on disk counts as missing after a read detects t
   const { folder, store } = newStore();
   await store.receive(BLOB, 0, pieces(LAYER));
   writeFileSync(join(folder, digest.slice(7)), "short");
-  await expect(whole(store.read(BLOB))).rejects.toThrow("was damaged");
-  expect(await store.missing([digest], 0)).toEqual([{ digest, offset: 0 }]);
+  await expect(readAll(store.read(BLOB))).rejects.toThrow("was damaged");
+  expect(await store.findMissing([digest], 0)).toEqual([{ digest, offset: 0 }]);
 });
 
 test("a layer is kept while an image uses it, and for a day after a push relied on it", async () => {
@@ -67,9 +67,9 @@ test("a layer is kept while an image uses it, and for a day after a push relied 
   await store.receive(BLOB, 0, pieces(LAYER));
   await store.release([BLOB]);
   await store.sweep(() => true, nowMs);
-  expect(await store.missing([digest], nowMs)).toEqual([]);
-  await store.sweep(() => false, nowMs + KEEP_UPLOADS_MS);
+  expect(await store.findMissing([digest], nowMs)).toEqual([]);
+  await store.sweep(() => false, nowMs + UPLOAD_RETENTION_MS);
   expect(await store.sizeOf(digest)).toBe(LAYER.length);
-  await store.sweep(() => false, nowMs + KEEP_UPLOADS_MS + 1);
+  await store.sweep(() => false, nowMs + UPLOAD_RETENTION_MS + 1);
   expect(await store.sizeOf(digest)).toBeUndefined();
 });

@@ -20,7 +20,7 @@ import {
   type VolumeSpec,
 } from "../../src/core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../src/core/model/update-policy.ts";
-import { defined, labels, list, ms, optional, path, runtime, text, whole, word } from "./arbitrary-values.ts";
+import { defined, labels, list, ms, optional, path, runtime, text, integer, word } from "./arbitrary-values.ts";
 import type { ExportOptions } from "../../src/kubernetes/manifest.ts";
 
 const STACK = "odd_stack";
@@ -29,14 +29,14 @@ const NETWORKS = ["odd_stack_front", "odd_stack_back", "odd_stack_Back"];
 const CONFIGS = ["0a".repeat(32), "1b".repeat(32)];
 
 const mode: fc.Arbitrary<ServiceMode> = fc.oneof(
-  fc.record({ kind: fc.constant("replicated" as const), replicas: whole(0, 5) }),
+  fc.record({ kind: fc.constant("replicated" as const), replicas: integer(0, 5) }),
   fc.constant({ kind: "global" } as const),
-  fc.record({ kind: fc.constant("replicated-job" as const), completions: whole(1, 4), concurrency: whole(1, 4) }),
+  fc.record({ kind: fc.constant("replicated-job" as const), completions: integer(1, 4), concurrency: integer(1, 4) }),
   fc.constant({ kind: "global-job" } as const),
 );
 
 const policy: fc.Arbitrary<UpdatePolicy> = fc.record({
-  parallelism: whole(0, 6),
+  parallelism: integer(0, 6),
   delayMs: ms,
   order: fc.constantFrom("start-first", "stop-first"),
   failureAction: fc.constantFrom("pause", "continue", "rollback"),
@@ -68,16 +68,16 @@ const mount: fc.Arbitrary<Mount> = fc.oneof(
       target: path,
       config: fc.constantFrom(...CONFIGS),
       name: fc.oneof(word, text),
-      mode: whole(0, 0o777),
-      uid: optional(whole(0, 9)),
-      gid: optional(whole(0, 9)),
+      mode: integer(0, 0o777),
+      uid: optional(integer(0, 9)),
+      gid: optional(integer(0, 9)),
     })
     .map((fields) => defined({ kind: "config", ...fields }) as Mount),
   fc
     .record({
       target: fc.oneof(path, fc.constant("/dev/shm")),
-      sizeBytes: optional(whole(0, 1e9)),
-      mode: optional(whole(0, 0o1777)),
+      sizeBytes: optional(integer(0, 1e9)),
+      mode: optional(integer(0, 0o1777)),
     })
     .map((fields) => defined({ kind: "tmpfs", ...fields }) as Mount),
 );
@@ -124,12 +124,12 @@ const resources: fc.Arbitrary<ResourceSpec> = fc.record({
   limits: fc.record({
     cpus: fc.constantFrom(0, 0.0001, 0.25, 1.5, 8),
     memoryBytes: fc.constantFrom(0, 1_000, 1_048_576, 2 ** 33),
-    pids: whole(0, 9),
+    pids: integer(0, 9),
   }),
   reservations: fc.record({
     cpus: fc.constantFrom(0, 0.1, 2),
     memoryBytes: fc.constantFrom(0, 999_999, 2 ** 30),
-    generic: fc.dictionary(fc.constantFrom("gpu", "nvidia.com/gpu", "Odd/Name"), whole(0, 4)),
+    generic: fc.dictionary(fc.constantFrom("gpu", "nvidia.com/gpu", "Odd/Name"), integer(0, 4)),
   }),
 });
 
@@ -150,7 +150,7 @@ const job: fc.Arbitrary<JobSpec> = fc
     overlap: fc.constantFrom("forbid" as const, "allow" as const, "replace" as const),
     startingDeadlineMs: ms,
     timeoutMs: ms,
-    keptRuns: whole(0, 9),
+    keptRuns: integer(0, 9),
   })
   .map(defined) as fc.Arbitrary<JobSpec>;
 
@@ -173,11 +173,11 @@ const placement: fc.Arbitrary<PlacementSpec> = fc.record({
     }),
   ),
   spreadOver: list(fc.constantFrom("node.labels.zone", "node.hostname", "node.ip")),
-  maxPerNode: whole(0, 3),
+  maxPerNode: integer(0, 3),
   platforms: list(fc.constantFrom("linux/amd64", "linux/arm64/v8", "linux")),
   affinity: list(affinity),
   antiAffinity: list(affinity),
-  priority: whole(0, 2),
+  priority: integer(0, 2),
   preempt: fc.boolean(),
   strategy: fc.constantFrom("spread", "binpack"),
 });
@@ -185,11 +185,11 @@ const placement: fc.Arbitrary<PlacementSpec> = fc.record({
 const restart: fc.Arbitrary<RestartPolicy> = fc.record({
   condition: fc.constantFrom("any", "on-failure", "none"),
   delayMs: ms,
-  maxAttempts: whole(0, 5),
+  maxAttempts: integer(0, 5),
   windowMs: ms,
 });
 
-const port = whole(1, 65_535);
+const port = integer(1, 65_535);
 const health: fc.Arbitrary<HealthSpec> = fc.record({
   probe: fc.oneof(
     fc.constantFrom({ kind: "image" } as const, { kind: "none" } as const),
@@ -199,11 +199,11 @@ const health: fc.Arbitrary<HealthSpec> = fc.record({
     fc.record({ kind: fc.constant("tcp" as const), port }),
     fc.record({ kind: fc.constant("grpc" as const), port, service: fc.constantFrom("", "shop.Orders") }),
   ),
-  intervalMs: whole(100, 60_000),
-  timeoutMs: whole(100, 60_000),
-  retries: whole(1, 9),
+  intervalMs: integer(100, 60_000),
+  timeoutMs: integer(100, 60_000),
+  retries: integer(1, 9),
   startPeriodMs: ms,
-  startIntervalMs: whole(100, 9_000),
+  startIntervalMs: integer(100, 9_000),
 });
 
 const published: fc.Arbitrary<PortSpec> = fc
@@ -212,7 +212,7 @@ const published: fc.Arbitrary<PortSpec> = fc
     published: fc.oneof(
       fc.constant({ from: 30_000, to: 32_767 }),
       fc
-        .tuple(fc.oneof(port, fc.constantFrom(80, 8080, 30_080)), whole(0, 3))
+        .tuple(fc.oneof(port, fc.constantFrom(80, 8080, 30_080)), integer(0, 3))
         .map(([from, more]) => ({ from, to: Math.min(65_535, from + more) })),
     ),
     protocol: fc.constantFrom("tcp" as const, "udp" as const),

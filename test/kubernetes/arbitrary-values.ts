@@ -30,8 +30,8 @@ export const text = fc.oneof(
 );
 export const word = fc.stringMatching(/^[A-Za-z0-9._/-]{1,20}$/);
 export const path = fc.stringMatching(/^(\/[A-Za-z0-9._-]{1,8}){1,3}$/);
-export const whole = (min: number, max: number) => fc.integer({ min, max });
-export const ms = fc.oneof(fc.constant(0), whole(1, 900_000));
+export const integer = (min: number, max: number) => fc.integer({ min, max });
+export const ms = fc.oneof(fc.constant(0), integer(1, 900_000));
 export const labels = fc.dictionary(fc.oneof(word, text), text, { maxKeys: 3 });
 export const list = <Item>(item: fc.Arbitrary<Item>) => fc.array(item, { maxLength: 3 });
 /** Generates records in which each field may be absent. */
@@ -73,8 +73,8 @@ export const runtime: fc.Arbitrary<RuntimeOptions> = some<RuntimeOptions>({
     ),
     word,
   ),
-  ulimits: list(fc.record({ name: word, soft: whole(-1, 99), hard: whole(-1, 99) })),
-  shmSizeBytes: whole(0, 1e9),
+  ulimits: list(fc.record({ name: word, soft: integer(-1, 99), hard: integer(-1, 99) })),
+  shmSizeBytes: integer(0, 1e9),
   devices: list(fc.record({ source: path, target: path, permissions: fc.constant("rwm") })),
   extraHosts: list(
     fc.constantFrom(
@@ -94,7 +94,7 @@ export const runtime: fc.Arbitrary<RuntimeOptions> = some<RuntimeOptions>({
   usernsMode: fc.constant("host"),
   cgroupNamespace: fc.constantFrom("host", "private"),
   cgroupParent: word,
-  oomScoreAdj: whole(-999, 999),
+  oomScoreAdj: integer(-999, 999),
   oomKillDisable: fc.boolean(),
   annotations: labels,
   deviceCgroupRules: list(fc.constant("c 1:3 rwm")),
@@ -102,7 +102,7 @@ export const runtime: fc.Arbitrary<RuntimeOptions> = some<RuntimeOptions>({
     fc
       .record({
         driver: optional(fc.constantFrom("nvidia", "amd")),
-        count: optional(whole(-1, 3)),
+        count: optional(integer(-1, 3)),
         ids: optional(list(word)),
         capabilities: list(list(fc.constantFrom("gpu", "utility", "tpu"))),
         options: labels,
@@ -112,12 +112,12 @@ export const runtime: fc.Arbitrary<RuntimeOptions> = some<RuntimeOptions>({
   runtimeName: fc.constantFrom("runc", "gvisor", "Kata_1"),
   storageOptions: fc.dictionary(fc.constantFrom("size", "dm"), fc.constantFrom("20g", "1000", "much")),
   blkio: fc.constant({ weight: 100 }),
-  cpuShares: whole(0, 9_999),
-  cpuPeriodUs: whole(1_000, 200_000),
-  cpuQuotaUs: whole(-1, 200_000),
-  cpuRealtimePeriodUs: whole(0, 9),
-  cpuRealtimeRuntimeUs: whole(0, 9),
+  cpuShares: integer(0, 9_999),
+  cpuPeriodUs: integer(1_000, 200_000),
+  cpuQuotaUs: integer(-1, 200_000),
+  cpuRealtimePeriodUs: integer(0, 9),
+  cpuRealtimeRuntimeUs: integer(0, 9),
   cpuset: fc.constant("0-1"),
-  memorySwapBytes: whole(-1, 1e9),
-  memorySwappiness: whole(0, 100),
+  memorySwapBytes: integer(-1, 1e9),
+  memorySwappiness: integer(0, 100),
 });

@@ -6,7 +6,7 @@ import type { JobSpec } from "../../src/core/model/job.ts";
 import type { PlacementSpec, ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
 import { exportStack } from "../../src/kubernetes/export.ts";
 import type { ExportOptions, Manifest } from "../../src/kubernetes/manifest.ts";
-import { networkOf, serviceOf, type ServiceChanges, stackOf, withOwnVolumes } from "../fakes/stacks.ts";
+import { networkOf, serviceOf, type ServiceChanges, stackOf, withPerReplicaVolumes } from "../fakes/stacks.ts";
 import { OPTIONS } from "./full-stack.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
@@ -26,7 +26,7 @@ function service(
   return { ...spec, template: { ...spec.template, container: { ...spec.template.container, ...more } } };
 }
 
-function found(manifests: readonly Manifest[], title: string): Manifest {
+function findManifest(manifests: readonly Manifest[], title: string): Manifest {
   const manifest = manifests.find(({ kind, metadata }) => `${kind} ${metadata.name}` === title);
   if (manifest === undefined)
     throw new Error(`there is no ${title} in ${manifests.map(({ kind }) => kind).join(", ")}`);
@@ -40,7 +40,7 @@ describe("jobs", () => {
     const mode = { kind: "replicated-job", completions: 6, concurrency: 2 } as const;
     const { manifests, notes } = exported(stackOf("shop", [service("import", { mode, template: { restart } })]));
     expect(notes).toEqual([]);
-    expect(found(manifests, "Job import")["spec"]).toMatchObject({
+    expect(findManifest(manifests, "Job import")["spec"]).toMatchObject({
       completions: 6,
       parallelism: 2,
       backoffLimit: 4,
@@ -51,7 +51,7 @@ describe("jobs", () => {
   test("an exported job gets backoffLimit 0 if it is never restarted, and the largest backoffLimit if its attempts are unlimited", () => {
     const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
     const job = (changes: Partial<typeof restart> | { readonly condition: "none" }) =>
-      found(
+      findManifest(
         exported(stackOf("shop", [service("one", { mode, template: { restart: { ...restart, ...changes } } })]))
           .manifests,
         "Job one",
@@ -72,7 +72,7 @@ describe("jobs", () => {
     const { manifests, said } = exported(
       stackOf("shop", [service("sweep", { mode: { kind: "global-job" }, template: { restart } })]),
     );
-    expect(found(manifests, "Job sweep")["spec"]).toMatchObject({ completions: 1, parallelism: 1 });
+    expect(findManifest(manifests, "Job sweep")["spec"]).toMatchObject({ completions: 1, parallelism: 1 });
     expect(said).toEqual([
       "sweep: deploy.mode: Kubernetes has no job that runs once on every node: this one runs once",
     ]);
@@ -93,7 +93,7 @@ describe("schedules", () => {
   test("a scheduled job is exported as a CronJob with its time zone", () => {
     const { manifests, notes } = scheduled("30 4 * * MON-FRI");
     expect(notes).toEqual([]);
-    expect(found(manifests, "CronJob backup")["spec"]).toMatchObject({
+    expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject({
       schedule: "30 4 * * MON-FRI",
       timeZone: "Europe/Vienna",
       concurrencyPolicy: "Forbid",
@@ -108,13 +108,13 @@ describe("schedules", () => {
 
   test("an exported CronJob drops the schedule's seconds and is suspended if Kubernetes cannot parse the schedule, each with a note", () => {
     const late = scheduled("15 0 3 * * *");
-    expect(found(late.manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: "0 3 * * *" });
+    expect(findManifest(late.manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: "0 3 * * *" });
     expect(late.said).toEqual([
       "backup: x-davit.schedule: '15 0 3 * * *': Kubernetes has no seconds: it runs at the full minute",
     ]);
     for (const cron of ["0 3 L * *", "0 3 15W * *", "0 3 * * 5#2", "0 3 * * 5L"]) {
       const { manifests, said } = scheduled(cron);
-      expect(found(manifests, "CronJob backup")["spec"]).toMatchObject({ suspend: true });
+      expect(findManifest(manifests, "CronJob backup")["spec"]).toMatchObject({ suspend: true });
       expect(said).toHaveLength(1);
     }
     expect(scheduled("0 3 * JUL WED").notes).toEqual([]);
@@ -123,7 +123,7 @@ describe("schedules", () => {
   test("a job that should run after other jobs is exported as a Job that runs immediately, with a note", () => {
     const spec = { ...service("load", { mode, template: { restart } }), job: { ...asked, after: ["shop_fetch"] } };
     const { manifests, said } = exported(stackOf("shop", [spec]));
-    expect(found(manifests, "Job load")["spec"]).toMatchObject({ activeDeadlineSeconds: 91 });
+    expect(findManifest(manifests, "Job load")["spec"]).toMatchObject({ activeDeadlineSeconds: 91 });
     expect(said).toEqual([
       "load: x-davit.after: shop_fetch: Kubernetes cannot run a job after others: it runs at once",
     ]);
@@ -138,7 +138,7 @@ describe("placement", () => {
   };
   const podOf = (manifests: readonly Manifest[]) =>
     (
-      found(manifests, "Deployment web") as unknown as {
+      findManifest(manifests, "Deployment web") as unknown as {
         readonly spec: { readonly template: { readonly spec: Manifest } };
       }
     ).spec.template.spec;
@@ -194,10 +194,13 @@ describe("placement", () => {
 
   test("a service's priority is exported as a PriorityClass, which preempts only if the service does", () => {
     const { manifests } = placed({ priority: 7 });
-    expect(found(manifests, "PriorityClass shop-priority-7")).toMatchObject({ value: 7, preemptionPolicy: "Never" });
+    expect(findManifest(manifests, "PriorityClass shop-priority-7")).toMatchObject({
+      value: 7,
+      preemptionPolicy: "Never",
+    });
     expect(podOf(manifests)["priorityClassName"]).toBe("shop-priority-7");
     const preempting = placed({ priority: 7, preempt: true }).manifests;
-    expect(found(preempting, "PriorityClass shop-priority-7-preempting")).toMatchObject({
+    expect(findManifest(preempting, "PriorityClass shop-priority-7-preempting")).toMatchObject({
       preemptionPolicy: "PreemptLowerPriority",
     });
   });
@@ -230,7 +233,9 @@ describe("networks", () => {
     expect(notes).toEqual([]);
     const policies = manifests.filter(({ kind }) => kind === "NetworkPolicy").map(({ metadata }) => metadata.name);
     expect(policies).toEqual(["internal-db", "network-back", "network-front"]);
-    expect(JSON.stringify(found(manifests, "NetworkPolicy internal-db")["spec"])).toContain('"values":["db","web"]');
+    expect(JSON.stringify(findManifest(manifests, "NetworkPolicy internal-db")["spec"])).toContain(
+      '"values":["db","web"]',
+    );
   });
 });
 
@@ -239,7 +244,7 @@ describe("volumes", () => {
     const { manifests, said } = exported(
       stackOf("shop", [service("logs", { mode: { kind: "global" }, volume: "shop_logs" })]),
     );
-    expect(found(manifests, "DaemonSet logs")["spec"]).toMatchObject({
+    expect(findManifest(manifests, "DaemonSet logs")["spec"]).toMatchObject({
       template: {
         spec: {
           volumes: [
@@ -256,21 +261,23 @@ describe("volumes", () => {
     const writer = service("db", { replicas: 1, volume: "shop_db" });
     const reader = service("backup", { replicas: 1 }, { mounts });
     const { manifests } = exported(stackOf("shop", [writer, reader]));
-    expect(found(manifests, "PersistentVolumeClaim db")["spec"]).toMatchObject({ accessModes: ["ReadWriteOnce"] });
+    expect(findManifest(manifests, "PersistentVolumeClaim db")["spec"]).toMatchObject({
+      accessModes: ["ReadWriteOnce"],
+    });
     for (const title of ["StatefulSet db", "Deployment backup"])
-      expect(JSON.stringify(found(manifests, title))).toContain('"podAffinity"');
+      expect(JSON.stringify(findManifest(manifests, title))).toContain('"podAffinity"');
   });
 
   test("a per-replica volume is exported as a volume claim template of a StatefulSet", () => {
-    const db = withOwnVolumes(service("db", { replicas: 3, volume: "shop_data" }));
+    const db = withPerReplicaVolumes(service("db", { replicas: 3, volume: "shop_data" }));
     const { manifests, said } = exported(stackOf("shop", [db]));
-    expect(found(manifests, "StatefulSet db")["spec"]).toMatchObject({
+    expect(findManifest(manifests, "StatefulSet db")["spec"]).toMatchObject({
       replicas: 3,
       podManagementPolicy: "Parallel",
       volumeClaimTemplates: [{ metadata: { name: "data" }, spec: { accessModes: ["ReadWriteOnce"] } }],
     });
     expect(manifests.map(({ kind }) => kind)).not.toContain("PersistentVolumeClaim");
-    const backup = withOwnVolumes(service("backup", { replicas: 3, volume: "shop_data" }));
+    const backup = withPerReplicaVolumes(service("backup", { replicas: 3, volume: "shop_data" }));
     expect(said.join()).not.toContain("x-davit.per_replica");
     expect(exported(stackOf("shop", [db, backup])).said.join()).toContain(
       "db and backup share the data of each replica",
@@ -280,7 +287,9 @@ describe("volumes", () => {
   test("a volume that a global service shares with other services is exported as a ReadWriteMany claim", () => {
     const everywhere = service("agent", { mode: { kind: "global" }, volume: "shop_data" });
     const { manifests, said } = exported(stackOf("shop", [everywhere, service("web", { volume: "shop_data" })]));
-    expect(found(manifests, "PersistentVolumeClaim data")["spec"]).toMatchObject({ accessModes: ["ReadWriteMany"] });
+    expect(findManifest(manifests, "PersistentVolumeClaim data")["spec"]).toMatchObject({
+      accessModes: ["ReadWriteMany"],
+    });
     expect(said).toContain("volumes.data: access: pods on every node mount it: the claim needs ReadWriteMany");
     expect(JSON.stringify(manifests)).not.toContain("podAffinity");
   });
@@ -288,7 +297,7 @@ describe("volumes", () => {
   test("the hostname of a service that is exported as a StatefulSet is dropped with a note", () => {
     const stack = stackOf("shop", [service("queue", { replicas: 1, volume: "shop_queue" }, { hostname: "rabbit" })]);
     const { manifests, said } = exported(stack);
-    expect(JSON.stringify(found(manifests, "StatefulSet queue"))).not.toContain("rabbit");
+    expect(JSON.stringify(findManifest(manifests, "StatefulSet queue"))).not.toContain("rabbit");
     expect(said).toContain("queue: hostname: 'rabbit': the pod of a StatefulSet is called queue-0");
   });
 
@@ -310,7 +319,7 @@ describe("placeholders", () => {
       TEXT: "$(X) {{.Service.Name}}.{{ .Task.Name }}.{{.Task.Slot}}",
     };
     const { manifests, said } = exported(stackOf("shop", [service("web", { env })]));
-    expect(found(manifests, "Deployment web")["spec"]).toMatchObject({
+    expect(findManifest(manifests, "Deployment web")["spec"]).toMatchObject({
       template: {
         spec: {
           containers: [
@@ -359,7 +368,8 @@ describe("configs", () => {
   });
 
   test("a text config is exported byte for byte, including carriage returns, and a binary config as base64", () => {
-    const map = (bytes: Uint8Array) => found(exported(withConfig(bytes)).manifests, "ConfigMap big-bin-ab12cd34");
+    const map = (bytes: Uint8Array) =>
+      findManifest(exported(withConfig(bytes)).manifests, "ConfigMap big-bin-ab12cd34");
     expect(map(new TextEncoder().encode("a\r\n\tb\n"))["data"]).toEqual({ "big.bin": "a\r\n\tb\n" });
     expect(map(Uint8Array.of(0xff, 0x00))["binaryData"]).toEqual({ "big.bin": "/wA=" });
   });
@@ -391,11 +401,11 @@ describe("export options", () => {
 
   test("a port that an Ingress routes to is not also published by a LoadBalancer Service", () => {
     const { manifests } = exported(stack, { ingress: [{ host: "a.example.org", service: "web", port: 80 }] });
-    expect(found(manifests, "Service web-published")["spec"]).toMatchObject({
+    expect(findManifest(manifests, "Service web-published")["spec"]).toMatchObject({
       type: "LoadBalancer",
       ports: [{ port: 81 }],
     });
-    expect(found(manifests, "Service web")["spec"]).toMatchObject({ ports: [{ port: 80 }, { port: 81 }] });
+    expect(findManifest(manifests, "Service web")["spec"]).toMatchObject({ ports: [{ port: 80 }, { port: 81 }] });
   });
 
   test("the export rejects moving a variable into a Secret when no service has that variable", () => {

@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { escapeDollars } from "../../src/kubernetes/manifest.ts";
-import { dnsLabel, isDnsLabel, Names, shortName } from "../../src/kubernetes/names.ts";
+import { dnsLabel, isDnsLabel, NameAllocator, shortName } from "../../src/kubernetes/names.ts";
 import { byteQuantity, cpuQuantity } from "../../src/kubernetes/quantities.ts";
 
 describe("names", () => {
@@ -21,7 +21,7 @@ describe("names", () => {
   test("arbitrary distinct strings are converted to distinct valid Kubernetes names", () => {
     fc.assert(
       fc.property(fc.uniqueArray(fc.string({ maxLength: 80 })), fc.integer({ min: 8, max: 63 }), (texts, max) => {
-        const given = [...new Names(max).takeAll(texts).values()];
+        const given = [...new NameAllocator(max).allocateAll(texts).values()];
         expect(given.every((name) => isDnsLabel(name) && name.length <= max)).toBe(true);
         expect(new Set(given).size).toBe(texts.length);
       }),
@@ -29,9 +29,9 @@ describe("names", () => {
   });
 
   test("a valid Kubernetes name keeps its spelling when other names convert to it, regardless of their order", () => {
-    const names = new Names().takeAll(["my_db", "my.db", "my-db"]);
+    const names = new NameAllocator().allocateAll(["my_db", "my.db", "my-db"]);
     expect(Object.fromEntries(names)).toEqual({ "my-db": "my-db", "my.db": "my-db-2", my_db: "my-db-3" });
-    expect(new Names().takeAll(["my-db", "my_db", "my.db"])).toEqual(names);
+    expect(new NameAllocator().allocateAll(["my-db", "my_db", "my.db"])).toEqual(names);
   });
 
   test("a short name drops only its own stack's prefix, and is never empty", () => {

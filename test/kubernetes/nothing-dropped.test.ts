@@ -19,16 +19,16 @@ const REPEATED: ReadonlySet<string> = new Set([
 ]);
 
 /** Fields that request what Kubernetes does anyway: it never moves a running pod to rebalance nodes. */
-const AS_THERE: ReadonlySet<string> = new Set(["services.rebalance"]);
+const KUBERNETES_DEFAULTS: ReadonlySet<string> = new Set(["services.rebalance"]);
 
 /** IDs of secret values, which are meaningful only in the davit cluster that stores the values. */
-const OF_DAVIT: ReadonlySet<string> = new Set([
+const SECRET_VALUE_IDS: ReadonlySet<string> = new Set([
   "services.template.container.mounts.value",
   "services.template.container.secretEnv.value",
 ]);
 
 /** Replacements for enum values, where an arbitrary string would be invalid. */
-const OTHER_WORDS: Readonly<Record<string, string>> = {
+const ENUM_ALTERNATIVES: Readonly<Record<string, string>> = {
   always: "never",
   "start-first": "stop-first",
   "stop-first": "start-first",
@@ -77,7 +77,7 @@ function withPolicies(policy: Partial<UpdatePolicy>, rollback: Partial<UpdatePol
 const [APP] = FULL.services;
 const { health: HEALTH, ports: PORTS } = APP.template;
 const { pidMode: _pid, utsMode: _uts, ...RUNTIME } = APP.template.container.runtime;
-const HELD = PORTS.map((port) => ({ ...port, published: { from: 8080, to: 8081 }, mode: "host" as const }));
+const HOST_PORTS = PORTS.map((port) => ({ ...port, published: { from: 8080, to: 8081 }, mode: "host" as const }));
 const probing = (probe: Probe): StackSpec => withTemplate({ health: { ...HEALTH, probe } });
 
 const STACKS: readonly StackSpec[] = [
@@ -95,8 +95,8 @@ const STACKS: readonly StackSpec[] = [
   withPolicies({ strategy: { kind: "blue-green", holdMs: 60_000, keepMs: 300_000 } }),
   withPolicies({ strategy: { kind: "canary", canaries: { tasks: 2 }, weight: 50 } }),
   withPolicies({}, { parallelism: 1 }),
-  withTemplate({ ports: HELD }),
-  withTemplate({ ports: HELD }, { networkMode: "host" }),
+  withTemplate({ ports: HOST_PORTS }),
+  withTemplate({ ports: HOST_PORTS }, { networkMode: "host" }),
   withTemplate({}, { runtime: RUNTIME }),
   withTemplate({ settleMs: 60_000, health: { ...HEALTH, probe: { kind: "none" } } }),
 ].flatMap((stack) => [stack, published(stack)]);
@@ -118,7 +118,7 @@ function published(stack: StackSpec): StackSpec {
 function changesIn(value: unknown, path: Path): readonly (readonly [Path, unknown])[] {
   if (typeof value === "number") return [[path, value < 1 ? value / 2 + 0.25 : value + 1_000]];
   if (typeof value === "boolean") return [[path, !value]];
-  if (typeof value === "string") return [[path, OTHER_WORDS[value] ?? `${value}2`]];
+  if (typeof value === "string") return [[path, ENUM_ALTERNATIVES[value] ?? `${value}2`]];
   if (typeof value !== "object" || value === null) return [];
   return Object.entries(value).flatMap(([key, item]) =>
     changesIn(item, [...path, Array.isArray(value) ? Number(key) : key]),
@@ -146,8 +146,8 @@ function fieldOf(path: Path): string {
   return path.filter((key) => typeof key === "string").join(".");
 }
 
-function isExcused(field: string): boolean {
-  return REPEATED.has(field) || AS_THERE.has(field) || OF_DAVIT.has(field);
+function isExempt(field: string): boolean {
+  return REPEATED.has(field) || KUBERNETES_DEFAULTS.has(field) || SECRET_VALUE_IDS.has(field);
 }
 
 test("changing any field of a stack changes the exported Kubernetes manifests or their notes", () => {
@@ -156,7 +156,7 @@ test("changing any field of a stack changes the exported Kubernetes manifests or
     const before = outcome(stack);
     for (const [path, to] of changesIn(stack, [])) {
       const field = fieldOf(path);
-      if (silent.get(field) === false || isExcused(field)) continue;
+      if (silent.get(field) === false || isExempt(field)) continue;
       silent.set(field, outcome(changed(stack, path, to) as StackSpec) === before);
     }
   }

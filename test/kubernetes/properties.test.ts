@@ -13,7 +13,7 @@ import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
 
 /** Generous, because the machine may be busy. */
-const LONG_MS = 300_000;
+const TIMEOUT_MS = 300_000;
 
 /**
  * Completes the export options: TOKEN moves into a Secret if any service has it, and an Ingress routes to the first
@@ -46,7 +46,7 @@ test(
       { numRuns: 200 },
     );
   },
-  LONG_MS,
+  TIMEOUT_MS,
 );
 
 test(
@@ -63,7 +63,7 @@ test(
       { numRuns: 100 },
     );
   },
-  LONG_MS,
+  TIMEOUT_MS,
 );
 
 test(
@@ -83,7 +83,7 @@ test(
       { numRuns: 1_000 },
     );
   },
-  LONG_MS,
+  TIMEOUT_MS,
 );
 
 test(
@@ -102,5 +102,5 @@ test(
       { numRuns: 40 },
     );
   },
-  LONG_MS,
+  TIMEOUT_MS,
 );

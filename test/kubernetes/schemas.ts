@@ -40,21 +40,21 @@ export function schemaFaults(manifest: Manifest): readonly string[] {
   const validate = SCHEMAS[manifest.kind];
   if (validate === undefined) return [`${title}: there is no schema for its kind`];
   const read = new Set<string>();
-  const isValid = validate(watched(manifest, "", read));
+  const isValid = validate(trackReads(manifest, "", read));
   const broken = isValid ? [] : (validate.errors ?? []).map((error) => `${title}: ${JSON.stringify(error)}`);
   const unknown = pathsOf(manifest, "").filter((path) => !read.has(path));
   return [...broken, ...unknown.map((path) => `${title}: no schema knows ${path}`)];
 }
 
 /** Wraps the value in a proxy that records the path of every property that is read. */
-function watched(value: object, path: string, read: Set<string>): object {
+function trackReads(value: object, path: string, read: Set<string>): object {
   return new Proxy(value, {
     get(target, key, receiver) {
       const found: unknown = Reflect.get(target, key, receiver);
       if (typeof key !== "string" || !Object.hasOwn(target, key)) return found;
       const where = `${path}/${key}`;
       read.add(where);
-      return typeof found === "object" && found !== null ? watched(found, where, read) : found;
+      return typeof found === "object" && found !== null ? trackReads(found, where, read) : found;
     },
   });
 }

@@ -19,7 +19,7 @@ const COORDINATOR_STOP_MS = 15_000;
 const CONNECT_MS = 120_000;
 const JOIN_MS = 240_000;
 /** The first and the maximum polling interval. The interval grows because polling also costs the hosts CPU time. */
-const LOOK_MS = { first: 50, last: 500 } as const;
+const POLL_INTERVAL_MS = { first: 50, last: 500 } as const;
 
 /** A coordinator on this machine with its own data directory. It outlives this process unless it is stopped. */
 export class CoordinatorProcess {
@@ -288,7 +288,7 @@ export async function waitUntil(
   check: () => Promise<boolean> | boolean,
 ): Promise<number> {
   const started = performance.now();
-  for (let pauseMs: number = LOOK_MS.first; ; pauseMs = Math.min(pauseMs * 1.25, LOOK_MS.last)) {
+  for (let pauseMs: number = POLL_INTERVAL_MS.first; ; pauseMs = Math.min(pauseMs * 1.25, POLL_INTERVAL_MS.last)) {
     const isDone = await check();
     const tookMs = performance.now() - started;
     if (isDone) {

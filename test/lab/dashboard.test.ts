@@ -5,7 +5,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { change, expectText, go, startChromium, terminalOf, visit } from "../browser/chromium.ts";
+import { submitDialog, expectText, navigate, startChromium, terminalOf, visit } from "../browser/chromium.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { serialOf } from "./ingress-callers.ts";
 import { testLab } from "./lab.ts";
@@ -49,7 +49,7 @@ test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell
   const { page, faults } = await visit(browser, link);
   const main = page.getByRole("main");
   const expectVersionInShell = async (version: string): Promise<void> => {
-    await go(page, "services/shop_web");
+    await navigate(page, "services/shop_web");
     await page.getByRole("row", { name: "healthy" }).getByLabel("Shell in shop_web.1").click();
     await expectText(terminalOf(page), "#");
     await page.keyboard.type("echo runs-$WEB_VERSION; exit 7\n");
@@ -62,30 +62,30 @@ test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell
   await page.getByRole("button", { name: "Deploy shop" }).click();
   const problem = page.getByLabel("Problem of shop_mail");
   await expectText(problem, "<b>SMTP</b> is not set");
-  await change(problem, "Change environment", { "Name 1": "SMTP", "Value 1": "mail" });
+  await submitDialog(problem, "Change environment", { "Name 1": "SMTP", "Value 1": "mail" });
   await expectText(main, /no problems.*shop_mailhealthy.*shop_webhealthy/);
 
-  await go(page, "services/shop_web/logs");
+  await navigate(page, "services/shop_web/logs");
   for (const slot of [1, 2]) await expectText(page.getByRole("log"), new RegExp(`shop_web.${slot} n\\d web v1 ready`));
-  await change(main, "Change image", { Image: `${lab.registry}/web:v2` });
+  await submitDialog(main, "Change image", { Image: `${lab.registry}/web:v2` });
   await expectText(page.getByRole("log"), "web v2 ready");
   await expectText(main, /Version2.*Last update/);
   await expectVersionInShell("v2");
 
-  await go(page, "services/shop_web");
+  await navigate(page, "services/shop_web");
   await expectText(main, /Memorypeak [1-9]/);
   await cluster.coordinator.stop();
   await expectText(page.getByRole("alert"), "last known state");
   await cluster.coordinator.start();
   await expectText(page.getByRole("banner"), "live");
-  await change(main, "Roll back");
+  await submitDialog(main, "Roll back");
   await expectText(main, /Version1.*Last update/);
   await expectVersionInShell("v1");
 
   const serial = (): Promise<string> => serialOf(lab.ip("n1"), "dashboard.test");
   const before = await serial();
-  await go(page, "certificates");
-  await change(page.getByRole("row", { name: "dashboard.test" }), "Renew");
+  await navigate(page, "certificates");
+  await submitDialog(page.getByRole("row", { name: "dashboard.test" }), "Renew");
   await waitUntil("another certificate is served", 60_000, async () => (await serial()) !== before);
   expect(faults).toEqual([]);
 });

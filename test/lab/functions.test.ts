@@ -11,7 +11,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { Ledger } from "./ledger.ts";
+import { LoadClient } from "./ledger.ts";
 import { LabStack } from "./stack.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -49,7 +49,7 @@ function davit(...argv: readonly string[]): Promise<string> {
   return cluster.coordinator.must(argv, { cwd });
 }
 
-function answering(expression: string): string {
+function handlerSource(expression: string): string {
   return `export default {\n  fetch: async (request: Request, env) => new Response(${expression}),\n};\n`;
 }
 
@@ -86,7 +86,7 @@ async function logsOf(name: string): Promise<string> {
 }
 
 test("a three-line function gets an HTTPS address, and deploying the same file again changes nothing", async () => {
-  const source = answering("`${request.url} as ${process.getuid()}`");
+  const source = handlerSource("`${request.url} as ${process.getuid()}`");
   expect(await deploy("hello", source)).toContain("https://hello.test/");
   for (const node of cluster.nodes) expect(await ask("hello", "/a", node)).toBe("200 https://hello.test/a as 65534");
   await expect.soft(davit("service", "exec", "fn-hello_hello", "sh")).rejects.toThrow("a function has none");
@@ -96,7 +96,7 @@ test("a three-line function gets an HTTPS address, and deploying the same file a
 });
 
 test("deploying a function that cannot start reports the failing line, and the previous version keeps responding", async () => {
-  writeFileSync(join(cwd, "hello.ts"), `${answering('"new"')}throw new Error("no database");\n`);
+  writeFileSync(join(cwd, "hello.ts"), `${handlerSource('"new"')}throw new Error("no database");\n`);
   await expect(davit("function", "deploy", "hello.ts", "--host", "hello.test")).rejects.toThrow("hello.ts:4");
   expect(await ask("hello")).toContain("as 65534");
   await davit("service", "rollback", "fn-hello_hello");
@@ -109,7 +109,7 @@ test("a 5 MB function reads a secret, reaches a service by name and makes an out
   const source = `import large from './large.txt';
     import { rootCertificates } from "node:tls";
     const get = async (url, options) => await (await fetch(url, options)).text();
-    ${answering(`[large.length, rootCertificates.length > 100, await get("http://hello:8080/"), await get(${secure})].join()`)}`;
+    ${handlerSource(`[large.length, rootCertificates.length > 100, await get("http://hello:8080/"), await get(${secure})].join()`)}`;
   await deploy("caller", source, "--secret", "CA=function-ca", "--network", "fn-hello_default");
   expect(await ask("caller")).toBe("200 5000000,true,http://hello:8080/ as 65534,https://hello.test/ as 65534");
   await davit("function", "rm", "caller", "hello");
@@ -120,13 +120,13 @@ test("a 5 MB function reads a secret, reaches a service by name and makes an out
 test("the example function with npm packages is updated and rolled back under 1,000 requests per second, and no request fails", async () => {
   await davit("deploy");
   await untilServed("quotes");
-  const ledger = new Ledger();
-  onTestFinished(() => ledger.stop());
+  const loadClient = new LoadClient();
+  onTestFinished(() => loadClient.stop());
   const startMs = performance.now();
-  const rate = (): number => (ledger.entries.length * 1_000) / (performance.now() - startMs);
+  const rate = (): number => (loadClient.entries.length * 1_000) / (performance.now() - startMs);
   // many clients send up to 1,500 requests per second, so that slow responses on a busy machine barely lower the rate
   for (const node of cluster.nodes)
-    ledger.keepAsking(
+    loadClient.startRequests(
       { address: lab.ip(node), port: 443, host: "quotes.test", path: "/quote?kg=2", ca },
       "kept",
       200,
@@ -134,7 +134,7 @@ test("the example function with npm packages is updated and rolled back under 1,
     );
   const untilAll = (cents: number): Promise<number> =>
     waitUntil(`all answers say ${cents}, at the full rate`, WAIT_MS, () => {
-      const last = ledger.entries.slice(-REQUESTS_PER_SECOND);
+      const last = loadClient.entries.slice(-REQUESTS_PER_SECOND);
       return (
         rate() >= REQUESTS_PER_SECOND &&
         last.filter(({ body }) => body === `{"cents":${cents},"currency":"EUR"}`).length === REQUESTS_PER_SECOND
@@ -147,9 +147,9 @@ test("the example function with npm packages is updated and rolled back under 1,
   await davit("service", "rollback", "shipping_quotes");
   await untilAll(240);
   await new LabStack(cluster, "shipping").untilRunning("quotes", 3, WAIT_MS);
-  await ledger.stop();
-  process.stdout.write(`functions under load: ${ledger.entries.length} requests, ${Math.round(rate())} a second\n`);
-  expect(ledger.failures).toEqual([]);
+  await loadClient.stop();
+  process.stdout.write(`functions under load: ${loadClient.entries.length} requests, ${Math.round(rate())} a second\n`);
+  expect(loadClient.failures).toEqual([]);
   await davit("function", "rm", "shipping_quotes");
 });
 
@@ -192,7 +192,7 @@ test("a function's scheduled handler runs once per scheduled time, even with thr
 });
 
 test("function dev reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {
-  writeFileSync(join(cwd, "local.ts"), answering("env.WORD"));
+  writeFileSync(join(cwd, "local.ts"), handlerSource("env.WORD"));
   const child = spawn(BINARY, ["function", "dev", "local.ts", "--port", "0", "-e", "WORD=one"], { cwd });
   onTestFinished(() => void child.kill("SIGKILL"));
   let said = "";
@@ -203,7 +203,7 @@ test("function dev reloads when a file changes, keeps running after an error, an
       (answer) => answer.text(),
       () => "no answer",
     );
-  writeFileSync(join(cwd, "local.ts"), `import { word } from './word';\n${answering("word")}`);
+  writeFileSync(join(cwd, "local.ts"), `import { word } from './word';\n${handlerSource("word")}`);
   await waitUntil("it names the missing file", WAIT_MS, () => said.includes("local.ts:1:"));
   expect(await page()).toBe("one");
   for (const word of ["two", "three"]) {

@@ -5,7 +5,7 @@ import { Client, type ClientReadableStream, credentials, Metadata, type StatusOb
 import { TALKER } from "./apps/grpc-service.ts";
 
 /** `code` is the gRPC status: 0 for OK, 4 for an exceeded deadline, 14 for a refused or aborted call. */
-export type Called = {
+export type CallResult = {
   readonly texts: readonly string[];
   readonly code: number;
   readonly servedBy: string | undefined;
@@ -25,7 +25,7 @@ export class GrpcCaller {
   }
 
   /** Makes a unary call. */
-  say(text: string, deadlineMs = 10_000): Promise<Called> {
+  say(text: string, deadlineMs = 10_000): Promise<CallResult> {
     return new Promise((resolve) => {
       const texts: string[] = [];
       const call = this.#client.makeUnaryRequest(
@@ -39,22 +39,22 @@ export class GrpcCaller {
           if (answer !== undefined) texts.push(answer);
         },
       );
-      call.on("status", (status: StatusObject) => resolve(calledOf(texts, status)));
+      call.on("status", (status: StatusObject) => resolve(callResultOf(texts, status)));
     });
   }
 
   /**
    * Requests a stream of `answers` responses; 0 streams until the server shuts down. Calls `onText` for each response.
    */
-  count(answers: number, onText: (text: string) => void = () => undefined): Promise<Called> {
-    return ended(
+  count(answers: number, onText: (text: string) => void = () => undefined): Promise<CallResult> {
+    return collectStream(
       this.#client.makeServerStreamRequest(count.path, count.requestSerialize, count.responseDeserialize, `${answers}`),
       onText,
     );
   }
 
   /** Sends each text after the response to the previous one has arrived. */
-  chat(texts: readonly string[]): Promise<Called> {
+  chat(texts: readonly string[]): Promise<CallResult> {
     const call = this.#client.makeBidiStreamRequest(chat.path, chat.requestSerialize, chat.responseDeserialize);
     const left = [...texts];
     const next = (): void => {
@@ -62,7 +62,7 @@ export class GrpcCaller {
       if (text === undefined) call.end();
       else call.write(text);
     };
-    const done = ended(call, next);
+    const done = collectStream(call, next);
     next();
     return done;
   }
@@ -72,7 +72,7 @@ export class GrpcCaller {
   }
 }
 
-function ended(call: ClientReadableStream<string>, onText: (text: string) => void): Promise<Called> {
+function collectStream(call: ClientReadableStream<string>, onText: (text: string) => void): Promise<CallResult> {
   return new Promise((resolve) => {
     const texts: string[] = [];
     call.on("data", (text: string) => {
@@ -81,11 +81,11 @@ function ended(call: ClientReadableStream<string>, onText: (text: string) => voi
     });
     // the status event reports errors too
     call.on("error", () => undefined);
-    call.on("status", (status: StatusObject) => resolve(calledOf(texts, status)));
+    call.on("status", (status: StatusObject) => resolve(callResultOf(texts, status)));
   });
 }
 
-function calledOf(texts: readonly string[], { code, metadata }: StatusObject): Called {
+function callResultOf(texts: readonly string[], { code, metadata }: StatusObject): CallResult {
   const [servedBy] = metadata.get("served-by");
   return { texts, code, servedBy: servedBy?.toString() };
 }

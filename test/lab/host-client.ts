@@ -8,21 +8,21 @@ import process from "node:process";
 import type { Lab } from "./lab.ts";
 
 /** `host` is the host name of the container that responded, or undefined if the request failed. */
-export type Asked = { readonly atMs: number; readonly host: string | undefined };
+export type RequestRecord = { readonly atMs: number; readonly host: string | undefined };
 
 /** Longer than a busy machine needs to respond. A request to an unused address fails after three seconds. */
-const PATIENCE_MS = 10_000;
+const REQUEST_TIMEOUT_MS = 10_000;
 const PAUSE_MS = 50;
 
 export class HostClient {
-  readonly asked: Asked[] = [];
+  readonly asked: RequestRecord[] = [];
   readonly #stop: () => Promise<void>;
 
   constructor(lab: Lab, from: string, url: string) {
     const [program, ...rest] = [...lab.networkOf(from), process.execPath, import.meta.filename, url] as const;
     const child = spawn(program, rest, { stdio: ["pipe", "pipe", "inherit"] });
     const closed = new Promise<void>((resolve) => child.once("close", () => resolve()));
-    createInterface({ input: child.stdout }).on("line", (line) => this.asked.push(JSON.parse(line) as Asked));
+    createInterface({ input: child.stdout }).on("line", (line) => this.asked.push(JSON.parse(line) as RequestRecord));
     this.#stop = () => {
       child.stdin.end();
       return closed;
@@ -30,19 +30,19 @@ export class HostClient {
   }
 
   /** Stops the client and returns all recorded requests. */
-  async stop(): Promise<readonly Asked[]> {
+  async stop(): Promise<readonly RequestRecord[]> {
     await this.#stop();
     return this.asked;
   }
 
-  since(atMs: number): readonly Asked[] {
+  since(atMs: number): readonly RequestRecord[] {
     return this.asked.filter((one) => one.atMs > atMs);
   }
 }
 
 async function askOnce(url: string): Promise<string | undefined> {
   try {
-    const answer = await fetch(url, { keepalive: false, signal: AbortSignal.timeout(PATIENCE_MS) });
+    const answer = await fetch(url, { keepalive: false, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
     return /^host=(\S+)/m.exec(await answer.text())?.[1];
   } catch {
     return undefined;

@@ -4,7 +4,7 @@
 import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { Pushed } from "../../src/cli/image/upload.ts";
+import type { PushedImage } from "../../src/cli/image/upload.ts";
 import type { ImageView } from "../../src/contract/images.ts";
 import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
@@ -45,7 +45,9 @@ function davit(argv: readonly string[], ENGINE = USER) {
 }
 
 async function push(name: string, engine = USER) {
-  return (JSON.parse(await davit(["image", "push", name, "--json"], engine)) as Pushed[])[0] ?? expect.fail("no image");
+  return (
+    (JSON.parse(await davit(["image", "push", name, "--json"], engine)) as PushedImage[])[0] ?? expect.fail("no image")
+  );
 }
 
 function edit(version: string, bytes = LAYER_BYTES) {

@@ -5,7 +5,7 @@ import { connect as connectTls } from "node:tls";
 import { mustRun } from "./run-command.ts";
 
 /** The talker test app's response, which describes the request and the server. */
-export type Said = {
+export type TalkerResponse = {
   readonly version: string;
   readonly host: string;
   readonly client: string;

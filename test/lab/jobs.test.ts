@@ -57,7 +57,7 @@ async function containers(job: string): Promise<number> {
   return lists.flat().length;
 }
 
-function tickOf(run: RunView | undefined): number {
+function scheduledTimeOf(run: RunView | undefined): number {
   return Date.parse(run?.tickAt ?? "");
 }
 
@@ -80,7 +80,7 @@ describe("job schedules", () => {
     await waitUntil("two ticks have passed", 20_000, () => Date.now() > killedMs + 2.5 * everyMs);
     await cluster.coordinator.start();
     await waitUntil("two runs after its return", 40_000, async () => {
-      const later = (await runs("tick")).filter((run) => tickOf(run) > killedMs && run.state === "succeeded");
+      const later = (await runs("tick")).filter((run) => scheduledTimeOf(run) > killedMs && run.state === "succeeded");
       return later.length >= 2;
     });
     await cluster.coordinator.must(["job", "suspend", "cron_tick"]);
@@ -93,7 +93,8 @@ describe("job schedules", () => {
     expect(Date.parse(missed[0]?.createdAt ?? ""), "made after the return").toBeGreaterThan(killedMs + 2 * everyMs);
     for (const [at, run] of all.entries()) {
       const before = all[at - 1];
-      if (before !== undefined) expect(tickOf(run) - tickOf(before)).toBe(everyMs * ((run.missed ?? 0) + 1));
+      if (before !== undefined)
+        expect(scheduledTimeOf(run) - scheduledTimeOf(before)).toBe(everyMs * ((run.missed ?? 0) + 1));
     }
     expect(all.find(({ number }) => number === interrupted?.number)?.state, "it went on without").toBe("succeeded");
     expect(await containers("tick")).toBe(all.filter(({ state }) => state !== "skipped").length);
@@ -117,7 +118,7 @@ describe("job schedules", () => {
     await coordinator.must(["job", "resume", "halt_tick"]);
     await waitUntil("it runs again", 20_000, async () => (await runs("tick")).length > before + 1);
     const next = (await runs("tick"))[before + 1];
-    expect(tickOf(next)).toBeGreaterThan(resumedMs);
+    expect(scheduledTimeOf(next)).toBeGreaterThan(resumedMs);
     expect(next).not.toHaveProperty("missed");
   });
 });

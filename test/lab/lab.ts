@@ -250,7 +250,7 @@ export class Lab {
   }
 
   /** Returns the PID of the host's init process as seen from this machine, or undefined while the host is off. */
-  #leader(host: string): number | undefined {
+  #initPid(host: string): number | undefined {
     try {
       const pid = readFileSync(join(this.directory, "hosts", host, "nspawn.pid"), "utf8").trim();
       const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8");
@@ -262,7 +262,7 @@ export class Lab {
 
   /** Returns the command prefix that runs a program of this machine in a host's network namespace. */
   networkOf(host: string): readonly ["nsenter", ...string[]] {
-    const pid = this.#leader(host);
+    const pid = this.#initPid(host);
     if (pid === undefined) throw new Error(`${host} is off: it has no network`);
     return ["nsenter", "-t", `${pid}`, "-n"];
   }
@@ -271,7 +271,7 @@ export class Lab {
    * Runs a shell script on a host as root, as on its console. It works despite network faults and needs no SSH login.
    */
   async shell(host: string, script: string, timeoutMs = 240_000): Promise<CommandResult> {
-    const pid = this.#leader(host);
+    const pid = this.#initPid(host);
     if (pid === undefined) return { exitCode: 255, stdout: "", stderr: `${host} is off` };
     const inside = ["nsenter", "-t", `${pid}`, "-m", "-u", "-i", "-n", "-p", "-C"] as const;
     return await runCommand([...inside, "env", "-i", "--chdir=/root", ...CONSOLE, "bash", "-c", script], { timeoutMs });
@@ -279,7 +279,7 @@ export class Lab {
 
   /** Copies a file from this machine to a host and keeps its mode. `to` is an absolute path; its folder is created. */
   async copy(path: string, host: string, to: string): Promise<void> {
-    const pid = this.#leader(host);
+    const pid = this.#initPid(host);
     if (pid === undefined) throw new Error(`${host} is off: it takes no files`);
     const target = `/proc/${pid}/root${to}`;
     await mkdir(dirname(target), { recursive: true });
@@ -300,7 +300,7 @@ export class Lab {
    * Returns the path of a host's Docker socket as seen from this machine. It is valid until the host is powered off.
    */
   engineSocket(host: string): string {
-    const pid = this.#leader(host);
+    const pid = this.#initPid(host);
     if (pid === undefined) throw new Error(`${host} is off: its engine cannot be asked`);
     return `/proc/${pid}/root/run/docker.sock`;
   }

@@ -5,7 +5,7 @@
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 
-export type LedgerTarget = {
+export type LoadTarget = {
   readonly address: string;
   readonly port: number;
   readonly host: string;
@@ -64,7 +64,7 @@ class Connection {
     socket.on("close", () => this.#end("closed"));
   }
 
-  static open(target: LedgerTarget): Promise<Connection> {
+  static open(target: LoadTarget): Promise<Connection> {
     const { address, port, host, ca } = target;
     return new Promise((resolve, reject) => {
       const socket =
@@ -112,7 +112,7 @@ class Connection {
     }
   }
 
-  async ask(target: LedgerTarget, method: string, isKept: boolean, body?: Buffer): Promise<Answer> {
+  async ask(target: LoadTarget, method: string, isKept: boolean, body?: Buffer): Promise<Answer> {
     const head = [
       `${method} ${target.path ?? "/"} HTTP/1.1`,
       `Host: ${target.host}`,
@@ -141,7 +141,7 @@ class Connection {
 }
 
 /** Runs clients against one or more targets until it is stopped. */
-export class Ledger {
+export class LoadClient {
   readonly entries: Entry[] = [];
   /** The errors of WebSockets that closed before `stop` was called. */
   readonly endedSockets: string[] = [];
@@ -151,13 +151,13 @@ export class Ledger {
   readonly #work: Promise<void>[] = [];
 
   /** Starts `clients` request loops. Each waits `pauseMs` between its requests. */
-  keepAsking(target: LedgerTarget, kind: "kept" | "new" | "upload", clients: number, pauseMs = 0): void {
-    for (let at = 0; at < clients; at++) this.#work.push(this.#ask(target, kind, pauseMs));
+  startRequests(target: LoadTarget, kind: "kept" | "new" | "upload", clients: number, pauseMs = 0): void {
+    for (let at = 0; at < clients; at++) this.#work.push(this.#requestLoop(target, kind, pauseMs));
   }
 
   /** Sends a message on each WebSocket every `everyMs`. A closed socket is reopened. */
-  keepTalking(target: LedgerTarget, sockets: number, everyMs: number): void {
-    for (let at = 0; at < sockets; at++) this.#work.push(this.#talk(target, everyMs));
+  startWebSockets(target: LoadTarget, sockets: number, everyMs: number): void {
+    for (let at = 0; at < sockets; at++) this.#work.push(this.#webSocketLoop(target, everyMs));
   }
 
   async stop(): Promise<void> {
@@ -174,7 +174,7 @@ export class Ledger {
     return this.entries.filter((entry) => entry.kind === kind).length;
   }
 
-  async #ask(target: LedgerTarget, kind: "kept" | "new" | "upload", pauseMs: number): Promise<void> {
+  async #requestLoop(target: LoadTarget, kind: "kept" | "new" | "upload", pauseMs: number): Promise<void> {
     let connection: Connection | undefined;
     let isFirst = true;
     const isKept = kind !== "new";
@@ -191,7 +191,7 @@ export class Ledger {
         const answer = await connection.ask(target, isUpload ? "POST" : "GET", isKept, isUpload ? UPLOAD : undefined);
         const body = answer.body;
         const isGood = answer.status === 200;
-        this.#note(
+        this.#record(
           target,
           kind,
           started,
@@ -205,7 +205,7 @@ export class Ledger {
       } catch (error) {
         const wasEnded = connection?.isOver === true;
         const from = connection?.from;
-        this.#note(target, kind, started, {
+        this.#record(target, kind, started, {
           isFirst,
           failure: String(error),
           wasEnded,
@@ -219,7 +219,7 @@ export class Ledger {
     connection?.socket.destroy();
   }
 
-  async #talk(target: LedgerTarget, everyMs: number): Promise<void> {
+  async #webSocketLoop(target: LoadTarget, everyMs: number): Promise<void> {
     while (!this.#isStopped) {
       let connection: Connection | undefined;
       try {
@@ -230,7 +230,7 @@ export class Ledger {
           connection.socket.write(frame("hello"));
           const [, size = 0] = await connection.take(2);
           const body = (await connection.take(size)).toString("utf8");
-          this.#note(target, "socket", started, { isFirst: false, body });
+          this.#record(target, "socket", started, { isFirst: false, body });
           await pause(everyMs);
         }
       } catch (error) {
@@ -240,8 +240,8 @@ export class Ledger {
     }
   }
 
-  #note(
-    target: LedgerTarget,
+  #record(
+    target: LoadTarget,
     kind: Entry["kind"],
     started: number,
     rest: Pick<Entry, "isFirst" | "body" | "failure" | "wasEnded" | "from">,
@@ -251,7 +251,7 @@ export class Ledger {
   }
 }
 
-async function upgrade(connection: Connection, target: LedgerTarget): Promise<void> {
+async function upgrade(connection: Connection, target: LoadTarget): Promise<void> {
   const head = [
     `GET ${target.path ?? "/"}ws HTTP/1.1`,
     `Host: ${target.host}`,

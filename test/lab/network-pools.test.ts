@@ -6,7 +6,7 @@ import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { describeEntry, type Entry, Ledger } from "./ledger.ts";
+import { describeEntry, type Entry, LoadClient } from "./ledger.ts";
 import { originImage, pushOrigin } from "./network/origin-image.ts";
 import { LabStack, type ServiceText } from "./stack.ts";
 
@@ -80,17 +80,17 @@ function longestGapMs(entries: readonly Entry[]): number {
 }
 
 async function update(order: "start-first" | "stop-first") {
-  const [direct, ingress, pool] = [new Ledger(), new Ledger(), new Pool()];
+  const [direct, ingress, pool] = [new LoadClient(), new LoadClient(), new Pool()];
   for (const node of cluster.nodes) {
     pool.open(node);
     const target = { address: lab.ip(node), port: PORT, host: HOST };
-    direct.keepAsking(target, "kept", 1, PAUSE_MS);
-    direct.keepAsking(target, "new", 1, PAUSE_MS);
-    ingress.keepAsking({ ...target, port: 80 }, "new", 1, PAUSE_MS);
-    ingress.keepAsking({ ...target, port: 80 }, "kept", 1, PAUSE_MS);
+    direct.startRequests(target, "kept", 1, PAUSE_MS);
+    direct.startRequests(target, "new", 1, PAUSE_MS);
+    ingress.startRequests({ ...target, port: 80 }, "new", 1, PAUSE_MS);
+    ingress.startRequests({ ...target, port: 80 }, "kept", 1, PAUSE_MS);
   }
   const startMs = performance.now();
-  const answered = ({ entries }: Ledger): boolean => entries.some(({ failure }) => failure === undefined);
+  const answered = ({ entries }: LoadClient): boolean => entries.some(({ failure }) => failure === undefined);
   try {
     await waitUntil("both ways are served", 30_000, () => answered(direct) && answered(ingress));
     await web.mustDeploy(versionOf(order));

@@ -26,7 +26,7 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
   const source = mkdtempSync(join(CACHE, `source-${commit}-`));
   try {
     await mustRun(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
-    if (hasItsPackages(source)) symlinkSync(join(ROOT, "node_modules"), join(source, "node_modules"));
+    if (canReuseNodeModules(source)) symlinkSync(join(ROOT, "node_modules"), join(source, "node_modules"));
     else await mustRun(["npm", "ci", "--no-audit", "--no-fund"], { cwd: source, timeoutMs: 600_000 });
     const bun = join(source, "node_modules", ".bin", "bun");
     const build = ["scripts/build.ts", "--target", "linux-x64", "--out", join(source, "out")] as const;
@@ -39,7 +39,7 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
 }
 
 /** True if every package that the old source needs is installed in the same version today. */
-function hasItsPackages(source: string): boolean {
+function canReuseNodeModules(source: string): boolean {
   const [then, now] = [source, ROOT].map((folder) => {
     const lock = JSON.parse(readFileSync(join(folder, "package-lock.json"), "utf8")) as Lock;
     const { "": _davit, ...packages } = lock.packages;

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { describeEntry, Ledger } from "./ledger.ts";
+import { describeEntry, LoadClient } from "./ledger.ts";
 import { fetchPage, LabStack, type ServiceText } from "./stack.ts";
 
 const PORT = 8_300;
@@ -32,10 +32,10 @@ test("a start-first update fails no request for an application that needs ten se
     },
   });
   await stack.mustDeploy(web("v1"));
-  const client = new Ledger();
+  const client = new LoadClient();
   const startMs = performance.now();
   for (const node of cluster.nodes)
-    client.keepAsking({ address: lab.ip(node), port: PORT, host: lab.ip(node) }, "new", 1, 20);
+    client.startRequests({ address: lab.ip(node), port: PORT, host: lab.ip(node) }, "new", 1, 20);
   try {
     await waitUntil("the old version was asked on every node", 10_000, () => client.entries.length > 30);
     await stack.mustDeploy(web("v2"));

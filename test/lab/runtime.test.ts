@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KEYS } from "../../src/compose/keys/table.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
-import { SHOWN, SHOWN_APART, UNSHOWN } from "./runtime/looks.ts";
+import { ASSERTIONS, SEPARATELY_TESTED_KEYS, UNTESTED_KEYS } from "./runtime/looks.ts";
 import { testLab } from "./lab.ts";
 import type { CommandResult } from "./run-command.ts";
 import { fetchPage, LabStack } from "./stack.ts";
@@ -56,17 +56,21 @@ async function inspect(service: string, format: string): Promise<string> {
   return (await lab.on(node ?? "", `docker inspect -f '${format}' ${containerId}`)).trim();
 }
 
-const UNSHOWN_IN_DOCS = sectionOf(readFileSync(join(import.meta.dirname, "..", "..", "docs", "compose.md"), "utf8"));
+const UNTESTED_IN_DOCS = sectionOf(readFileSync(join(import.meta.dirname, "..", "..", "docs", "compose.md"), "utf8"));
 
 function sectionOf(docs: string): string {
   return /^## Keys that are not fully tested$(.*?)^## /ms.exec(docs)?.[1] ?? "";
 }
 
 test("every Compose key that is passed to Docker has a lab test or is listed as untested", () => {
-  const known = new Set([...SHOWN.flatMap(({ keys }) => keys.split(" ")), ...SHOWN_APART, ...Object.keys(UNSHOWN)]);
+  const known = new Set([
+    ...ASSERTIONS.flatMap(({ keys }) => keys.split(" ")),
+    ...SEPARATELY_TESTED_KEYS,
+    ...Object.keys(UNTESTED_KEYS),
+  ]);
   const engineKeys = Object.entries(KEYS)
     .filter(
-      ([path, { verdict }]) => verdict === "engine" && path.startsWith("services.*.") && !path.includes(".deploy."),
+      ([path, { support }]) => support === "engine" && path.startsWith("services.*.") && !path.includes(".deploy."),
     )
     .map(([path]) => path.slice("services.*.".length));
   expect(engineKeys.filter((key) => !known.has(key))).toEqual([]);
@@ -74,12 +78,12 @@ test("every Compose key that is passed to Docker has a lab test or is listed as 
 });
 
 describe("Compose keys inside the container", () => {
-  test.each(SHOWN)(
+  test.each(ASSERTIONS)(
     "setting $keys in a Compose file takes effect in the container",
-    async ({ service, look, inspect: isInspected, sees }) => {
-      const seen = await (isInspected === true ? inspect(service, look) : inside(service, look));
-      if (typeof sees === "string") expect(seen).toBe(sees);
-      else expect(seen).toMatch(sees);
+    async ({ service, probe, inspect: isInspected, expected }) => {
+      const seen = await (isInspected === true ? inspect(service, probe) : inside(service, probe));
+      if (typeof expected === "string") expect(seen).toBe(expected);
+      else expect(seen).toMatch(expected);
     },
   );
 
@@ -110,7 +114,7 @@ describe("Compose keys inside the container", () => {
   });
 
   test("blkio_config.weight and weight_device are passed to Docker", async ({ skip }) => {
-    expect(UNSHOWN_IN_DOCS).toContain("`blkio_config.weight`");
+    expect(UNTESTED_IN_DOCS).toContain("`blkio_config.weight`");
     if (hasUnifiedCgroups) skip("the unified hierarchy weighs block I/O where the kernel has a scheduler for it");
     const weights = await inspect("limits", "{{.HostConfig.BlkioWeight}} {{json .HostConfig.BlkioWeightDevice}}");
     if (weights.startsWith("0")) skip("this kernel has no weights of block I/O, so the engine drops them");
@@ -135,9 +139,9 @@ describe("Compose keys inside the container", () => {
     await shop.remove();
   });
 
-  for (const [key, why] of Object.entries(UNSHOWN)) {
+  for (const [key, why] of Object.entries(UNTESTED_KEYS)) {
     test(`setting ${key} in a Compose file takes effect in the container`, ({ skip }) => {
-      expect(UNSHOWN_IN_DOCS).toContain(`\`${key}\``);
+      expect(UNTESTED_IN_DOCS).toContain(`\`${key}\``);
       skip(why);
     });
   }

@@ -10,14 +10,14 @@ import { unseal } from "../../src/auth/seal.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
-import { assembleCoordinator, beginState } from "../../src/coordinator/assemble.ts";
+import { assembleCoordinator, initializeState } from "../../src/coordinator/assemble.ts";
 import { createBackend } from "../../src/coordinator/backend.ts";
 import { createBackups } from "../../src/coordinator/backups.ts";
-import { unitBy } from "../../src/coordinator/certificates.ts";
-import { issuerSigners } from "../../src/coordinator/keys/begin.ts";
-import { secretSealer } from "../../src/auth/secret-values.ts";
+import { createJitter } from "../../src/coordinator/certificates.ts";
+import { signerFactory } from "../../src/coordinator/keys/begin.ts";
+import { createSecretSealer } from "../../src/auth/secret-values.ts";
 import { loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
-import { RefusalLog } from "../../src/coordinator/refusal-log.ts";
+import { AuditLogController } from "../../src/coordinator/refusal-log.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { State } from "../../src/core/model/world.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
@@ -30,7 +30,7 @@ import { modelMeter } from "../fakes/model-usage.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 import { writeBlobs } from "./recorded-files.ts";
 
-export type Recorded = { readonly atMs: number; readonly registry: string };
+export type RecordingInfo = { readonly atMs: number; readonly registry: string };
 
 /** Reads and decompresses a file in a release's folder. */
 export function recorded(release: string, name: string): Buffer {
@@ -46,7 +46,7 @@ async function unreachable(): Promise<never> {
   throw new DavitError("unavailable", "no node can be reached here");
 }
 
-export type Opened = {
+export type OpenedRelease = {
   readonly client: DavitClient;
   readonly socketPath: string;
   readonly state: State;
@@ -54,20 +54,20 @@ export type Opened = {
 };
 
 /** Opens a copy of a release's data, with the clock set to the time of the recording. */
-export async function openRecorded(release: string): Promise<Opened> {
+export async function openRecorded(release: string): Promise<OpenedRelease> {
   const dataDir = mkdtempSync(join(tmpdir(), "davit-released-"));
   for (const name of ["davit.db", "secret.key"])
     writeFileSync(join(dataDir, name), recorded(release, name), { mode: 0o600 });
   writeBlobs(join(import.meta.dirname, release), dataDir);
-  const clock = new FakeClock((recordedJson(release, "recorded.json") as Recorded).atMs);
+  const clock = new FakeClock((recordedJson(release, "recorded.json") as RecordingInfo).atMs);
   const random = createSystemRandom();
-  const ports = { clock, random, hasher: createHasher(), nextTick: createCalendar(), log: silentLog };
-  const { store, copy } = await openStore({ dataDir, clock });
+  const ports = { clock, random, hasher: createHasher(), nextRunTime: createCalendar(), log: silentLog };
+  const { store, snapshot } = await openStore({ dataDir, clock });
   const loaded = await store.load();
   const fatal = (error: DavitError): never => {
     throw error;
   };
-  const { queue, chain, epoch } = await beginState({ store, loaded, clock, random, fatal });
+  const { queue, chain, epoch } = await initializeState({ store, loaded, clock, random, fatal });
   const secretKey = loadSecretKey(dataDir, random, true);
   const opened = (sealed: string): string => unseal(secretKey, sealed);
   const { coordinator, trust, signer } = assembleCoordinator({
@@ -77,19 +77,19 @@ export async function openRecorded(release: string): Promise<Opened> {
     epoch,
     fatal,
     dialer: { control: unreachable },
-    signerOf: issuerSigners(opened),
+    signerOf: signerFactory(opened),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: unreachable,
     unseal: opened,
-    forget: () => undefined,
+    onNodeRemoved: () => undefined,
   });
   const nowhere = new Proxy({}, { get: () => unreachable }) as never;
-  const refusals = new RefusalLog(coordinator.context, { store, epoch: epoch.epoch });
+  const refusals = new AuditLogController(coordinator.context, { store, epoch: epoch.epoch });
   const backend = createBackend({
     blobs: new BlobStore(join(dataDir, "images")),
     ...ports,
     refusals,
-    backup: createBackups({ copy, secretKey, queue, chain, clock }),
+    backup: createBackups({ copy: snapshot, secretKey, queue, chain, clock }),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     queue,
     store,
@@ -102,12 +102,12 @@ export async function openRecorded(release: string): Promise<Opened> {
     volumes: nowhere,
     transfers: nowhere,
     backups: nowhere,
-    cleaningMessageOf: () => "",
+    cleanupMessageOf: () => "",
     shell: unreachable,
     seal: (text) => text,
-    sealSecret: secretSealer(secretKey),
-    unitOf: unitBy(ports.hasher),
-    provesByDns: false,
+    sealSecret: createSecretSealer(secretKey),
+    jitterOf: createJitter(ports.hasher),
+    hasDnsHook: false,
     epoch: epoch.epoch,
   });
   const socketPath = join(dataDir, "davit.sock");

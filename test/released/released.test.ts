@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import type { DeployView } from "../../src/contract/stacks.ts";
 import { Harness } from "../cli/harness.ts";
 import { type Document, lostFields } from "./lost-fields.ts";
-import { openRecorded, type Recorded, recordedJson } from "./opened.ts";
+import { openRecorded, type RecordingInfo, recordedJson } from "./opened.ts";
 import { SECRETS } from "./recorded-files.ts";
 
 const RELEASES = readdirSync(import.meta.dirname, { withFileTypes: true })
@@ -67,7 +67,7 @@ describe.each(RELEASES)("release %s", (release) => {
 
   test("redeploying a release's Compose file changes nothing", async () => {
     const { client } = await openRecorded(release);
-    const { registry } = recordedJson(release, "recorded.json") as Recorded;
+    const { registry } = recordedJson(release, "recorded.json") as RecordingInfo;
     const cwd = join(import.meta.dirname, release, "project");
     const cli = new Harness({ client, cwd, env: { REGISTRY: registry } });
     expect(await cli.run("deploy", "--env-file", "shop.env", "--dry-run", "--json"), cli.stderr).toBe(0);

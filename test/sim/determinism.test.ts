@@ -30,10 +30,10 @@ describe("a simulated cluster", () => {
   });
 
   test("a simulation repeats exactly with the same seed, and differs with another seed", () => {
-    const first = lostNode("1").universe;
-    const second = lostNode("1").universe;
+    const first = lostNode("1").simulation;
+    const second = lostNode("1").simulation;
     expect(second.journal.hash).toBe(first.journal.hash);
     expect(second.scheduler.count).toBe(first.scheduler.count);
-    expect(lostNode("2").universe.journal.hash).not.toBe(first.journal.hash);
+    expect(lostNode("2").simulation.journal.hash).not.toBe(first.journal.hash);
   });
 });

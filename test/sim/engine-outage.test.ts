@@ -9,7 +9,7 @@ import { updateNode } from "../../src/core/commands/nodes.ts";
 import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";
 import { template } from "../fakes/world-model.ts";
-import { type Box, NO_TROUBLE } from "./fakes/machine-engine.ts";
+import { type SimContainer, NO_ENGINE_FAULTS } from "./fakes/machine-engine.ts";
 import { Cluster } from "./world/cluster.ts";
 import type { Host } from "./world/host.ts";
 
@@ -20,7 +20,7 @@ const HTTP_CHECK = { health: { ...template().health, probe: { kind: "http", port
 /** Ways in which an engine fails while its containers keep running. */
 const OUTAGES = {
   stops: ({ engine }: Host) => engine.daemonDown(true),
-  hangs: ({ engine }: Host) => void (engine.trouble = { ...NO_TROUBLE, hangs: 1 }),
+  hangs: ({ engine }: Host) => void (engine.trouble = { ...NO_ENGINE_FAULTS, hangs: 1 }),
 };
 
 function web(changes: ServiceChanges = {}): ServiceSpec {
@@ -32,20 +32,24 @@ function deploy(cluster: Cluster, spec: ServiceSpec): void {
 }
 
 /** Starts three nodes with this service. `home` is the host that runs its container, `box`. */
-function running(spec: ServiceSpec): { readonly cluster: Cluster; readonly home: Host; readonly box: Box } {
+function running(spec: ServiceSpec): {
+  readonly cluster: Cluster;
+  readonly home: Host;
+  readonly container: SimContainer;
+} {
   const cluster = new Cluster({ seed: "engine outage", nodes: 3 });
   cluster.start();
   cluster.run(3_000);
   deploy(cluster, spec);
   cluster.run(30_000);
   const home = cluster.nodes.find(({ engine }) => engine.running.length > 0);
-  const box = home?.engine.running[0];
-  if (home === undefined || box === undefined) throw new Error("the service does not run");
-  return { cluster, home, box };
+  const container = home?.engine.running[0];
+  if (home === undefined || container === undefined) throw new Error("the service does not run");
+  return { cluster, home, container };
 }
 
 function repair({ engine }: Host): void {
-  engine.trouble = NO_TROUBLE;
+  engine.trouble = NO_ENGINE_FAULTS;
   engine.daemonUp();
 }
 
@@ -60,7 +64,7 @@ function tasks({ running: coordinating, state }: Cluster): readonly TaskView[] {
   return [...state.task.values()].filter(({ desired }) => desired === "running").map((task) => taskView(world, task));
 }
 
-function containers({ nodes }: Cluster): readonly Box[] {
+function containers({ nodes }: Cluster): readonly SimContainer[] {
   return nodes.flatMap(({ engine }) => engine.running);
 }
 
@@ -69,17 +73,17 @@ function healthyElsewhere(cluster: Cluster, { name }: Host): number {
 }
 
 /** Returns the nodes whose packet rules route connections to this container. */
-function routingTo({ nodes }: Cluster, { request }: Box): readonly Host[] {
+function routingTo({ nodes }: Cluster, { request }: SimContainer): readonly Host[] {
   return nodes.filter(({ rules }) => rules.table.get(request?.task.address ?? "")?.standing === "in");
 }
 
 function isServed(cluster: Cluster): boolean {
-  return containers(cluster).some((box) => routingTo(cluster, box).length > 0);
+  return containers(cluster).some((container) => routingTo(cluster, container).length > 0);
 }
 
 describe.each(Object.entries(OUTAGES))("an engine that %s while its containers keep running", (_, fail) => {
   test("a node reports an engine outage within 10 s and gets no new tasks, and its working container keeps running", () => {
-    const { cluster, home, box } = running(web({ template: HTTP_CHECK }));
+    const { cluster, home, container: box } = running(web({ template: HTTP_CHECK }));
     fail(home);
     cluster.run(REPORTED_MS);
     expect(isReported(cluster, home)).toBe(true);
@@ -96,7 +100,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
   });
 
   test("during an engine outage, a task whose process died leaves load balancing and is replaced elsewhere, and no duplicate remains afterwards", () => {
-    const { cluster, home, box } = running(web());
+    const { cluster, home, container: box } = running(web());
     fail(home);
     home.engine.exit(box, 137);
     cluster.run(REPORTED_MS);
@@ -111,7 +115,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
   });
 
   test("during an engine outage, a task whose HTTP check fails leaves load balancing and is replaced on another node", () => {
-    const { cluster, home, box } = running(web({ template: HTTP_CHECK }));
+    const { cluster, home, container: box } = running(web({ template: HTTP_CHECK }));
     fail(home);
     cluster.run(REPORTED_MS);
     box.isSick = true;
@@ -140,7 +144,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
   });
 
   test("a drain during an engine outage moves the working task, and its old container stops when the engine is back", () => {
-    const { cluster, home, box } = running(web());
+    const { cluster, home, container: box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
     void cluster.machine.command(updateNode({ ref: home.id, patch: { availability: "drain" } }));
@@ -153,7 +157,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
   });
 
   test("an agent that restarts during an engine outage keeps reporting it, keeps the working task, and notices when that task exits", () => {
-    const { cluster, home, box } = running(web());
+    const { cluster, home, container: box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
     home.killAgent();

@@ -91,7 +91,7 @@ test("tasks that together exceed the maximum frame size all start on one node, w
   const { cluster, host } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(MIB / 2, 20)])));
   expect(running(host, "ci_big")).toHaveLength(20);
-  expect(cluster.running?.coordinator.contactOf(host.id).sessions).toBe(1);
+  expect(cluster.running?.coordinator.connectionStatusOf(host.id).sessionCount).toBe(1);
 });
 
 test("an agent that lost its files keeps all containers while it receives its assignments in several parts", async () => {
@@ -100,7 +100,7 @@ test("an agent that lost its files keeps all containers while it receives its as
   const before = running(host, "ci_big");
   host.loseFiles();
   cluster.run(30_000);
-  expect(host.core?.held.tasks.size).toBe(20);
+  expect(host.core?.assignments.tasks.size).toBe(20);
   expect(running(host, "ci_big")).toEqual(before);
 });
 
@@ -117,7 +117,7 @@ test.each(STORED)(
   async (_, spec, message) => {
     const { cluster, host } = started();
     const errors: string[] = [];
-    cluster.universe.journal.onError = (_who, error) => void errors.push(error);
+    cluster.simulation.journal.onError = (_who, error) => void errors.push(error);
     await run(cluster, storeUnchecked(spec));
     await run(cluster, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     expect(running(host, "shop_web")).toHaveLength(2);

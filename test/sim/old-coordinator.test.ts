@@ -2,7 +2,7 @@
 // nodes decides which coordinator keeps running.
 
 import { expect, test } from "vitest";
-import { FILES_OF_COORDINATOR } from "../../src/coordinator/nodes/node-answers.ts";
+import { COORDINATOR_STATE_FILES } from "../../src/coordinator/nodes/node-answers.ts";
 import { deployStack } from "../../src/core/commands/deploy-stack.ts";
 import { confirmDead } from "../../src/core/commands/nodes.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -18,21 +18,21 @@ type Split = { readonly cluster: Cluster; readonly old: CoordinatorMachine; read
  */
 function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => {}): Split {
   const cluster = new Cluster({ seed: `old coordinator ${nodes}`, nodes });
-  const { machine, universe } = cluster;
+  const { machine, simulation } = cluster;
   const [first, ...others] = cluster.nodes;
   if (first === undefined) throw new Error("a cluster has nodes");
   cluster.start();
   cluster.run(3_000);
   void machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: nodes })])));
   cluster.run(20_000);
-  const old = cluster.oldMachine(machine.file.copy());
-  universe.network.isolate(first.address);
-  universe.network.isolate(old.address);
+  const old = cluster.addStaleCoordinator(machine.file.copy());
+  simulation.network.isolate(first.address);
+  simulation.network.isolate(old.address);
   machine.kill();
   cluster.run(20_000);
-  universe.network.mendAll();
+  simulation.network.healAll();
   for (const from of [old, first])
-    for (const to of [machine, ...others]) universe.network.cut(from.address, to.address);
+    for (const to of [machine, ...others]) simulation.network.cut(from.address, to.address);
   old.start();
   // after several restarts, the old coordinator's epoch is higher than the new one's
   for (let start = 0; start < 3; start++) {
@@ -40,14 +40,14 @@ function split(nodes: number, beforeHealing: (cluster: Cluster) => void = () => 
     cluster.run(3_000);
   }
   beforeHealing(cluster);
-  universe.network.mendAll();
+  simulation.network.healAll();
   cluster.run(40_000);
   return { cluster, old, first };
 }
 
 /** Does the same as the repair command in the node's status message. */
 function repair(host: Host): void {
-  for (const name of FILES_OF_COORDINATOR) host.files.durable.delete(name);
+  for (const name of COORDINATOR_STATE_FILES) host.files.durable.delete(name);
   host.killAgent();
 }
 
@@ -89,7 +89,7 @@ test("a repaired node accepts new tasks even though the old coordinator had a hi
     void apart.oldMachines[0]?.command(deployStack(stackOf("stale", [serviceOf("stale", "web")])));
     apart.run(10_000);
   });
-  expect(first.core?.held.position?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
+  expect(first.core?.assignments.position?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
   repair(first);
   cluster.run(30_000);
   expect(cluster.running?.coordinator.refusalOf(first.id)).toBeUndefined();
@@ -125,7 +125,7 @@ test("two coordinators that are each accepted by one of two nodes both wait and 
 
 test("a tie between two coordinators ends when the refusing node is confirmed dead", () => {
   const { cluster } = split(2);
-  void cluster.machine.command(confirmDead({ ref: "n1", isInContact: false }));
+  void cluster.machine.command(confirmDead({ ref: "n1", isConnected: false }));
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
 
@@ -143,6 +143,6 @@ test("an accepted coordinator keeps working when a node that accepted it is conf
   const { cluster } = split(3);
   cluster.nodes[2]?.powerOff();
   cluster.run(20_000);
-  void cluster.machine.command(confirmDead({ ref: "n3", isInContact: false }));
+  void cluster.machine.command(confirmDead({ ref: "n3", isConnected: false }));
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });

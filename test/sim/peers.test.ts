@@ -10,20 +10,20 @@ import type { Host } from "./world/host.ts";
 const SEEDS = [1, 2, 3, 4, 5, 6];
 /** The same peer report interval as on real machines. */
 const INTERVAL_MS = 500;
-const TOLD_MS = 1_000;
+const PROPAGATION_MS = 1_000;
 const SILENT_MS = 4_000;
 
-type Story = { readonly cluster: Cluster; readonly victim: Host; readonly others: readonly Host[] };
+type Scenario = { readonly cluster: Cluster; readonly victim: Host; readonly others: readonly Host[] };
 
 /** Starts a task on each of four nodes, then powers off the coordinator. */
-function left(seed: number): Story {
+function clusterWithoutCoordinator(seed: number): Scenario {
   const cluster = new Cluster({ seed: `peers ${seed}`, nodes: 4, drift: 0.002 });
-  cluster.universe.peerIntervalMs = INTERVAL_MS;
+  cluster.simulation.peerIntervalMs = INTERVAL_MS;
   cluster.start();
   cluster.run(3_000);
   void cluster.machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", { mode: { kind: "global" } })])));
   cluster.run(30_000);
-  for (const host of cluster.nodes) expect(shown(host)).toHaveLength(4);
+  for (const host of cluster.nodes) expect(routedAddresses(host)).toHaveLength(4);
   cluster.machine.powerOff();
   cluster.run(20_000);
   const [victim, ...others] = cluster.nodes;
@@ -32,73 +32,76 @@ function left(seed: number): Story {
 }
 
 /** Returns the addresses that a node's packet rules route to. */
-function shown(host: Host): readonly string[] {
+function routedAddresses(host: Host): readonly string[] {
   return [...host.rules.table].flatMap(([address, { standing }]) => (standing === "in" ? [address] : [])).sort();
 }
 
 function addressOn(host: Host): string {
-  return host.engine.running.flatMap((box) => box.request?.task.address ?? [])[0] ?? "";
+  return host.engine.running.flatMap((container) => container.request?.task.address ?? [])[0] ?? "";
 }
 
 describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
   test("without a coordinator, healthy tasks stay in the routes of all nodes", () => {
-    const { cluster } = left(seed);
+    const { cluster } = clusterWithoutCoordinator(seed);
     cluster.run(120_000);
-    for (const host of cluster.nodes) expect(shown(host)).toHaveLength(4);
+    for (const host of cluster.nodes) expect(routedAddresses(host)).toHaveLength(4);
   });
 
   test("without a coordinator, a dead container leaves all routes within a second, and returns to them once it is ready again", () => {
-    const { cluster, victim } = left(seed);
+    const { cluster, victim } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
-    const box = victim.engine.running.find(({ request }) => request !== undefined);
-    if (box === undefined) throw new Error("a task runs there");
-    victim.engine.exit(box, 137);
+    const container = victim.engine.running.find(({ request }) => request !== undefined);
+    if (container === undefined) throw new Error("a task runs there");
+    victim.engine.exit(container, 137);
     let isOut = false;
-    cluster.run(TOLD_MS, () => (isOut ||= cluster.nodes.every((host) => !shown(host).includes(address))));
+    cluster.run(
+      PROPAGATION_MS,
+      () => (isOut ||= cluster.nodes.every((host) => !routedAddresses(host).includes(address))),
+    );
     expect(isOut).toBe(true);
     cluster.run(20_000);
-    for (const host of cluster.nodes) expect(shown(host)).toContain(address);
+    for (const host of cluster.nodes) expect(routedAddresses(host)).toContain(address);
   });
 
   test("without a coordinator, the task of a node that lost power leaves the other nodes' routes within seconds, and returns with the node", () => {
-    const { cluster, victim, others } = left(seed);
+    const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
     victim.powerOff();
     cluster.run(SILENT_MS);
-    for (const host of others) expect(shown(host)).toHaveLength(3);
-    for (const host of others) expect(shown(host)).not.toContain(address);
+    for (const host of others) expect(routedAddresses(host)).toHaveLength(3);
+    for (const host of others) expect(routedAddresses(host)).not.toContain(address);
     victim.powerOn();
     cluster.run(40_000);
-    for (const host of cluster.nodes) expect(shown(host)).toContain(address);
+    for (const host of cluster.nodes) expect(routedAddresses(host)).toContain(address);
   });
 
   test("without a coordinator, nodes keep routing to a node whose agent died, and stop when its container dies too", () => {
-    const { cluster, victim, others } = left(seed);
+    const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
     victim.isSupervised = false;
     victim.killAgent();
     cluster.run(30_000);
-    for (const host of others) expect(shown(host)).toContain(address);
-    const box = victim.engine.running.find(({ request }) => request !== undefined);
-    if (box !== undefined) victim.engine.exit(box, 1);
+    for (const host of others) expect(routedAddresses(host)).toContain(address);
+    const container = victim.engine.running.find(({ request }) => request !== undefined);
+    if (container !== undefined) victim.engine.exit(container, 1);
     cluster.run(SILENT_MS);
-    for (const host of others) expect(shown(host)).not.toContain(address);
+    for (const host of others) expect(routedAddresses(host)).not.toContain(address);
   });
 
   test("without a coordinator, two nodes that cannot reach each other stop routing to each other's tasks, while other nodes route to both", () => {
-    const { cluster, victim, others } = left(seed);
+    const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const [second, third] = others;
     if (second === undefined || third === undefined) throw new Error("four nodes were asked for");
-    const { network } = cluster.universe;
+    const { network } = cluster.simulation;
     network.cut(victim.address, second.address);
     network.cut(second.address, victim.address);
     cluster.run(SILENT_MS);
-    expect(shown(second)).not.toContain(addressOn(victim));
-    expect(shown(victim)).not.toContain(addressOn(second));
-    expect(shown(third)).toHaveLength(4);
-    network.mend(victim.address);
+    expect(routedAddresses(second)).not.toContain(addressOn(victim));
+    expect(routedAddresses(victim)).not.toContain(addressOn(second));
+    expect(routedAddresses(third)).toHaveLength(4);
+    network.heal(victim.address);
     cluster.run(SILENT_MS);
-    expect(shown(second)).toHaveLength(4);
-    expect(shown(victim)).toHaveLength(4);
+    expect(routedAddresses(second)).toHaveLength(4);
+    expect(routedAddresses(victim)).toHaveLength(4);
   });
 });

@@ -1,19 +1,20 @@
-// Blocks of seeds for tests, and the message for a failed one.
+// Splits a range of seeds into blocks for tests, runs them, and formats their violations.
 
 import { runSeed } from "./run-seed.ts";
 
-const BLOCK = 20;
-/** A block takes some seconds of both cores, more on a busy machine; only one that hangs takes so long. */
+const SEEDS_PER_BLOCK = 20;
+/** A block takes a few seconds, or more on a busy machine. Only a block that hangs reaches this timeout. */
 export const BLOCK_TIMEOUT_MS = 300_000;
 
-/** First and last seed of each block. */
+/** Returns the first and last seed of each block. */
 export function seedBlocks(first: number, last: number): readonly (readonly [number, number])[] {
   const blocks: (readonly [number, number])[] = [];
-  for (let from = first; from <= last; from += BLOCK) blocks.push([from, Math.min(last, from + BLOCK - 1)]);
+  for (let from = first; from <= last; from += SEEDS_PER_BLOCK)
+    blocks.push([from, Math.min(last, from + SEEDS_PER_BLOCK - 1)]);
   return blocks;
 }
 
-/** What the seeds found, with the way to see it again. */
+/** Runs the seeds and returns a message for each violation, with the command that reproduces it. */
 export function violationsOf(first: number, last: number): readonly string[] {
   const found: string[] = [];
   for (let seed = first; seed <= last; seed++) {

@@ -1,20 +1,21 @@
-// Runs many seeds and adds up the results. An exception in the simulated code counts as a finding, and the other seeds still run.
+// Runs many seeds and adds up their results. An exception in the simulated code counts as a violation, and the other
+// seeds still run.
 
-import { FAULTS, type Matrix } from "./story/faults.ts";
+import { FAULTS, type CoverageMatrix } from "./story/faults.ts";
 import { PHASES } from "./story/phases.ts";
-import { type Leased, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
+import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
 
 /** Lines of the journal that are shown with a violation. */
 const SHOWN_LINES = 30;
 
-export type Found = {
+export type SeedViolation = {
   readonly seed: number;
   readonly invariant: string;
   readonly sentence: string;
   readonly atMs: number;
   readonly nodes: number;
   readonly faults: readonly string[];
-  /** The last events in words. */
+  /** The last lines of the journal. */
   readonly lines: readonly string[];
 };
 
@@ -22,9 +23,9 @@ export type Sweep = {
   seeds: number;
   simulatedMs: number;
   events: number;
-  leased: Leased;
-  readonly violations: Found[];
-  readonly matrix: Matrix;
+  leased: AtMostOneStats;
+  readonly violations: SeedViolation[];
+  readonly matrix: CoverageMatrix;
 };
 
 export function emptySweep(): Sweep {
@@ -38,7 +39,7 @@ export function emptySweep(): Sweep {
   };
 }
 
-/** Runs one seed and adds what it found; gives the result unless the run broke. */
+/** Runs one seed and adds its result to the sweep. Returns the result, or undefined if the run threw. */
 export function addSeed(sweep: Sweep, options: RunOptions): RunResult | undefined {
   sweep.seeds += 1;
   let result: RunResult;
@@ -67,7 +68,7 @@ export function addSeed(sweep: Sweep, options: RunOptions): RunResult | undefine
   return result;
 }
 
-/** Adds what another sweep found. */
+/** Adds the results of another sweep. */
 export function addSweep(sweep: Sweep, other: Sweep): void {
   sweep.seeds += other.seeds;
   sweep.simulatedMs += other.simulatedMs;
@@ -77,15 +78,15 @@ export function addSweep(sweep: Sweep, other: Sweep): void {
   addMatrix(sweep.matrix, other.matrix);
 }
 
-function sum(a: Leased, b: Leased): Leased {
+function sum(a: AtMostOneStats, b: AtMostOneStats): AtMostOneStats {
   return { handovers: a.handovers + b.handovers, fences: a.fences + b.fences, frozen: a.frozen + b.frozen };
 }
 
-function addMatrix(matrix: Matrix, other: ReadonlyMap<string, number>): void {
+function addMatrix(matrix: CoverageMatrix, other: ReadonlyMap<string, number>): void {
   for (const [cell, hits] of other) matrix.set(cell, (matrix.get(cell) ?? 0) + hits);
 }
 
-/** A sweep as one line of JSON, as `readSweep` reads it. */
+/** Serialises a sweep as one line of JSON for `readSweep`. */
 export function renderSweep(sweep: Sweep): string {
   return JSON.stringify({ ...sweep, matrix: Object.fromEntries(sweep.matrix), emptyCells: emptyCells(sweep.matrix) });
 }
@@ -95,12 +96,12 @@ export function readSweep(line: string): Sweep {
   return { ...rest, matrix: new Map(Object.entries(matrix)) };
 }
 
-/** Pairs of fault and phase that never met. */
+/** Returns the combinations of fault and phase that never occurred. */
 export function emptyCells(matrix: ReadonlyMap<string, number>): readonly string[] {
   return FAULTS.flatMap(({ name }) => PHASES.map((phase) => `${name}/${phase}`)).filter((cell) => !matrix.has(cell));
 }
 
-/** How often each fault met each phase, as a table. */
+/** Renders a table of how often each fault occurred in each phase. */
 export function renderMatrix(matrix: ReadonlyMap<string, number>): string {
   const width = Math.max(...FAULTS.map(({ name }) => name.length));
   const row = (name: string, cells: readonly string[]): string =>
@@ -114,8 +115,8 @@ export function renderMatrix(matrix: ReadonlyMap<string, number>): string {
   return [row("", PHASES), ...rows].join("\n");
 }
 
-/** What a violation is, how it came about, and how to see it again. */
-export function renderFound({ seed, invariant, sentence, atMs, nodes, faults, lines }: Found): string {
+/** Renders a violation with the journal lines before it and the command that reproduces it. */
+export function renderViolation({ seed, invariant, sentence, atMs, nodes, faults, lines }: SeedViolation): string {
   return [
     `seed ${seed} (${nodes} nodes; ${faults.join(", ")})`,
     ...lines.map((line) => `  ${line}`),

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { judgeHostKey, knownHostLinesFor, parseKnownHosts } from "../../src/ssh/config/known-hosts.ts";
+import { verifyHostKey, knownHostLinesFor, parseKnownHosts } from "../../src/ssh/config/known-hosts.ts";
 import { matchesPattern, matchesPatterns } from "../../src/ssh/config/patterns.ts";
 import { isEncrypted, parseTarget, type ResolveOptions, resolveTarget } from "../../src/ssh/config/resolve.ts";
 
@@ -183,7 +183,7 @@ describe("~/.ssh/config", () => {
     const { knownHosts } = resolveTarget("web", options());
     expect(knownHosts).toEqual(["[192.0.2.1]:2222 ssh-ed25519 AAAAshop"]);
     const address = { host: "192.0.2.1", port: 2222 };
-    expect(judgeHostKey(parseKnownHosts(knownHosts.join("\n")), address, "AAAAshop").kind).toBe("known");
+    expect(verifyHostKey(parseKnownHosts(knownHosts.join("\n")), address, "AAAAshop").kind).toBe("known");
   });
 
   test("ProxyCommand is rejected only for a host that would use it", () => {
@@ -227,16 +227,16 @@ describe("known hosts", () => {
 
   test("a host key is 'known' if it matches, 'changed' if the host has a different key, and 'unknown' if the host has none", () => {
     const entries = parseKnownHosts("# comment\nweb,10.0.0.1 ssh-ed25519 AAAAone comment\n");
-    expect(judgeHostKey(entries, address, "AAAAone")).toEqual({ kind: "known" });
-    expect(judgeHostKey(entries, { host: "10.0.0.1", port: 22 }, "AAAAone")).toEqual({ kind: "known" });
-    expect(judgeHostKey(entries, address, "AAAAtwo")).toEqual({ kind: "changed", expected: ["AAAAone"] });
-    expect(judgeHostKey(entries, { host: "db", port: 22 }, "AAAAone")).toEqual({ kind: "unknown" });
+    expect(verifyHostKey(entries, address, "AAAAone")).toEqual({ kind: "known" });
+    expect(verifyHostKey(entries, { host: "10.0.0.1", port: 22 }, "AAAAone")).toEqual({ kind: "known" });
+    expect(verifyHostKey(entries, address, "AAAAtwo")).toEqual({ kind: "changed", expected: ["AAAAone"] });
+    expect(verifyHostKey(entries, { host: "db", port: 22 }, "AAAAone")).toEqual({ kind: "unknown" });
   });
 
   test("a known_hosts entry with a port does not match the same host on another port", () => {
     const entries = parseKnownHosts("[web]:2222 ssh-ed25519 AAAAone");
-    expect(judgeHostKey(entries, { host: "web", port: 2222 }, "AAAAone").kind).toBe("known");
-    expect(judgeHostKey(entries, address, "AAAAone").kind).toBe("unknown");
+    expect(verifyHostKey(entries, { host: "web", port: 2222 }, "AAAAone").kind).toBe("known");
+    expect(verifyHostKey(entries, address, "AAAAone").kind).toBe("unknown");
   });
 
   test("a known_hosts entry without a port also vouches for its key on other ports, where a different key counts as unknown", () => {
@@ -244,26 +244,26 @@ describe("known hosts", () => {
     const lines = knownHostLinesFor("web ssh-ed25519 AAAAone\ndb ssh-ed25519 AAAAdb", address2222);
     expect(lines).toEqual(["web ssh-ed25519 AAAAone"]);
     const entries = parseKnownHosts(lines.join("\n"));
-    expect(judgeHostKey(entries, address2222, "AAAAone").kind).toBe("known");
-    expect(judgeHostKey(entries, address2222, "AAAAtwo").kind).toBe("unknown");
+    expect(verifyHostKey(entries, address2222, "AAAAone").kind).toBe("known");
+    expect(verifyHostKey(entries, address2222, "AAAAtwo").kind).toBe("unknown");
   });
 
   test("hashed host names in known_hosts are matched by their hash", () => {
     const salt = Buffer.from("salty salt salted 20");
     const hash = createHmac("sha1", salt).update("[web]:2222").digest("base64");
     const entries = parseKnownHosts(`|1|${salt.toString("base64")}|${hash} ssh-ed25519 AAAAone`);
-    expect(judgeHostKey(entries, { host: "web", port: 2222 }, "AAAAone").kind).toBe("known");
-    expect(judgeHostKey(entries, address, "AAAAone").kind).toBe("unknown");
+    expect(verifyHostKey(entries, { host: "web", port: 2222 }, "AAAAone").kind).toBe("known");
+    expect(verifyHostKey(entries, address, "AAAAone").kind).toBe("unknown");
   });
 
   test("a revoked host key is rejected even if it is also listed as known", () => {
     const entries = parseKnownHosts("web ssh-ed25519 AAAAone\n@revoked * ssh-ed25519 AAAAone\n");
-    expect(judgeHostKey(entries, address, "AAAAone")).toEqual({ kind: "revoked" });
+    expect(verifyHostKey(entries, address, "AAAAone")).toEqual({ kind: "revoked" });
   });
 
   test("a @cert-authority entry does not match a plain host key", () => {
     const entries = parseKnownHosts("@cert-authority * ssh-ed25519 AAAAca\n");
-    expect(judgeHostKey(entries, address, "AAAAca")).toEqual({ kind: "unknown" });
+    expect(verifyHostKey(entries, address, "AAAAca")).toEqual({ kind: "unknown" });
   });
 
   test("known_hosts lines with wildcards are found for a matching host", () => {

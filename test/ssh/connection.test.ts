@@ -15,7 +15,7 @@ import type { SshKeyPair } from "../../src/ssh/key-pair.ts";
 import { CONTROL_SOCKET } from "../../src/ssh/paths.ts";
 import type { HostKeyRule } from "../../src/ssh/target.ts";
 import { closeFakeHosts, credentialsOf, type FakeHost, makeKey, startFakeHost, startRelay } from "./fake-host.ts";
-import { finalRefusal } from "../../src/ssh/refusals.ts";
+import { permanentLoginFailure } from "../../src/ssh/refusals.ts";
 const key = makeKey();
 const handshakeLimits = new HandshakeLimits();
 const opened: Connection[] = [];
@@ -69,7 +69,7 @@ test("an SSH login with an unauthorised key fails with the list of tried keys an
   expect(failure.code).toBe("ssh_failed");
   expect(failure.message).toMatch(/the server took none of the 1 keys: key file ssh-ed25519 SHA256:/);
   expect(failure.wayOut).toContain("authorized_keys");
-  expect(finalRefusal(failure)).toBe("no-access");
+  expect(permanentLoginFailure(failure)).toBe("no-access");
 });
 
 test("SSH keys are offered one by one until the server accepts one", async () => {
@@ -90,7 +90,7 @@ test("a changed host key is rejected with both fingerprints, even when new host 
   const other = makeKey().publicKey;
   const failure = await failureOf(open([hopTo(host, [key], { kind: "pinned", hostKey: other })]));
   expect(failure.message).toMatch(/the host key changed: expected SHA256:\S+, got SHA256:/);
-  expect(finalRefusal(failure)).toBe("other-host");
+  expect(permanentLoginFailure(failure)).toBe("other-host");
   const line = `[127.0.0.1]:${host.target.port} ${other}`;
   const known = await failureOf(open([hopTo(host, [key], { kind: "known", knownHosts: [line], acceptNew: true })]));
   expect(known.message).toMatch(/the host key changed/);

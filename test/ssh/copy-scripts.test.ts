@@ -4,17 +4,17 @@
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, test } from "vitest";
 import {
-  compareCopyArgv,
-  goneArgv,
-  growArgv,
-  keepSinceArgv,
-  listCopyArgv,
+  compareReplicaArgv,
+  deletedFilesArgv,
+  createStagingArgv,
+  saveSyncTimeArgv,
+  listReplicaArgv,
   pauseArgv,
   resumeArgv,
-  sinceArgv,
-  verifyCopyArgv,
+  syncTimeArgv,
+  verifyReplicaArgv,
 } from "../../src/ssh/copy-scripts.ts";
-import { placeArgv, removeArgv, sendArgv, unpackArgv } from "../../src/ssh/volume-scripts.ts";
+import { swapInArgv, removeArgv, sendArgv, unpackArgv } from "../../src/ssh/volume-scripts.ts";
 import { killedAt, LIST, ScriptHost } from "./script-host.ts";
 
 const host = new ScriptHost();
@@ -28,27 +28,27 @@ afterAll(() => host.remove());
 
 const work = join(host.root, "work");
 // On a real host the replica has the volume's name. Here it needs another one, because both are in one directory.
-const copy = { growing: "growing", volume: "copy" };
+const copy = { staging: "growing", volume: "copy" };
 
 /** Runs one sync pass and returns the number of files that differed. */
 async function pass(nodeId = "n1", isPaused = false): Promise<number> {
   const { run } = { run: host.run.bind(host) };
   const compared = await run(
-    compareCopyArgv({ volume: "data", work, nodeId, isPaused }),
-    await run(listCopyArgv(copy)),
+    compareReplicaArgv({ volume: "data", work, nodeId, isPaused }),
+    await run(listReplicaArgv(copy)),
   );
   const count = Number(compared.toString());
   if (count === 0) return 0;
-  await run(growArgv(copy, "c"));
-  await run(removeArgv(copy.growing, "c"), await run(goneArgv(work)));
-  await run(unpackArgv(copy.growing), await run(sendArgv({ volume: "data", work, isLast: isPaused })));
-  await run(keepSinceArgv(copy.growing), await run(sinceArgv(work, nodeId)));
+  await run(createStagingArgv(copy, "c"));
+  await run(removeArgv(copy.staging, "c"), await run(deletedFilesArgv(work)));
+  await run(unpackArgv(copy.staging), await run(sendArgv({ volume: "data", work, isLast: isPaused })));
+  await run(saveSyncTimeArgv(copy.staging), await run(syncTimeArgv(work, nodeId)));
   return count;
 }
 
 function place(transferId: string, replaces = true): Promise<Buffer> {
-  const placing = { incoming: copy.growing, volume: copy.volume, transferId, replaces, labels: {}, isOptional: true };
-  return host.run(placeArgv(placing));
+  const placing = { incoming: copy.staging, volume: copy.volume, transferId, replaces, labels: {}, isOptional: true };
+  return host.run(swapInArgv(placing));
 }
 
 const listOf = (volume: string): string => host.sh(`cd volumes/${volume}/_data; ${LIST}`);
@@ -65,7 +65,7 @@ test("a sync sends only the changes to a volume replica, and the previous replic
   );
   expect(await pass()).toBeLessThan(9);
   expect(listOf("copy")).toBe(before);
-  await host.run(verifyCopyArgv(work), await host.run(listCopyArgv(copy)));
+  await host.run(verifyReplicaArgv(work), await host.run(listReplicaArgv(copy)));
   await place("t2");
   expect(listOf("copy")).toBe(listOf("data"));
   expect(host.sh("stat -c %h volumes/copy/_data/a/one volumes/copy/_data/three; ls volumes")).toBe("2\n2\ncopy\ndata");
@@ -92,7 +92,7 @@ test("a replica sync that is killed midway completes on the next pass, and the p
   const earlier = listOf("copy");
   for (let at = 12; at < 30; at += 5) {
     host.sh(`cd volumes/data/_data; echo ${at} >> two; echo ${at} > new-${at}; rm -f new-${at - 10}`);
-    const isKilled = await host.run(killedAt(growArgv(copy, "c"), at)).then(
+    const isKilled = await host.run(killedAt(createStagingArgv(copy, "c"), at)).then(
       () => false,
       () => true,
     );

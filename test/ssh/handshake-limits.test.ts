@@ -54,8 +54,8 @@ test("at most sixteen SSH handshakes run at once across all hosts", async () => 
 test("a job that fails releases its semaphore permit", async () => {
   const gate = new Semaphore(1);
   await expect(gate.run(() => Promise.reject(new Error("no")))).rejects.toThrow("no");
-  expect(gate.tryEnter()).toBe(true);
-  expect(gate.tryEnter()).toBe(false);
+  expect(gate.tryAcquire()).toBe(true);
+  expect(gate.tryAcquire()).toBe(false);
 });
 
 test("the first reconnect is immediate, the next eight wait at most one second, and later ones at most fifteen", () => {

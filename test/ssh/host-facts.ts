@@ -54,7 +54,7 @@ const DEBIAN_12: Readonly<Record<string, string>> = {
 };
 
 /** Returns the script's output for a healthy host, with these sections replaced. */
-export function answerOf(changes: Readonly<Record<string, string>>): string {
+export function preflightOutput(changes: Readonly<Record<string, string>>): string {
   return Object.entries({ ...DEBIAN_12, ...changes })
     .map(([name, text]) => `=== ${name}\n${text}\n`)
     .join("");
@@ -62,5 +62,5 @@ export function answerOf(changes: Readonly<Record<string, string>>): string {
 
 /** Returns the parsed facts of a healthy host, with these sections of the output replaced. */
 export function factsOf(changes: Readonly<Record<string, string>> = {}): HostFacts {
-  return parseFacts(answerOf(changes));
+  return parseFacts(preflightOutput(changes));
 }

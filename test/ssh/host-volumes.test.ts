@@ -27,7 +27,7 @@ function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string,
   };
 }
 
-const ASKED = { volume: "data", clusterId: "ours" };
+const DELETE_REQUEST = { volume: "data", clusterId: "ours" };
 
 test("a volume that a task used is deleted whoever created it, and an unused one only if this cluster created it", async () => {
   const volumes = new Map([
@@ -36,16 +36,16 @@ test("a volume that a task used is deleted whoever created it, and an unused one
   ]);
   const engine = engineOf(volumes);
   expect(await listVolumes(engine)).toEqual(volumes);
-  expect(await deleteVolume(engine, { ...ASKED, wasUsed: false })).toBe(false);
-  expect(await deleteVolume(engine, { ...ASKED, wasUsed: true })).toBe(true);
-  expect(await deleteVolume(engine, { ...ASKED, wasUsed: true })).toBe(false);
-  expect(await deleteVolume(engine, { ...ASKED, volume: "data-2", wasUsed: false })).toBe(true);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: false })).toBe(false);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).toBe(true);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).toBe(false);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, volume: "data-2", wasUsed: false })).toBe(true);
   expect([...volumes]).toEqual([]);
 });
 
 test("deleting a volume that is in use fails with the name of the container that uses it", async () => {
   const engine = engineOf(new Map([["data", "ours"]]), { data: "backup" });
-  await expect(deleteVolume(engine, { ...ASKED, wasUsed: true })).rejects.toThrow("container backup has it");
+  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container backup has it");
 });
 
 test("measuring volume sizes returns the sizes that were complete before the timeout", async () => {
@@ -64,7 +64,7 @@ test("deleting a volume fails when the engine does not respond, instead of treat
     target: "n1",
     exec: async () => ({ exitCode: 1, stdout: "", stderr: "Cannot connect to the Docker daemon\n" }),
   };
-  await expect(deleteVolume(engine, { ...ASKED, wasUsed: true })).rejects.toThrow(
+  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow(
     "cannot list the volumes of n1: Cannot connect to the Docker daemon",
   );
 });

@@ -2,8 +2,8 @@
 // host's firewall.
 
 import { describe, expect, test } from "vitest";
-import { CLOSE_FIREWALL } from "../../src/ssh/bootstrap/host-firewall.ts";
-import { judgePreflight } from "../../src/ssh/bootstrap/judge-preflight.ts";
+import { REMOVE_FIREWALL_RULES_SCRIPT } from "../../src/ssh/bootstrap/host-firewall.ts";
+import { checkPreflight } from "../../src/ssh/bootstrap/judge-preflight.ts";
 import { planFirewall, planTools } from "../../src/ssh/bootstrap/network-plan.ts";
 import { context, factsOf } from "./host-facts.ts";
 
@@ -13,7 +13,7 @@ describe("network preflight checks", () => {
   test.each(["nf_tables", "vxlan", "br_netfilter"])(
     "a host whose kernel lacks %s cannot join, and the finding explains what needs it",
     (name) => {
-      const [finding] = judgePreflight(
+      const [finding] = checkPreflight(
         factsOf({ features: `${FEATURES} yes`.replace(`${name} yes`, `${name} no`) }),
         context,
       );
@@ -25,7 +25,7 @@ describe("network preflight checks", () => {
   test("a host address or route that overlaps the cluster's pool is reported with its interface, unless it is davit's own", () => {
     const addresses =
       "lo 127.0.0.1/8\neth0 192.0.2.11/24\nvpn0 10.210.77.1/24\ndavit0 10.210.1.1/24\ndavit-wg 10.210.0.1/32";
-    const [finding] = judgePreflight(
+    const [finding] = checkPreflight(
       factsOf({ addresses, routes: "davit-vx 10.210.2.0/24\nvpn0 10.0.0.0/8" }),
       context,
     );
@@ -37,7 +37,7 @@ describe("network preflight checks", () => {
   test("a loopback route to service addresses is accepted on an existing node and is a conflict on any other host", () => {
     const routes = "lo 10.210.224.0/19";
     const isInTheWay = (node?: string): boolean =>
-      judgePreflight(factsOf({ routes, ...(node === undefined ? {} : { node }) }), context).some(
+      checkPreflight(factsOf({ routes, ...(node === undefined ? {} : { node }) }), context).some(
         ({ where }) => where === "addresses",
       );
     expect([isInTheWay(), isInTheWay("n1")]).toEqual([true, false]);
@@ -45,9 +45,9 @@ describe("network preflight checks", () => {
 
   test("a listener on the mesh port is a conflict, unless it is the mesh itself or encryption is off", () => {
     const listening = "udp 00000000:CA6C";
-    expect(judgePreflight(factsOf({ listening }), context)[0]?.message).toContain("uses UDP port 51820");
-    expect(judgePreflight(factsOf({ listening, addresses: "davit-wg 10.210.0.1/32" }), context)).toEqual([]);
-    expect(judgePreflight(factsOf({ listening }), { ...context, mesh: { port: 51_820, encryption: "off" } })).toEqual(
+    expect(checkPreflight(factsOf({ listening }), context)[0]?.message).toContain("uses UDP port 51820");
+    expect(checkPreflight(factsOf({ listening, addresses: "davit-wg 10.210.0.1/32" }), context)).toEqual([]);
+    expect(checkPreflight(factsOf({ listening }), { ...context, mesh: { port: 51_820, encryption: "off" } })).toEqual(
       [],
     );
   });
@@ -59,24 +59,24 @@ describe("network preflight checks", () => {
     ]);
     const listening = "tcp 00000000:1FA4\nudp 0100007F:2328\nudp 00000000:2328\ntcp 0100007F:1FA5\ntcp 00000000:0016";
     expect(
-      judgePreflight(factsOf({ listening }), { ...context, published }).map(({ stops, message }) => [stops, message]),
+      checkPreflight(factsOf({ listening }), { ...context, published }).map(({ stops, message }) => [stops, message]),
     ).toEqual([
       [true, "a program on the host uses port 8100/tcp, which shop_web publishes on every node"],
       [true, "a program on the host uses port 9000/udp, which log_in publishes on every node"],
     ]);
     const member = factsOf({ listening, node: "n1" });
-    expect(judgePreflight(member, { ...context, published }).filter(({ where }) => where === "ports")).toEqual([]);
+    expect(checkPreflight(member, { ...context, published }).filter(({ where }) => where === "ports")).toEqual([]);
   });
 
   test("a host that is joined by an IPv6 address is reported, because nodes connect over IPv4", () => {
-    expect(judgePreflight(factsOf(), { ...context, host: "2001:db8::11" })[0]).toMatchObject({
+    expect(checkPreflight(factsOf(), { ...context, host: "2001:db8::11" })[0]).toMatchObject({
       where: "mesh",
       message: "2001:db8::11 is an IPv6 address, but nodes connect to each other with IPv4",
     });
   });
 
   test("an active host firewall is reported with the ports that davit will open", () => {
-    const [finding] = judgePreflight(factsOf({ firewalls: "ufw" }), context);
+    const [finding] = checkPreflight(factsOf({ firewalls: "ufw" }), context);
     expect(finding).toMatchObject({ where: "firewall", stops: false, message: "ufw is active on the host" });
     expect(finding?.wayOut).toContain("51820/udp");
   });
@@ -103,9 +103,9 @@ describe("network tools", () => {
 
   test("preflight reports a host that cannot get WireGuard, and one that lacks both network tools and a package manager", () => {
     const dnf = { packager: "/usr/bin/dnf", features: `${FEATURES} no`, candidates: "moby-engine" };
-    expect(judgePreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
+    expect(checkPreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
     const none = { packager: "", docker: "/usr/bin/dockerd\nserver 26.1.0 1.45" };
-    expect(judgePreflight(factsOf(none), context)[0]?.message).toContain("nft, wg, conntrack, haproxy missing");
+    expect(checkPreflight(factsOf(none), context)[0]?.message).toContain("nft, wg, conntrack, haproxy missing");
   });
 });
 
@@ -118,7 +118,7 @@ describe("the host's firewall", () => {
       "ufw allow in on davit-vx comment davit-mesh",
       "ufw allow in on davit0 to any port 53 comment davit-mesh",
     ]);
-    expect(CLOSE_FIREWALL).toContain("comment 'davit-mesh'");
+    expect(REMOVE_FIREWALL_RULES_SCRIPT).toContain("comment 'davit-mesh'");
   });
 
   test("firewalld gets both runtime and permanent rules, without a reload that would drop Docker's rules", () => {

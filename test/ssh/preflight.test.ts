@@ -5,11 +5,11 @@ import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { installArgv, planEngine, refreshArgv, settingsScript } from "../../src/ssh/bootstrap/engine-plan.ts";
+import { installArgv, planEngine, refreshArgv, daemonConfigScript } from "../../src/ssh/bootstrap/engine-plan.ts";
 import { installScript } from "../../src/ssh/bootstrap/engine.ts";
 import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
 import { formerIdOf, hasLeftovers } from "../../src/ssh/bootstrap/leftovers.ts";
-import { judgePreflight } from "../../src/ssh/bootstrap/judge-preflight.ts";
+import { checkPreflight } from "../../src/ssh/bootstrap/judge-preflight.ts";
 import { overlaps } from "../../src/ssh/bootstrap/subnets.ts";
 import { CLUSTER, context, factsOf, NOW_MS } from "./host-facts.ts";
 
@@ -31,7 +31,7 @@ describe("parsing host facts", () => {
 
 describe("preflight checks", () => {
   test("a healthy Debian 12 host passes preflight without findings", () => {
-    expect(judgePreflight(factsOf(), context)).toEqual([]);
+    expect(checkPreflight(factsOf(), context)).toEqual([]);
   });
 
   test.each([
@@ -42,7 +42,7 @@ describe("preflight checks", () => {
     [os("rocky", "9.3", "Rocky Linux 9.3"), { ...dnfHost, candidates: "docker-ce" }],
     [os("almalinux", "9.4", "AlmaLinux 9.4"), { ...dnfHost, candidates: "docker-ce" }],
   ])("preflight accepts the distribution %s", (text, more) => {
-    expect(judgePreflight(factsOf({ os: text, ...more }), context)).toEqual([]);
+    expect(checkPreflight(factsOf({ os: text, ...more }), context)).toEqual([]);
   });
 
   test.each([
@@ -51,11 +51,11 @@ describe("preflight checks", () => {
     [os("debian", "11", "Debian GNU/Linux 11 (bullseye)"), "Debian GNU/Linux 11 (bullseye) is too old"],
     [os("ubuntu", "20.04", "Ubuntu 20.04.6 LTS"), "Ubuntu 20.04.6 LTS is too old"],
   ])("preflight rejects and names the distribution %s", (text, message) => {
-    expect(judgePreflight(factsOf({ os: text }), context).map((finding) => finding.message)).toContain(message);
+    expect(checkPreflight(factsOf({ os: text }), context).map((finding) => finding.message)).toContain(message);
   });
 
   test("preflight reports all problems at once, each with a hint", () => {
-    const findings = judgePreflight(
+    const findings = checkPreflight(
       factsOf({
         machine: "armv7l",
         init: "sh",
@@ -93,46 +93,46 @@ describe("preflight checks", () => {
   });
 
   test("preflight reports a clock offset unless it is within the measurement error", () => {
-    expect(judgePreflight(factsOf({ time: String(NOW_MS + 3_600_000) }), context)[0]?.message).toBe(
+    expect(checkPreflight(factsOf({ time: String(NOW_MS + 3_600_000) }), context)[0]?.message).toBe(
       "its clock is 3600 s ahead of the coordinator's",
     );
-    expect(judgePreflight(factsOf({ time: String(NOW_MS - 9_000) }), { ...context, wallErrorMs: 8_000 })).toEqual([]);
-    expect(judgePreflight(factsOf({ time: String(NOW_MS - 9_000) }), context)).toMatchObject([
+    expect(checkPreflight(factsOf({ time: String(NOW_MS - 9_000) }), { ...context, wallErrorMs: 8_000 })).toEqual([]);
+    expect(checkPreflight(factsOf({ time: String(NOW_MS - 9_000) }), context)).toMatchObject([
       { stops: false, where: "clock" },
     ]);
   });
 
   test("davit's own bridge does not count as a conflict with the address pool", () => {
     expect(
-      judgePreflight(factsOf({ addresses: "davit0 10.210.1.1/24", routes: "davit0 10.210.1.0/24" }), context),
+      checkPreflight(factsOf({ addresses: "davit0 10.210.1.1/24", routes: "davit0 10.210.1.0/24" }), context),
     ).toEqual([]);
   });
 
   test("preflight rejects a host of another cluster and an existing node, but accepts a partially joined host", () => {
     const node = (clusterId: string, nodeId: string): string => JSON.stringify({ clusterId, nodeId, nodeName: "old" });
-    expect(judgePreflight(factsOf({ node: node("d".repeat(25), "x") }), context)[0]?.message).toContain(
+    expect(checkPreflight(factsOf({ node: node("d".repeat(25), "x") }), context)[0]?.message).toContain(
       "of another davit cluster",
     );
-    expect(judgePreflight(factsOf({ node: node(CLUSTER, "n".repeat(25)) }), context)[0]).toMatchObject({
+    expect(checkPreflight(factsOf({ node: node(CLUSTER, "n".repeat(25)) }), context)[0]).toMatchObject({
       kind: "already_node",
       node: "web-1",
       message: "the host is already node web-1 of this cluster",
     });
-    expect(judgePreflight(factsOf({ node: node(CLUSTER, "x".repeat(25)) }), context)).toEqual([]);
-    expect(judgePreflight(factsOf({ node: '{"clusterId":"d' }), context)).toEqual([]);
+    expect(checkPreflight(factsOf({ node: node(CLUSTER, "x".repeat(25)) }), context)).toEqual([]);
+    expect(checkPreflight(factsOf({ node: '{"clusterId":"d' }), context)).toEqual([]);
   });
 
   test("a host of another cluster is taken over only on request, and never while that cluster's coordinator is connected", () => {
     const node = JSON.stringify({ clusterId: "d".repeat(25), nodeId: "x", nodeName: "old" });
     const left = factsOf({ node, containers: "c1\nc2" });
-    const [finding] = judgePreflight(left, context);
+    const [finding] = checkPreflight(left, context);
     expect(finding?.message).toContain("has 2 containers of it; no coordinator is connected to it now");
     expect(finding?.wayOut).toContain("--take-over");
     expect(finding?.kind).toBe("abandoned_node");
     expect(hasLeftovers(left, context)).toBe(false);
     expect(hasLeftovers(left, { ...context, takesOver: true })).toBe(true);
     const driven = factsOf({ node, driven: "yes" });
-    const [refusal] = judgePreflight(driven, context);
+    const [refusal] = checkPreflight(driven, context);
     expect(refusal?.message).toContain("whose coordinator is connected to it");
     expect(refusal, "no question may offer to take it").not.toHaveProperty("kind");
     expect(hasLeftovers(driven, { ...context, takesOver: true })).toBe(false);
@@ -153,13 +153,13 @@ describe("preflight checks", () => {
   });
 
   test("preflight rejects a Docker that is too old and accepts a newer one", () => {
-    const old = judgePreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 18.09.1 1.39\nactive" }), context);
+    const old = checkPreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 18.09.1 1.39\nactive" }), context);
     expect(old[0]?.message).toBe("Docker 18.09.1 is too old: it has API 1.39, but davit needs 1.41");
-    expect(judgePreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 27.1.1 1.46\nactive" }), context)).toEqual([]);
+    expect(checkPreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 27.1.1 1.46\nactive" }), context)).toEqual([]);
   });
 
   test("an interrupted dpkg run and a held dpkg lock are reported but do not block the join", () => {
-    const findings = judgePreflight(
+    const findings = checkPreflight(
       factsOf({ "dpkg-audit": "half configured: tini", "dpkg-lock": "812 apt-get upgrade" }),
       context,
     );
@@ -170,13 +170,13 @@ describe("preflight checks", () => {
   });
 
   test("an sshd that forbids forwarding is reported with the resulting limits but does not block the join", () => {
-    const findings = judgePreflight(factsOf({ sshd: "disableforwarding yes" }), context);
+    const findings = checkPreflight(factsOf({ sshd: "disableforwarding yes" }), context);
     expect(findings.map((finding) => finding.stops)).toEqual([false, false]);
     expect(findings[0]?.message).toContain("only 8 logs and commands");
   });
 
   test("an sshd whose AllowUsers and AllowGroups include davit passes preflight", () => {
-    expect(judgePreflight(factsOf({ sshd: "allowusers root davit\nallowgroups root davit" }), context)).toEqual([]);
+    expect(checkPreflight(factsOf({ sshd: "allowusers root davit\nallowgroups root davit" }), context)).toEqual([]);
   });
 });
 
@@ -223,7 +223,7 @@ describe("planning the engine installation", () => {
 
   test("preflight reports a Rocky Linux host on which no repository offers Docker", () => {
     const facts = factsOf({ os: os("rocky", "9.3", "Rocky Linux 9.3"), packager: "/usr/bin/dnf", candidates: "" });
-    expect(judgePreflight(facts, context)).toMatchObject([
+    expect(checkPreflight(facts, context)).toMatchObject([
       { where: "engine", message: "no repository of Rocky Linux 9.3 offers Docker" },
     ]);
   });
@@ -266,7 +266,7 @@ OPTIONS="--selinux-enabled \\
     mkdirSync(join(root, "etc/sysconfig"), { recursive: true });
     mkdirSync(join(root, "etc/docker"));
     writeFileSync(join(root, "etc/sysconfig/docker"), options);
-    execFileSync("sh", ["-euc", settingsScript(root)]);
+    execFileSync("sh", ["-euc", daemonConfigScript(root)]);
     expect(JSON.parse(readFileSync(join(root, "etc/docker/daemon.json"), "utf8"))).toEqual(expected);
   });
 });

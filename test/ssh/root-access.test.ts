@@ -1,7 +1,7 @@
 // Tests the classification of sudo's error messages. The messages come from the sources of sudo 1.9 and sudo-rs.
 
 import { expect, test } from "vitest";
-import { sudoAnswer } from "../../src/ssh/root-access.ts";
+import { classifySudoError } from "../../src/ssh/root-access.ts";
 
 test.each([
   ["password-needed", "sudo: a password is required"],
@@ -13,5 +13,5 @@ test.each([
   ["refused", "sudo: I'm sorry admin. I'm afraid I can't do that"],
   ["refused", "sudo: /etc/sudo.conf is owned by uid 1000, should be 0"],
 ])("sudo's output is classified as %s when it is: %s", (answer, said) => {
-  expect(sudoAnswer(said)).toBe(answer);
+  expect(classifySudoError(said)).toBe(answer);
 });

@@ -5,10 +5,10 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, test } from "vitest";
 import {
-  arrivedArgv,
+  completePassArgv,
   compareArgv,
   listArgv,
-  placeArgv,
+  swapInArgv,
   receiveArgv,
   removeArgv,
   sendArgv,
@@ -28,7 +28,7 @@ const SCRIPTS_OF_PASS = 6;
 /**
  * The number of the first script-specific command. Earlier commands are the same in all scripts and only set options.
  */
-const FIRST_OWN = 5;
+const FIRST_SPECIFIC_COMMAND = 5;
 
 async function pass(isLast: boolean, step = run): Promise<void> {
   const one = { volume: "data", work: join(root, "work"), isLast };
@@ -36,7 +36,7 @@ async function pass(isLast: boolean, step = run): Promise<void> {
   await step(removeArgv("incoming", "c"), gone);
   await step(unpackArgv("incoming"), await step(sendArgv(one)));
   if (isLast) await step(verifyArgv(one), await step(listArgv("incoming", "c")));
-  else await step(arrivedArgv(one.work));
+  else await step(completePassArgv(one.work));
 }
 
 test("copy passes transfer new, changed, renamed, retyped, linked and deleted files, whatever their names", async () => {
@@ -59,13 +59,13 @@ lines' "b/it's"; rm -r turns becomes; mkdir turns; echo x > turns/file; echo y >
 test("a copy pass that is killed before any command of its scripts leaves the source unchanged, and the next pass completes", async () => {
   sh("mkdir -p volumes/data/_data");
   let kills = 0;
-  for (let script = 1, at = FIRST_OWN; script <= SCRIPTS_OF_PASS; at++) {
+  for (let script = 1, at = FIRST_SPECIFIC_COMMAND; script <= SCRIPTS_OF_PASS; at++) {
     sh(`cd volumes/data/_data; rm -f new-*; echo ${kills} | tee -a grows > new-${kills}`);
     const wanted = sh(`cd volumes/data/_data; ${LIST}`);
     let calls = 0;
     try {
       await pass(false, (argv, input) => run(++calls === script ? killedAt(argv, at) : argv, input));
-      [script, at] = [script + 1, FIRST_OWN - 1];
+      [script, at] = [script + 1, FIRST_SPECIFIC_COMMAND - 1];
     } catch {
       kills++;
     }
@@ -95,20 +95,20 @@ test("putting new volume data in place can be killed before any command and run 
     sh(
       "rm -rf volumes; mkdir -p volumes/{data,incoming}/_data; echo old > volumes/data/_data/file; echo new > volumes/incoming/_data/file",
     );
-    const isKilled = await run(killedAt(placeArgv(placing), at)).then(
+    const isKilled = await run(killedAt(swapInArgv(placing), at)).then(
       () => false,
       () => true,
     );
     if (!isKilled) break;
     found.push(sh("cat volumes/data/_data/file 2>/dev/null || echo none; grep -rl new volumes"));
-    await run(placeArgv(placing));
+    await run(swapInArgv(placing));
     expect([at, sh("cat volumes/data/_data/file; ls volumes volumes/data")]).toEqual([
       at,
       "new\nvolumes:\ndata\n\nvolumes/data:\n_data\ndavit-transfer",
     ]);
   }
   // Runs it again, as after a lost response.
-  await run(placeArgv(placing));
+  await run(swapInArgv(placing));
   expect(sh("cat volumes/data/_data/file")).toBe("new");
   expect(found[0]).toBe("old\nvolumes/incoming/_data/file");
   expect(found.at(-1)).toBe("new\nvolumes/data/_data/file");
@@ -120,9 +120,9 @@ test("putting new volume data in place fails if the volume has foreign data or t
     "mkdir -p volumes/{data,incoming}/_data; echo theirs > volumes/data/_data/file; echo new > volumes/incoming/_data/file",
   );
   const placing = { incoming: "incoming", volume: "data", transferId: "t1", replaces: false, labels: {} };
-  await expect(run(placeArgv(placing))).rejects.toThrow("there is data in a volume data already");
+  await expect(run(swapInArgv(placing))).rejects.toThrow("there is data in a volume data already");
   sh("rm -r volumes/incoming");
-  await expect(run(placeArgv({ ...placing, replaces: true }))).rejects.toThrow("the new data is not there any more");
+  await expect(run(swapInArgv({ ...placing, replaces: true }))).rejects.toThrow("the new data is not there any more");
   expect(sh("cat volumes/data/_data/file")).toBe("theirs");
 });
 
@@ -137,7 +137,7 @@ test("an imported archive is unpacked without the leftovers of an earlier attemp
 test("a second attempt of a move replaces the data that its first attempt put in place, but a different move does not", async () => {
   const place = (transferId: string, content: string): Promise<Buffer> => {
     sh(`mkdir -p volumes/incoming/_data; echo ${content} > volumes/incoming/_data/file`);
-    return run(placeArgv({ incoming: "incoming", volume: "data", transferId, replaces: false, labels: {} }));
+    return run(swapInArgv({ incoming: "incoming", volume: "data", transferId, replaces: false, labels: {} }));
   };
   await place("t1", "first");
   await place("t1", "second");
@@ -146,7 +146,7 @@ test("a second attempt of a move replaces the data that its first attempt put in
 });
 
 test("an import that is killed at any point and run again keeps the replaced data, unless the volume was empty", async () => {
-  const argv = placeArgv({
+  const argv = swapInArgv({
     incoming: "incoming",
     volume: "data",
     transferId: "t1",
@@ -156,7 +156,7 @@ test("an import that is killed at any point and run again keeps the replaced dat
   });
   const prepare = "rm -rf volumes; mkdir -p volumes/{data,incoming}/_data; echo new > volumes/incoming/_data/file";
   let isKilled = true;
-  for (let at = FIRST_OWN; isKilled; at++) {
+  for (let at = FIRST_SPECIFIC_COMMAND; isKilled; at++) {
     sh(`${prepare}; echo old > volumes/data/_data/file`);
     isKilled = await run(killedAt(argv, at)).then(
       () => false,

@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { afterAll } from "vitest";
 import { openStore } from "../../src/store/open.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
-import { Chance } from "../sim/kernel/chance.ts";
-import { Life, Scheduler } from "../sim/kernel/scheduler.ts";
+import { SeededRandom } from "../sim/kernel/chance.ts";
+import { Lifetime, Scheduler } from "../sim/kernel/scheduler.ts";
 import { describeStore } from "./contract.ts";
 
 const made: string[] = [];
@@ -30,7 +30,7 @@ describeStore(
   "simulated",
   () => {
     const file = new StoreFile();
-    return { open: async () => new SimStore(file, scheduler, new Chance("contract"), new Life("test")) };
+    return { open: async () => new SimStore(file, scheduler, new SeededRandom("contract"), new Lifetime("test")) };
   },
   async (asked) => {
     scheduler.runUntil(scheduler.nowMs + 1_000);

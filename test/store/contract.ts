@@ -7,7 +7,7 @@ import type { Commit, Store } from "../../src/ports/store.ts";
 /**
  * The location of a store's data. It can be opened again after a clean close, or while an earlier store is still open.
  */
-export type StorePlace = { readonly open: () => Promise<Store> };
+export type StoreLocation = { readonly open: () => Promise<Store> };
 
 export function put(id: string, index = 1): Change {
   return { op: "put", kind: "registryLogin", record: { id, index, username: "u", sealedPassword: "s" } };
@@ -25,10 +25,10 @@ const event: EventDraft = { type: "a.b", subject: { kind: "service", id: "s", na
  */
 export function describeStore(
   name: string,
-  newPlace: () => StorePlace,
+  newPlace: () => StoreLocation,
   settle: <Result>(asked: Promise<Result>) => Promise<Result>,
 ): void {
-  const begun = async (place: StorePlace, epoch = 1): Promise<Store> => {
+  const openWithEpoch = async (place: StoreLocation, epoch = 1): Promise<Store> => {
     const store = await settle(place.open());
     await settle(store.beginEpoch({ epoch, nonce: `n${epoch}` }));
     return store;
@@ -44,7 +44,7 @@ export function describeStore(
 
     test("a reopened store has all commits applied in order, with one revision per commit", async () => {
       const place = newPlace();
-      const first = await begun(place);
+      const first = await openWithEpoch(place);
       expect((await settle(first.commit(commitOf(1, [put("a"), put("b")])))).revision).toBe(1);
       const second = commitOf(1, [{ op: "delete", kind: "registryLogin", id: "a" }, put("b", 2)]);
       expect((await settle(first.commit(second))).revision).toBe(2);
@@ -60,7 +60,7 @@ export function describeStore(
     });
 
     test("a store accepts only the next epoch number", async () => {
-      const store = await begun(newPlace());
+      const store = await openWithEpoch(newPlace());
       for (const epoch of [1, 3])
         await expect(settle(store.beginEpoch({ epoch, nonce: "x" }))).rejects.toMatchObject({ code: "forked_history" });
       await settle(store.beginEpoch({ epoch: 2, nonce: "n2" }));
@@ -68,7 +68,7 @@ export function describeStore(
     });
 
     test("a store rejects commits and settings from an old epoch and stays unchanged", async () => {
-      const store = await begun(newPlace());
+      const store = await openWithEpoch(newPlace());
       await settle(store.beginEpoch({ epoch: 2, nonce: "n2" }));
       await expect(settle(store.commit(commitOf(1, [put("a")])))).rejects.toMatchObject({ code: "forked_history" });
       await expect(settle(store.putSetting(1, "hold", "1"))).rejects.toMatchObject({ code: "forked_history" });
@@ -79,7 +79,7 @@ export function describeStore(
     });
 
     test("a store rejects the whole commit if one precondition fails, where index 0 means that the record must not exist", async () => {
-      const store = await begun(newPlace());
+      const store = await openWithEpoch(newPlace());
       const guard = (id: string, index: number) => ({ kind: "registryLogin", id, index }) as const;
       await settle(store.commit(commitOf(1, [put("a")], { guards: [guard("a", 0)] })));
       for (const wrong of [guard("a", 0), guard("a", 2), guard("b", 1)]) {
@@ -95,13 +95,13 @@ export function describeStore(
     });
 
     test("a store rejects the whole commit if an integer field has a fraction", async () => {
-      const store = await begun(newPlace());
+      const store = await openWithEpoch(newPlace());
       await expect(settle(store.commit(commitOf(1, [put("a"), put("b", 1.5)])))).rejects.toThrow(/1\.5|whole|INTEGER/);
       expect((await settle(store.load())).state.registryLogin.size).toBe(0);
     });
 
     test("a store merges repeated refused requests into one audit entry with a new sequence number, and keeps older unmerged entries", async () => {
-      const store = await begun(newPlace());
+      const store = await openWithEpoch(newPlace());
       const entry = { actor: "ann", action: "scale", subject: "web", message: "" } as const;
       const change = { ...entry, outcome: "ok" } as const;
       await settle(store.commit(commitOf(1, [], { audit: [change, { ...entry, outcome: "refused" }] })));
@@ -121,7 +121,7 @@ export function describeStore(
     });
 
     test("a store numbers events and audit entries in commit order and records the commit's revision and time", async () => {
-      const store = await begun(newPlace());
+      const store = await openWithEpoch(newPlace());
       const entry = { actor: "socket", action: "a", subject: "s", outcome: "ok", message: "" } as const;
       const told = await settle(store.commit(commitOf(1, [put("a")], { events: [event, event], atMs: 7 })));
       expect(told.events.map(({ seq, revision, atMs }) => [seq, revision, atMs])).toEqual([

@@ -24,10 +24,10 @@ function newDir(): string {
   return dir;
 }
 
-type Life = { readonly loaded: readonly number[]; readonly acknowledged: number };
+type WriterRun = { readonly loaded: readonly number[]; readonly acknowledged: number };
 
 /** Starts a writer process and kills it `killAfterMs` after its first acknowledgement. */
-function live(dataDir: string, killAfterMs: number): Promise<Life> {
+function runAndKillWriter(dataDir: string, killAfterMs: number): Promise<WriterRun> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, [WRITER, dataDir], { stdio: ["ignore", "pipe", "pipe"] });
     let said = "";
@@ -85,13 +85,13 @@ describe("durability of acknowledged commits", () => {
     const runLane = async (dataDir: string, kills: number): Promise<void> => {
       let acknowledged = 0;
       for (let kill = 0; kill < kills; kill++) {
-        const life = await live(dataDir, (kill * 7) % 23);
-        const [left = -1, right = -2] = life.loaded;
+        const lifetime = await runAndKillWriter(dataDir, (kill * 7) % 23);
+        const [left = -1, right = -2] = lifetime.loaded;
         expect(left).toBe(right);
         expect(left).toBeGreaterThanOrEqual(acknowledged);
         // At most one commit was in flight at the kill, and one more acknowledgement may have been cut off in the pipe.
         expect(left).toBeLessThanOrEqual(acknowledged + 2);
-        acknowledged = life.acknowledged;
+        acknowledged = lifetime.acknowledged;
       }
       expect(indexIn(dataDir)).toBeGreaterThanOrEqual(acknowledged);
     };

@@ -9,10 +9,10 @@ import { afterAll, describe, expect, test } from "vitest";
 import type { EventDraft } from "../../src/core/model/records.ts";
 import type { Store } from "../../src/ports/store.ts";
 import { type Migration, MIGRATIONS } from "../../src/store/migrations.ts";
-import { openStore, takeStoreBack } from "../../src/store/open.ts";
-import { copyDatabase } from "../../workers/store/copies.ts";
+import { openStore, downgradeStore } from "../../src/store/open.ts";
+import { savePreMigrationDatabase } from "../../workers/store/copies.ts";
 import { migrate, migrateBack } from "../../workers/store/migrate.ts";
-import { KEPT_HISTORY, KEPT_REFUSALS } from "../../workers/store/store-database.ts";
+import { HISTORY_LIMIT, REFUSAL_HISTORY_LIMIT } from "../../workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
 
 const VERSIONS = MIGRATIONS.map(({ version }) => version);
@@ -49,7 +49,7 @@ describe("the SQLite store", () => {
     for (let round = 0; round < 12; round++) await store.commit(commitOf(1, [], { events: many }));
     const { newestSeq, oldestSeq } = await store.events(0, 1);
     expect(newestSeq).toBe(12_000);
-    expect(newestSeq - oldestSeq + 1).toBeLessThanOrEqual(KEPT_HISTORY + 1_000);
+    expect(newestSeq - oldestSeq + 1).toBeLessThanOrEqual(HISTORY_LIMIT + 1_000);
     const page = await store.events(newestSeq - 2, 10);
     expect(page.events.map(({ seq, revision }) => [seq, revision])).toEqual([
       [11_999, 12],
@@ -76,7 +76,7 @@ describe("the SQLite store", () => {
     await store.commit(commitOf(1, [], { events: Array.from({ length: 500 }, () => event) }));
     const kept = await store.audit(0, 20_000);
     expect(kept.filter(({ outcome }) => outcome === "ok").length).toBe(1);
-    expect(kept.length).toBe(1 + KEPT_REFUSALS);
+    expect(kept.length).toBe(1 + REFUSAL_HISTORY_LIMIT);
     await store.close();
   });
 
@@ -185,16 +185,16 @@ describe("a database without its write-ahead log", () => {
     const store = await open(dir);
     await store.beginEpoch({ epoch: 1, nonce: "a" });
     await store.commit(commitOf(1, [put("a")]));
-    const copy = newDir();
-    copyFileSync(join(dir, "davit.db"), join(copy, "davit.db"));
+    const snapshot = newDir();
+    copyFileSync(join(dir, "davit.db"), join(snapshot, "davit.db"));
     await store.close();
-    return copy;
+    return snapshot;
   }
 
   test("a database copied without its write-ahead log is rejected on every attempt, with an error that names the missing file", async () => {
-    const copy = await copiedAlone();
+    const snapshot = await copiedAlone();
     for (const _ of [1, 2])
-      await expect(open(copy)).rejects.toMatchObject({
+      await expect(open(snapshot)).rejects.toMatchObject({
         code: "storage_failed",
         message: expect.stringContaining("davit.db-wal is missing"),
         wayOut: expect.stringContaining("--accept-lost-changes"),
@@ -211,11 +211,11 @@ describe("a database without its write-ahead log", () => {
   });
 
   test("a database without its write-ahead log opens if an older davit, which ignores the in-use mark, has started a later epoch in it", async () => {
-    const copy = await copiedAlone();
-    const other = new Database(join(copy, "davit.db"));
+    const snapshot = await copiedAlone();
+    const other = new Database(join(snapshot, "davit.db"));
     other.exec("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (2, 'b', 1)");
     other.close();
-    const store = await open(copy);
+    const store = await open(snapshot);
     expect((await store.load()).chain).toHaveLength(2);
     await store.close();
   });
@@ -229,19 +229,19 @@ describe("a database without its write-ahead log", () => {
     old.close();
     const { store } = await openStore({ dataDir: dir, clock: { nowMs: () => 1 }, acceptsLoss: true });
     await store.close();
-    const copy = newDir();
-    copyFileSync(`${path}.schema-${VERSIONS.at(-2)}`, join(copy, "davit.db"));
-    const reopened = await open(copy);
+    const snapshot = newDir();
+    copyFileSync(`${path}.schema-${VERSIONS.at(-2)}`, join(snapshot, "davit.db"));
+    const reopened = await open(snapshot);
     expect((await reopened.load()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
     await reopened.close();
   });
 
   test("a database copy made by the store itself opens without a write-ahead log and has all commits up to that point", async () => {
-    const { store, copy } = await openStore({ dataDir: newDir(), clock: { nowMs: () => 1 } });
+    const { store, snapshot } = await openStore({ dataDir: newDir(), clock: { nowMs: () => 1 } });
     await store.beginEpoch({ epoch: 1, nonce: "a" });
     await store.commit(commitOf(1, [put("a")]));
     const dir = newDir();
-    const { bytes, revision } = await copy();
+    const { bytes, revision } = await snapshot();
     await store.commit(commitOf(1, [put("later")]));
     writeFileSync(join(dir, "davit.db"), bytes);
     const loaded = await (await open(dir)).load();
@@ -334,7 +334,7 @@ describe("migrations", () => {
     writeFileSync(`${path}.schema-7.part`, "half a copy");
     writeFileSync(`${path}.schema-7`, "a copy of another time");
     const database = new Database(path);
-    copyDatabase(database, path, 7);
+    savePreMigrationDatabase(database, path, 7);
     database.close();
     const later = await open(dir);
     await later.beginEpoch({ epoch: 2, nonce: "b" });
@@ -356,14 +356,14 @@ describe("migrations", () => {
   test("the database of a stopped coordinator can be downgraded, but that of a running one cannot", async () => {
     const dir = newDir();
     const store = await open(dir);
-    await expect(takeStoreBack(dir, 7)).rejects.toMatchObject({ code: "conflict" });
+    await expect(downgradeStore(dir, 7)).rejects.toMatchObject({ code: "conflict" });
     await store.close();
-    await takeStoreBack(dir, 7);
+    await downgradeStore(dir, 7);
     const database = new Database(join(dir, "davit.db"));
     expect(database.query("SELECT max(version) AS version FROM migration").get()).toEqual({ version: 7 });
     database.close();
     await (await open(dir)).close();
-    await expect(takeStoreBack(newDir(), 7)).rejects.toMatchObject({ code: "not_found" });
+    await expect(downgradeStore(newDir(), 7)).rejects.toMatchObject({ code: "not_found" });
   });
 
   test("a migration whose SQL differs from the SQL that was applied is rejected", () => {

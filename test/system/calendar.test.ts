@@ -3,13 +3,13 @@
 import { describe, expect, test } from "vitest";
 import { createCalendar } from "../../src/system/calendar.ts";
 
-const nextTick = createCalendar();
+const nextRunTime = createCalendar();
 
-function ticks(cron: string, timezone: string, from: string, count: number): readonly string[] {
+function runTimes(cron: string, timezone: string, from: string, count: number): readonly string[] {
   const found: string[] = [];
   let atMs = Date.parse(from);
   for (let at = 0; at < count; at++) {
-    const next = nextTick({ cron, timezone }, atMs);
+    const next = nextRunTime({ cron, timezone }, atMs);
     if (next === undefined) break;
     atMs = next;
     found.push(new Date(next).toISOString().replace(":00.000Z", "Z"));
@@ -25,17 +25,17 @@ describe("the start of daylight saving time", () => {
     ["0 3 * * *", ["2027-03-28T01:00Z", "2027-03-29T01:00Z"]],
     ["*/30 * * * *", ["2027-03-27T20:30Z", "2027-03-27T21:00Z"]],
   ])("when clocks go forward, the schedule %s fires once, at the next time that exists", (cron, expected) => {
-    expect(ticks(cron, "Europe/Berlin", "2027-03-27T20:00:00Z", 2)).toEqual(expected);
+    expect(runTimes(cron, "Europe/Berlin", "2027-03-27T20:00:00Z", 2)).toEqual(expected);
   });
 
   test("when clocks go forward, a half-hourly schedule neither skips nor adds a run", () => {
-    const found = ticks("*/30 * * * *", "Europe/Berlin", "2027-03-28T00:00:00Z", 4);
+    const found = runTimes("*/30 * * * *", "Europe/Berlin", "2027-03-28T00:00:00Z", 4);
     expect(found).toEqual(["2027-03-28T00:30Z", "2027-03-28T01:00Z", "2027-03-28T01:30Z", "2027-03-28T02:00Z"]);
   });
 
   test("a run inside Lord Howe Island's half-hour daylight saving gap fires at the end of the gap", () => {
     // Lord Howe Island: 02:00 becomes 02:30
-    expect(ticks("15 2 * * *", "Australia/Lord_Howe", "2026-10-03T00:00:00Z", 2)).toEqual([
+    expect(runTimes("15 2 * * *", "Australia/Lord_Howe", "2026-10-03T00:00:00Z", 2)).toEqual([
       "2026-10-03T15:30Z",
       "2026-10-04T15:15Z",
     ]);
@@ -50,20 +50,20 @@ describe("the end of daylight saving time", () => {
     ["0 2-4 * * *", ["2027-10-31T00:00Z", "2027-10-31T02:00Z", "2027-10-31T03:00Z"]],
     ["0,30 59 2 * * *", ["2027-10-31T00:59Z", "2027-10-31T00:59:30.000Z", "2027-11-01T01:59Z"]],
   ])("when clocks go back, the schedule %s fires only in the first pass of the repeated hour", (cron, expected) => {
-    expect(ticks(cron, "Europe/Berlin", "2027-10-30T22:00:00Z", expected.length)).toEqual(expected);
+    expect(runTimes(cron, "Europe/Berlin", "2027-10-30T22:00:00Z", expected.length)).toEqual(expected);
   });
 
   test.each(["0 * * * *", "0 0 * * * *", "@hourly"])(
     "when clocks go back, the hourly schedule %s fires in both passes of the repeated hour",
     (cron) => {
-      const found = ticks(cron, "Europe/Berlin", "2027-10-30T23:30:00Z", 3);
+      const found = runTimes(cron, "Europe/Berlin", "2027-10-30T23:30:00Z", 3);
       expect(found).toEqual(["2027-10-31T00:00Z", "2027-10-31T01:00Z", "2027-10-31T02:00Z"]);
     },
   );
 
   test("a run inside Lord Howe Island's repeated half hour fires only once", () => {
     // Lord Howe Island: 02:00 becomes 01:30
-    const found = ticks("15,45 1 * * *", "Australia/Lord_Howe", "2027-04-03T12:00:00Z", 3);
+    const found = runTimes("15,45 1 * * *", "Australia/Lord_Howe", "2027-04-03T12:00:00Z", 3);
     expect(found).toEqual(["2027-04-03T14:15Z", "2027-04-03T14:45Z", "2027-04-04T14:45Z"]);
   });
 });
@@ -73,11 +73,11 @@ test.each([
   ["*/10 * * * * *", "UTC", "2026-11-24T00:00:10.000Z"],
   ["0 9 * * MON", "America/New_York", "2026-11-30T14:00Z"],
 ])("the schedule %s in %s fires next at %s", (cron, timezone, at) => {
-  expect(ticks(cron, timezone, "2026-11-24T00:00:00Z", 1)).toEqual([at]);
+  expect(runTimes(cron, timezone, "2026-11-24T00:00:00Z", 1)).toEqual([at]);
 });
 
 test("a schedule for a date that never occurs has no next run time", () => {
-  expect(nextTick({ cron: "0 0 30 2 *", timezone: "UTC" }, 0)).toBeUndefined();
+  expect(nextRunTime({ cron: "0 0 30 2 *", timezone: "UTC" }, 0)).toBeUndefined();
 });
 
 test.each([
@@ -87,5 +87,5 @@ test.each([
   ["", "UTC", "'' is not a schedule"],
   ["0 0 0 0 0 0 0 0", "UTC", "schedule"],
 ])("the invalid schedule '%s' in %s is rejected with a clear message", (cron, timezone, words) => {
-  expect(() => nextTick({ cron, timezone }, 0)).toThrow(words);
+  expect(() => nextRunTime({ cron, timezone }, 0)).toThrow(words);
 });

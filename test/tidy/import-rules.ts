@@ -42,7 +42,7 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
  * The parts of auth that the agent may import. It verifies tokens and encrypts its own files, but never signs as the
  * issuer.
  */
-const FOR_THE_AGENT = /^src\/auth\/(verifier|claims|seal)\.ts$/;
+const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|seal)\.ts$/;
 /** Constants of the contract. Every module may import this file, because it imports nothing itself. */
 const WORDS = "src/contract/words.ts";
 /** The dashboard may import this file to format sizes and times as the CLI does. */
@@ -89,7 +89,7 @@ function violationOf(path: string, module: string, allowed: readonly string[], s
     return ROOTS.has(path) ? undefined : "only composition roots construct adapters";
   const other = moduleOf(target);
   if (other === undefined) return `${target} is in no module`;
-  if (module === "workers/agent" && other === "auth" && !FOR_THE_AGENT.test(target))
+  if (module === "workers/agent" && other === "auth" && !AGENT_AUTH_FILES.test(target))
     return "of auth the agent knows the verifier only";
   if (other === "contract" && module !== other && !allowed.includes(other))
     return "only the API loads schemas: write `import type`, or take values from contract/words.ts";

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join, relative } from "node:path";
 
 export const ROOT = join(import.meta.dirname, "..", "..");
-const NOT_OURS = new Set(["node_modules", ".git", "dist", "coverage"]);
+const IGNORED_FOLDERS = new Set(["node_modules", ".git", "dist", "coverage"]);
 const TEXT =
   /\.(tsx?|css|html|mjs|sh|py|sql|md|json|ya?ml|cgi)$|(^|\/)(lab[a-z-]*|serve|run|LICENSE|\.npmrc|\.gitignore)$/;
 
@@ -20,7 +20,7 @@ export function sources(fits: (path: string) => boolean = () => true): readonly 
 
 function walk(folder: string): readonly string[] {
   return readdirSync(folder, { withFileTypes: true })
-    .filter(({ name }) => !NOT_OURS.has(name))
+    .filter(({ name }) => !IGNORED_FOLDERS.has(name))
     .flatMap((entry) => (entry.isDirectory() ? walk(join(folder, entry.name)) : [join(folder, entry.name)]))
     .sort();
 }

@@ -3,29 +3,29 @@
 
 import { reasonOf } from "../../src/core/model/errors.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
-import { STATE_COPIES } from "../../src/core/model/state-copy.ts";
+import { STATE_BACKUPS_FOLDER } from "../../src/core/model/state-copy.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
 import type { AgentIdentity, AgentPorts } from "./agent-ports.ts";
-import { AppliedWork } from "./applied.ts";
+import { AppliedVersions } from "./applied.ts";
 import { ConfigStore } from "./held/config-store.ts";
-import { HeldRoutes } from "./held/held-routes.ts";
-import { HeldWork } from "./held/held-work.ts";
+import { RoutesStore } from "./held/held-routes.ts";
+import { AssignmentStore } from "./held/held-work.ts";
 import { SecretStore } from "./held/secret-store.ts";
 import { RunStore } from "./held/run-store.ts";
-import { type NetworkInput, NetworkLanes } from "./network/network-driver.ts";
-import { endpointsOf, networkView, withStandings } from "./network/network-view.ts";
-import { type PeerPorts, Peers } from "./peers/peers.ts";
+import { type NetworkInput, NetworkStages } from "./network/network-driver.ts";
+import { endpointsOf, networkView, withEndpointStates } from "./network/network-view.ts";
+import { type PeerDeps, Peers } from "./peers/peers.ts";
 import type { AgentPlan } from "./plan/types.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
 import { AgentSession } from "./session/agent-session.ts";
 import { welcomeClaims } from "./session/check-token.ts";
-import { Departure, HEARD_MS, HUSH_MS } from "./session/departure.ts";
-import { EpochKeeper } from "./session/epoch-keeper.ts";
+import { HostShutdown, PEER_ACK_TIMEOUT_MS, PEER_REROUTE_MS } from "./session/departure.ts";
+import { EpochStore } from "./session/epoch-keeper.ts";
 import { type IssuerKeys, IssuerTime } from "./session/issuer.ts";
-import { LeaseKeeper } from "./session/lease-keeper.ts";
+import { LeaseStore } from "./session/lease-keeper.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./session/shared.ts";
 import { EngineOutage } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
@@ -34,11 +34,11 @@ import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
 
 /** The stores that are loaded from the node's disk at startup. */
-type Held = {
-  readonly epochs: EpochKeeper;
-  readonly lease: LeaseKeeper;
-  readonly held: HeldWork;
-  readonly routes: HeldRoutes;
+type LoadedStores = {
+  readonly epochs: EpochStore;
+  readonly lease: LeaseStore;
+  readonly assignments: AssignmentStore;
+  readonly routes: RoutesStore;
   readonly runs: RunStore;
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
@@ -52,27 +52,27 @@ export class AgentCore implements SessionShared {
   readonly verifier: Verifier;
   readonly issuerKeys: IssuerKeys;
   readonly issuerTime: IssuerTime;
-  readonly epochs: EpochKeeper;
-  readonly lease: LeaseKeeper;
-  readonly held: HeldWork;
-  readonly routes: HeldRoutes;
+  readonly epochs: EpochStore;
+  readonly lease: LeaseStore;
+  readonly assignments: AssignmentStore;
+  readonly routes: RoutesStore;
   readonly runs: RunStore;
   readonly view: EngineView;
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
   readonly #reconciler: Reconciler;
-  readonly #watch: EngineWatch;
+  readonly #engineWatch: EngineWatch;
   readonly #outage: EngineOutage;
-  readonly #network: NetworkLanes;
+  readonly #network: NetworkStages;
   readonly #peers: Peers | undefined;
-  readonly #ready: ReadyTasks;
+  readonly #readyTasks: ReadyTasks;
   #session: OpenSession | undefined;
-  #departure: Departure | undefined;
-  readonly #applied: AppliedWork;
-  #toldTrouble: string | undefined;
+  #hostShutdown: HostShutdown | undefined;
+  readonly #appliedVersions: AppliedVersions;
+  #reportedNetworkError: string | undefined;
 
-  private constructor(ports: AgentPorts, identity: AgentIdentity, loaded: Held) {
+  private constructor(ports: AgentPorts, identity: AgentIdentity, loaded: LoadedStores) {
     this.#ports = ports;
     this.nodeId = identity.nodeId;
     this.agentVersion = identity.version;
@@ -83,21 +83,21 @@ export class AgentCore implements SessionShared {
     this.issuerTime = new IssuerTime(ports.clock);
     this.epochs = loaded.epochs;
     this.lease = loaded.lease;
-    this.held = loaded.held;
+    this.assignments = loaded.assignments;
     this.routes = loaded.routes;
     this.runs = loaded.runs;
     this.#configs = loaded.configs;
     this.#secrets = loaded.secrets;
-    this.#ready = new ReadyTasks(loaded.held, loaded.runs);
+    this.#readyTasks = new ReadyTasks(loaded.assignments, loaded.runs);
     this.view = new EngineView(ports.engine, identity.clusterId);
-    this.#network = this.#createLanes(ports);
+    this.#network = this.#createNetworkStages(ports);
     this.#peers = ports.peers === undefined ? undefined : this.#createPeers(ports, ports.peers);
     const prober = new Prober(ports.probes, ports.clock, () => this.#reconciler.wake());
     this.#reconciler = new Reconciler({
       ...identity,
       engine: ports.engine,
       view: this.view,
-      held: this.held,
+      assignments: this.assignments,
       runs: this.runs,
       prober,
       configs: loaded.configs,
@@ -108,41 +108,42 @@ export class AgentCore implements SessionShared {
       log: ports.log,
       portOwners: ports.portOwners,
       connections: ports.connections,
-      leaseLeftMs: (leaseMs) => this.lease.leftOf(leaseMs),
-      wiring: ports.wiring,
+      leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
+      containerNetwork: ports.containerNetwork,
       fetchImage: ports.fetchImage,
-      onEngineLost: (reason) => this.#watch.lost(reason),
-      onStatuses: (changed, gone) => this.#session?.observe(changed, gone),
-      onPlanned: (plan) => this.#planned(plan),
+      onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
+      onStatuses: (changed, removed) => this.#session?.observe(changed, removed),
+      onPlanned: (plan) => this.#onPlanned(plan),
     });
     this.#outage = this.#createOutage(ports);
-    this.#watch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
-    this.#applied = new AppliedWork({
+    this.#engineWatch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
+    this.#appliedVersions = new AppliedVersions({
       ...loaded,
       appliedRoutes: () => this.#network.applied,
-      tell: (frame) => this.tell(frame),
-      onGone: (id) => this.#session?.observe([], [id]),
+      sendFrame: (frame) => this.sendFrame(frame),
+      onTaskRemoved: (id) => this.#session?.observe([], [id]),
     });
-    this.lease.onConfirmed = () => this.#leaseConfirmed();
+    this.lease.onConfirmed = () => this.#onLeaseConfirmed();
   }
 
-  #leaseConfirmed(): void {
-    if ([...this.held.tasks.values()].some((work) => work.leaseMs !== undefined)) this.#reconciler.wake();
+  #onLeaseConfirmed(): void {
+    if ([...this.assignments.tasks.values()].some((assignment) => assignment.leaseMs !== undefined))
+      this.#reconciler.wake();
   }
 
-  #createLanes({ parts, clock, log }: AgentPorts): NetworkLanes {
-    return new NetworkLanes({
-      parts,
+  #createNetworkStages({ networkControllers, clock, log }: AgentPorts): NetworkStages {
+    return new NetworkStages({
+      controllers: networkControllers,
       clock,
       log: log.with({ part: "network" }),
       input: () => this.#networkInput(),
-      onChange: () => this.#networkChanged(),
+      onChange: () => this.#onNetworkChanged(),
       // Peers depend only on the mesh, so a node still reports task readiness if its firewall rules are rejected.
-      onPart: ({ name }, { mesh }) => (name === "mesh" ? this.#peers?.follow(mesh) : undefined),
+      onControllerApplied: ({ name }, { mesh }) => (name === "mesh" ? this.#peers?.update(mesh) : undefined),
     });
   }
 
-  #createPeers({ clock, random, log, signer }: AgentPorts, peers: PeerPorts): Peers {
+  #createPeers({ clock, random, log, signer }: AgentPorts, peers: PeerDeps): Peers {
     return new Peers({
       ...peers,
       nodeId: this.nodeId,
@@ -151,7 +152,7 @@ export class AgentCore implements SessionShared {
       signer,
       newNonce: () => this.newNonce(),
       fraction: () => random.fraction(),
-      isGranted: () => this.lease.isHeld,
+      hasLease: () => this.lease.isHeld,
       ready: () => this.ready,
       endpoints: () => endpointsOf(this.routes.sections),
       onChange: () => this.#network.wake(),
@@ -164,9 +165,9 @@ export class AgentCore implements SessionShared {
       checkTasks: () => {
         this.#reconciler.checkWithoutEngine(liveContainers());
         // An agent that has lost its state files must not report to its peers that none of its tasks is ready.
-        if (this.runs.all.size > 0) this.#tellPeers();
+        if (this.runs.all.size > 0) this.#publishReadiness();
       },
-      onChange: () => this.#tellFacts(),
+      onChange: () => this.#reportNodeFacts(),
     });
   }
 
@@ -178,7 +179,7 @@ export class AgentCore implements SessionShared {
         this.#reconciler.resume();
         this.#outage.end();
       },
-      failed: (error) => this.#outage.failed(error),
+      failed: (error) => this.#outage.recordFailure(error),
       pause: () => this.#reconciler.pause(),
       wake: () => this.#reconciler.wake(),
     };
@@ -187,16 +188,16 @@ export class AgentCore implements SessionShared {
   /** Loads the state that the previous agent process stored. Rejects if a state file cannot be read. */
   static async load(ports: AgentPorts, identity: AgentIdentity): Promise<AgentCore> {
     const { disk, clock, log, hasher, sealer } = ports;
-    const [epochs, lease, held, routes, runs, configs, secrets] = [
-      await EpochKeeper.load(disk),
-      await LeaseKeeper.load(disk, clock, log),
-      await HeldWork.load(disk),
-      await HeldRoutes.load(disk),
+    const [epochs, lease, assignments, routes, runs, configs, secrets] = [
+      await EpochStore.load(disk),
+      await LeaseStore.load(disk, clock, log),
+      await AssignmentStore.load(disk),
+      await RoutesStore.load(disk),
       await RunStore.load(disk, identity.bootId),
       await ConfigStore.load(disk, hasher),
       await SecretStore.load(disk, sealer),
     ];
-    return new AgentCore(ports, identity, { epochs, lease, held, routes, runs, configs, secrets });
+    return new AgentCore(ports, identity, { epochs, lease, assignments, routes, runs, configs, secrets });
   }
 
   /**
@@ -204,70 +205,70 @@ export class AgentCore implements SessionShared {
    * needed.
    */
   async run(signal: AbortSignal): Promise<void> {
-    this.#ports.calls?.begin(
-      (waiting, active) => this.tell({ type: "called", waiting, active }),
+    this.#ports.activity?.start(
+      (waiting, active) => this.sendFrame({ type: "called", waiting, active }),
       () => this.#network.wake(),
     );
     // Apply the stored network configuration before the first request to Docker.
     this.#network.wake();
-    await this.#watch.run(signal);
+    await this.#engineWatch.run(signal);
     this.#outage.stop();
     this.#network.stop();
     this.#peers?.stop();
-    this.#ports.calls?.stop();
+    this.#ports.activity?.stop();
   }
 
   /** The IDs of this node's ready tasks. Undefined until this process has checked them once. */
   get ready(): ReadonlySet<string> | undefined {
-    return this.#ready.ids;
+    return this.#readyTasks.ids;
   }
 
-  get isLeaving(): boolean {
-    return this.#departure !== undefined;
+  get isShuttingDown(): boolean {
+    return this.#hostShutdown !== undefined;
   }
 
   /**
    * Prepares for a host shutdown. Resolves when the movable tasks have moved or timed out, and peers have stopped
    * routing requests to the remaining ones.
    */
-  async leave(): Promise<void> {
-    this.#departure ??= new Departure({
+  async prepareShutdown(): Promise<void> {
+    this.#hostShutdown ??= new HostShutdown({
       clock: this.clock,
-      tell: (frame) => this.tell(frame),
+      sendFrame: (frame) => this.sendFrame(frame),
       isConnected: () => this.isConnected,
-      isGranted: () => this.lease.isHeld,
+      hasLease: () => this.lease.isHeld,
     });
     this.log.info("the host shuts down");
-    const reason = await this.#departure.over;
+    const reason = await this.#hostShutdown.done;
     this.log.info("the host may go down", { reason });
-    const hadReady = this.#ready.end();
+    const hadReadyTasks = this.#readyTasks.markShutdown();
     if (this.#peers === undefined) return;
-    this.#peers.changed();
-    if (!hadReady) return;
-    await this.#peers.heard(HEARD_MS);
-    await this.clock.sleep(HUSH_MS);
+    this.#peers.readinessChanged();
+    if (!hadReadyTasks) return;
+    await this.#peers.waitForAcks(PEER_ACK_TIMEOUT_MS);
+    await this.clock.sleep(PEER_REROUTE_MS);
   }
 
-  moving(tasks: number): void {
-    this.#departure?.hear(tasks);
+  onTasksMoving(tasks: number): void {
+    this.#hostShutdown?.setMovingTasks(tasks);
   }
 
   /** A short status text for the agent. */
   get state(): string {
-    if (this.#departure !== undefined) return this.#departure.state;
-    const tasks = `${this.held.tasks.size} tasks`;
+    if (this.#hostShutdown !== undefined) return this.#hostShutdown.state;
+    const tasks = `${this.assignments.tasks.size} tasks`;
     const session = this.#session === undefined ? "no coordinator connected" : "coordinator connected";
-    return this.#watch.trouble === undefined
+    return this.#engineWatch.unavailableReason === undefined
       ? `${tasks}, ${session}`
-      : `waits for the container engine: ${this.#watch.trouble}`;
+      : `waits for the container engine: ${this.#engineWatch.unavailableReason}`;
   }
 
-  get underWay(): readonly string[] {
-    return this.#reconciler.underWay;
+  get activeOperations(): readonly string[] {
+    return this.#reconciler.activeOperations;
   }
 
-  stateCopies(): Promise<readonly string[]> {
-    return this.#ports.disk.list(STATE_COPIES);
+  listStateBackups(): Promise<readonly string[]> {
+    return this.#ports.disk.list(STATE_BACKUPS_FOLDER);
   }
 
   get isConnected(): boolean {
@@ -280,8 +281,8 @@ export class AgentCore implements SessionShared {
     new AgentSession(stream, this);
   }
 
-  tell(frame: Parameters<OpenSession["tell"]>[0]): void {
-    this.#session?.tell(frame);
+  sendFrame(frame: Parameters<OpenSession["sendFrame"]>[0]): void {
+    this.#session?.sendFrame(frame);
   }
 
   newNonce(): string {
@@ -295,51 +296,51 @@ export class AgentCore implements SessionShared {
 
   async nodeFacts(): Promise<Welcome["node"]> {
     const facts = { ...(await this.#ports.nodeFacts()), ...this.#outage.facts };
-    const { trouble } = this.#network;
-    return trouble === undefined ? facts : { ...facts, networkTrouble: trouble };
+    const { problem } = this.#network;
+    return problem === undefined ? facts : { ...facts, networkTrouble: problem };
   }
 
   statuses(): readonly TaskStatus[] {
     return this.runs.statuses;
   }
 
-  goneTasks(): readonly string[] {
-    return [...this.held.tasks.values()]
-      .filter((work) => work.desired === "remove" && !this.runs.all.has(work.taskId))
-      .map((work) => work.taskId);
+  removedTaskIds(): readonly string[] {
+    return [...this.assignments.tasks.values()]
+      .filter((assignment) => assignment.desired === "remove" && !this.runs.all.has(assignment.taskId))
+      .map((assignment) => assignment.taskId);
   }
 
-  opened(session: OpenSession): void {
-    const older = this.#session;
+  onSessionOpened(session: OpenSession): void {
+    const previous = this.#session;
     this.#session = session;
     this.lease.beginSession();
-    older?.refuse("superseded", "a newer session of the coordinator took its place");
+    previous?.refuse("superseded", "a newer session of the coordinator took its place");
     this.log.info("session opened", { epoch: this.epochs.newest?.epoch });
     // Tasks that were waiting for a coordinator can continue.
     this.#reconciler.wake();
   }
 
-  ended(session: OpenSession, reason: string): void {
+  onSessionEnded(session: OpenSession, reason: string): void {
     if (this.#session !== session) return;
     this.#session = undefined;
     this.log.info("session ended", { reason });
   }
 
-  workReceived(changed: readonly string[]): void {
-    this.#applied.changed(changed);
-    this.lease.holds(this.held.position);
+  onAssignmentsReceived(changed: readonly string[]): void {
+    this.#appliedVersions.markChanged(changed);
+    this.lease.confirm(this.assignments.position);
     this.#network.wake();
     this.sendProgress();
     this.#reconciler.wake();
     // The node's section arrives last. Until then, tasks that use these files may still be missing.
-    if (this.held.node === undefined) return;
+    if (this.assignments.node === undefined) return;
     for (const store of [this.#configs, this.#secrets])
       store
-        .retain(() => [...this.held.tasks.values()])
+        .retain(() => [...this.assignments.tasks.values()])
         .catch((error: unknown) => this.log.error("cannot drop files", { reason: reasonOf(error) }));
   }
 
-  routesReceived(): void {
+  onRoutesReceived(): void {
     this.#peers?.routesChanged();
     this.#network.wake();
     this.sendProgress();
@@ -347,26 +348,30 @@ export class AgentCore implements SessionShared {
 
   #networkInput(): NetworkInput | undefined {
     const { position } = this.routes;
-    const view = networkView(this.held.node, this.held.tasks, this.routes.sections);
+    const view = networkView(this.assignments.node, this.assignments.tasks, this.routes.sections);
     if (view === undefined || position === undefined) return undefined;
     const peers = this.#peers;
-    const known = peers === undefined ? view : withStandings(view, (endpoint) => peers.standingOf(endpoint));
-    const { calls } = this.#ports;
-    return { view: calls === undefined ? known : { ...known, activations: calls.follow(known) }, position };
+    const withPeerHealth = peers === undefined ? view : withEndpointStates(view, (endpoint) => peers.stateOf(endpoint));
+    const { activity } = this.#ports;
+    return {
+      view:
+        activity === undefined ? withPeerHealth : { ...withPeerHealth, activations: activity.update(withPeerHealth) },
+      version: position,
+    };
   }
 
-  #networkChanged(): void {
+  #onNetworkChanged(): void {
     this.sendProgress();
     this.#reconciler.wake();
-    const { trouble } = this.#network;
-    if (trouble === this.#toldTrouble) return;
-    this.#toldTrouble = trouble;
-    this.#tellFacts();
+    const { problem } = this.#network;
+    if (problem === this.#reportedNetworkError) return;
+    this.#reportedNetworkError = problem;
+    this.#reportNodeFacts();
   }
 
-  #tellFacts(): void {
+  #reportNodeFacts(): void {
     this.nodeFacts()
-      .then((node) => this.tell({ type: "node", node }))
+      .then((node) => this.sendFrame({ type: "node", node }))
       .catch((error: unknown) => this.log.error("cannot report the node's facts", { reason: reasonOf(error) }));
   }
 
@@ -376,17 +381,17 @@ export class AgentCore implements SessionShared {
   }
 
   sendProgress(): void {
-    this.#applied.tell();
+    this.#appliedVersions.report();
   }
 
   /** Called after each planning pass over all tasks. */
-  #planned({ unsettled }: AgentPlan): void {
-    this.#tellPeers();
-    this.#applied.planned(unsettled);
+  #onPlanned({ unsettled }: AgentPlan): void {
+    this.#publishReadiness();
+    this.#appliedVersions.onPlanned(unsettled);
   }
 
-  #tellPeers(): void {
-    if (this.#peers !== undefined && this.#ready.look()) this.#peers.changed();
+  #publishReadiness(): void {
+    if (this.#peers !== undefined && this.#readyTasks.refresh()) this.#peers.readinessChanged();
   }
 
   /** Closes the session and flushes the run records to disk before the process exits. */

@@ -5,13 +5,13 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../src/ports/container-engine.ts";
 import type { Hasher } from "../../src/ports/hasher.ts";
 import type { Log } from "../../src/ports/log.ts";
-import type { ConnectionCounter, NetworkPart, Wiring } from "../../src/ports/node-network.ts";
+import type { ConnectionCounter, NetworkController, ContainerNetwork } from "../../src/ports/node-network.ts";
 import type { Random } from "../../src/ports/random.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import type { AgentDisk } from "./held/disk.ts";
 import type { Sealer } from "./held/secret-store.ts";
-import type { Calls } from "./network/activator/calls.ts";
-import type { PeerPorts } from "./peers/peers.ts";
+import type { ServiceActivity } from "./network/activator/calls.ts";
+import type { PeerDeps } from "./peers/peers.ts";
 import type { IssuerKeys } from "./session/issuer.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
 import type { PoolLimits, PortOwners } from "./tasks/reconciler.ts";
@@ -32,18 +32,18 @@ export type AgentPorts = {
   /** Returns the IDs of the containers that have a process. Works while Docker is down. */
   readonly liveContainers: () => ReadonlySet<string>;
   readonly portOwners: PortOwners;
-  readonly wiring: Wiring;
+  readonly containerNetwork: ContainerNetwork;
   /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
   /** The components that apply the routes on this node. The mesh comes first. */
-  readonly parts: readonly NetworkPart[];
+  readonly networkControllers: readonly NetworkController[];
   /** Counts open connections in the kernel. If absent, connections are not drained. */
   readonly connections?: ConnectionCounter;
   /** If absent, agents do not communicate with each other. */
-  readonly peers?: PeerPorts;
+  readonly peers?: PeerDeps;
   /** Tracks requests to services that scale to zero. If absent, scale to zero is not supported. */
-  readonly calls?: Calls;
+  readonly activity?: ServiceActivity;
 };
 
 export type AgentIdentity = {

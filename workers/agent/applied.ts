@@ -2,64 +2,69 @@
 // coordinator relies on this, for example to stop a task only after all nodes have removed it from their routes.
 
 import type { TaskId } from "../../src/core/model/ids.ts";
-import { comparePositions, type WorkPosition } from "../../src/core/model/work.ts";
-import type { Applied } from "../../src/core/protocol/frames.ts";
-import type { HeldRoutes } from "./held/held-routes.ts";
-import type { HeldWork } from "./held/held-work.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/work.ts";
+import type { AppliedFrame } from "../../src/core/protocol/frames.ts";
+import type { RoutesStore } from "./held/held-routes.ts";
+import type { AssignmentStore } from "./held/held-work.ts";
 import type { RunStore } from "./held/run-store.ts";
 
-type AppliedWorkInput = {
-  readonly held: HeldWork;
-  readonly routes: HeldRoutes;
+type AppliedVersionsInput = {
+  readonly assignments: AssignmentStore;
+  readonly routes: RoutesStore;
   readonly runs: RunStore;
   /** Returns the newest routes version that has been applied. */
-  readonly appliedRoutes: () => WorkPosition | undefined;
-  readonly tell: (frame: Applied) => void;
+  readonly appliedRoutes: () => DocumentVersion | undefined;
+  readonly sendFrame: (frame: AppliedFrame) => void;
   /** Called when a task that had to be removed is gone and has no status left to report. */
-  readonly onGone: (taskId: TaskId) => void;
+  readonly onTaskRemoved: (taskId: TaskId) => void;
 };
 
-export class AppliedWork {
-  readonly #input: AppliedWorkInput;
+export class AppliedVersions {
+  readonly #input: AppliedVersionsInput;
   /** The keys of changed sections whose tasks have not settled since the change. */
   readonly #pending: Set<string>;
-  #applied: WorkPosition | undefined;
+  #applied: DocumentVersion | undefined;
 
-  constructor(input: AppliedWorkInput) {
+  constructor(input: AppliedVersionsInput) {
     this.#input = input;
-    this.#pending = new Set(Object.keys(input.held.hashes));
+    this.#pending = new Set(Object.keys(input.assignments.hashes));
   }
 
   /** Marks these sections of the assignments as changed. */
-  changed(sections: readonly string[]): void {
+  markChanged(sections: readonly string[]): void {
     for (const key of sections) this.#pending.add(key);
   }
 
   /** Call this after each planning pass. A section counts as applied once its task has settled after the change. */
-  planned(unsettled: ReadonlySet<TaskId>): void {
-    const { held, runs, onGone } = this.#input;
+  onPlanned(unsettled: ReadonlySet<TaskId>): void {
+    const { assignments, runs, onTaskRemoved } = this.#input;
     for (const key of this.#pending) {
       const id = key.slice("task/".length) as TaskId;
       if (unsettled.has(id)) continue;
       this.#pending.delete(key);
-      if (held.tasks.get(id)?.desired === "remove" && !runs.all.has(id)) onGone(id);
+      if (assignments.tasks.get(id)?.desired === "remove" && !runs.all.has(id)) onTaskRemoved(id);
     }
-    const { position } = held;
-    if (this.#pending.size > 0 || position === undefined) return;
-    if (this.#applied !== undefined && comparePositions(this.#applied, position) === 0) return;
-    this.#applied = position;
-    this.tell();
+    const { position: version } = assignments;
+    if (this.#pending.size > 0 || version === undefined) return;
+    if (this.#applied !== undefined && compareDocumentVersions(this.#applied, version) === 0) return;
+    this.#applied = version;
+    this.report();
   }
 
   /** Reports the versions to the coordinator. Does nothing until the first assignments have arrived. */
-  tell(): void {
-    const { held, routes, appliedRoutes, tell } = this.#input;
-    if (held.position === undefined) return;
+  report(): void {
+    const { assignments, routes, appliedRoutes, sendFrame } = this.#input;
+    if (assignments.position === undefined) return;
     const applied = appliedRoutes();
-    const told =
+    const routesField =
       routes.position === undefined
         ? {}
         : { routes: { received: routes.position, ...(applied === undefined ? {} : { applied }) } };
-    tell({ type: "applied", received: held.position, applied: this.#applied ?? { epoch: 0, generation: 0 }, ...told });
+    sendFrame({
+      type: "applied",
+      received: assignments.position,
+      applied: this.#applied ?? { epoch: 0, generation: 0 },
+      ...routesField,
+    });
   }
 }

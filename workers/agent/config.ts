@@ -42,9 +42,9 @@ export function readNodeConfig(configDir: string): NodeConfig {
     !isId(nodeId) ||
     !isId(clusterId)
   ) {
-    throw notJoined(`${configDir}/node.json does not name node and cluster`);
+    throw notJoinedError(`${configDir}/node.json does not name node and cluster`);
   }
-  if (!Array.isArray(issuers)) throw notJoined(`${configDir}/issuers.json is not a list of keys`);
+  if (!Array.isArray(issuers)) throw notJoinedError(`${configDir}/issuers.json is not a list of keys`);
   const issuerKeys = issuers.map((key: unknown) => (typeof key === "string" ? key : JSON.stringify(key)));
   return { nodeId, nodeName, clusterId, issuerKeys };
 }
@@ -53,12 +53,12 @@ function readJson(path: string): unknown {
   try {
     return JSON.parse(readFileSync(path, "utf8"));
   } catch (cause) {
-    throw notJoined(`${path} cannot be read`, cause);
+    throw notJoinedError(`${path} cannot be read`, cause);
   }
 }
 
-function notJoined(why: string, cause?: unknown): DavitError {
-  return new DavitError("invalid_input", `cannot start the agent: ${why}`, {
+function notJoinedError(reason: string, cause?: unknown): DavitError {
+  return new DavitError("invalid_input", `cannot start the agent: ${reason}`, {
     wayOut: "add this host with `davit node add`",
     ...(cause === undefined ? {} : { cause }),
   });

@@ -14,7 +14,7 @@ import { createHasher } from "../../src/system/hasher.ts";
 import { configureLog, createLog, type LogLevel } from "../../src/system/log.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import type { Clock } from "../../src/ports/clock.ts";
-import type { NetworkPart } from "../../src/ports/node-network.ts";
+import type { NetworkController } from "../../src/ports/node-network.ts";
 import packageJson from "../../package.json" with { type: "json" };
 import { AgentCore } from "./agent-core.ts";
 import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./config.ts";
@@ -25,7 +25,7 @@ import { createImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import { HostReporter } from "./host/host-reporter.ts";
-import { lookAtPorts } from "./host/listening.ts";
+import { createPortOwnerLookup } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeFactsReader } from "./host/node-facts.ts";
 import { readBootId } from "./host/proc.ts";
@@ -35,21 +35,21 @@ import { serveBulk } from "./http/server.ts";
 import { ImageCollector } from "./tasks/image-collector.ts";
 import type { PoolLimits } from "./tasks/reconciler.ts";
 import { Activator } from "./network/activator/activator.ts";
-import { Calls } from "./network/activator/calls.ts";
+import { ServiceActivity } from "./network/activator/calls.ts";
 import { createIngress } from "./network/ingress/create-ingress.ts";
-import type { IngressPart } from "./network/ingress/ingress-part.ts";
+import type { IngressController } from "./network/ingress/ingress-part.ts";
 import { ensureMeshKey } from "./network/mesh-key.ts";
-import { ResolverPart } from "./network/dns/resolver-part.ts";
+import { DnsController } from "./network/dns/resolver-part.ts";
 import { Conntrack } from "./network/firewall/conntrack.ts";
-import { FirewallPart } from "./network/firewall/firewall-part.ts";
+import { FirewallController } from "./network/firewall/firewall-part.ts";
 import { LinuxHost } from "./network/firewall/linux-host.ts";
-import { LinuxPorts } from "./network/firewall/linux-ports.ts";
-import { PortGuard } from "./network/firewall/port-guard.ts";
-import { MeshPart } from "./network/mesh/mesh-part.ts";
-import { EndpointFinder, lookUpName } from "./network/mesh/underlay.ts";
+import { LinuxBridgePorts } from "./network/firewall/linux-ports.ts";
+import { AntiSpoofing } from "./network/firewall/port-guard.ts";
+import { MeshController } from "./network/mesh/mesh-part.ts";
+import { EndpointResolver, resolveHostName } from "./network/mesh/underlay.ts";
 import { removeNetwork } from "./network/remove-network.ts";
 import { runOnHost } from "./network/run-command.ts";
-import { createWiring } from "./network/wiring.ts";
+import { createContainerNetwork } from "./network/wiring.ts";
 import { TcpLinks } from "./peers/tcp-links.ts";
 import { listenForControl } from "./session/control-server.ts";
 import { createAgentDisk } from "./held/disk.ts";
@@ -59,14 +59,14 @@ import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
 import { IssuerKeys } from "./session/issuer.ts";
 
 /** A third of the unit's WatchdogSec=30. */
-const ALIVE_EVERY_MS = 10_000;
+const WATCHDOG_INTERVAL_MS = 10_000;
 /**
  * How often the mesh is checked for outside changes. It is slightly shorter than the interval at which all network
  * controllers run again.
  */
-const LOOK_AT_MESH_MS = 25_000;
+const MESH_RECHECK_INTERVAL_MS = 25_000;
 /** While tasks move away during a host shutdown, each notification extends systemd's stop timeout by this much. */
-const LEAVE_ON_MS = 3 * ALIVE_EVERY_MS;
+const STOP_TIMEOUT_EXTENSION_MS = 3 * WATCHDOG_INTERVAL_MS;
 
 /** Runs `davit agent …`; resolves with the exit code. */
 export async function runAgent(argv: readonly string[]): Promise<number> {
@@ -83,7 +83,7 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         if (argv[1] === "http") return await dial(`${paths.runtimeDir}/agent.sock`);
         break;
       case "network-remove":
-        return await removeNetwork(createParts(paths, new DockerEngine(paths.engineSocket)).parts);
+        return await removeNetwork(createNetworkControllers(paths, new DockerEngine(paths.engineSocket)).controllers);
     }
     throw new DavitError("invalid_input", `unknown arguments for davit agent: "${argv.join(" ")}"`, {
       wayOut: "davit agent | davit agent keygen | davit agent dial control|http | davit agent network-remove",
@@ -104,18 +104,18 @@ async function serve(paths: AgentPaths): Promise<number> {
   mkdirSync(paths.stateDir, { recursive: true, mode: 0o700 });
   chmodSync(paths.stateDir, 0o700);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
-  const { core, reporter, collector, engine, ingress, images } = await assemble(paths, config);
+  const { core, reporter, collector, engine, ingress, images } = await createComponents(paths, config);
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress, images });
   const stopping = stopSignal(systemd, core);
   systemd.ready();
-  const pulse = keepAlive(systemd, core);
+  const watchdogTimer = startWatchdog(systemd, core);
   reporter.start();
   collector.start();
   await core.run(stopping);
   systemd.stopping();
-  clearInterval(pulse);
+  clearInterval(watchdogTimer);
   reporter.stop();
   collector.stop();
   control.stop(true);
@@ -124,16 +124,16 @@ async function serve(paths: AgentPaths): Promise<number> {
   return 0;
 }
 
-type Assembled = {
+type AgentComponents = {
   readonly core: AgentCore;
   readonly reporter: HostReporter;
   readonly collector: ImageCollector;
   readonly engine: DockerEngine;
-  readonly ingress: IngressPart;
+  readonly ingress: IngressController;
   readonly images: NodeImages;
 };
 
-async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assembled> {
+async function createComponents(paths: AgentPaths, config: NodeConfig): Promise<AgentComponents> {
   const clock = createSystemClock();
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
@@ -142,12 +142,12 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const bootId = readBootId();
   const meshKey = ensureMeshKey(meshKeyPath(paths));
-  const fixed = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
-  const facts = new NodeFactsReader(engine, clock, { ...fixed, functionRuntime: runtimeName(Bun.version) }, () =>
-    ownPorts(core),
+  const staticFacts = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
+  const facts = new NodeFactsReader(engine, clock, { ...staticFacts, functionRuntime: runtimeName(Bun.version) }, () =>
+    publishedPorts(core),
   );
   const conntrack = new Conntrack(runOnHost);
-  const { parts, ingress } = createParts(paths, engine);
+  const { controllers, ingress } = createNetworkControllers(paths, engine);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
   const core: AgentCore = await AgentCore.load(
     {
@@ -164,12 +164,12 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
       issuerKeys,
       probes: createProbeRunner(engine, clock),
       liveContainers,
-      portOwners: lookAtPorts,
-      wiring: createWiring(engine, runOnHost, resolvConfDirectory(paths)),
+      portOwners: createPortOwnerLookup,
+      containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
       nodeFacts: () => facts.read(),
-      parts,
+      networkControllers: controllers,
       connections: conntrack,
-      calls: createCalls(conntrack, ingress, clock),
+      activity: createServiceActivity(conntrack, ingress, clock),
       peers: { links: new TcpLinks(), verifierOf },
     },
     {
@@ -187,7 +187,7 @@ async function assemble(paths: AgentPaths, config: NodeConfig): Promise<Assemble
     clock,
     log,
     core,
-    diskOf: () => facts.engineRoot ?? paths.stateDir,
+    diskPath: () => facts.engineRoot ?? paths.stateDir,
   });
   const images = createImages(core, { engine, signer, verifierOf, folder: paths.stateDir });
   return { core, reporter, collector, engine, ingress, images };
@@ -198,13 +198,13 @@ function verifierOf(publicJwk: string): Verifier {
 }
 
 /** Creates the tracker of requests to services on this node. It reads them from conntrack and from the ingress. */
-function createCalls(conntrack: Conntrack, ingress: IngressPart, clock: Clock): Calls {
+function createServiceActivity(conntrack: Conntrack, ingress: IngressController, clock: Clock): ServiceActivity {
   const log = createLog("activator");
-  return new Calls({
+  return new ServiceActivity({
     activator: new Activator({ clock, log }),
     clock,
     log,
-    witnesses: [(services) => conntrack.called(services), (services) => ingress.called(services)],
+    trafficSources: [(services) => conntrack.activeServices(services), (services) => ingress.called(services)],
   });
 }
 
@@ -212,12 +212,12 @@ function createCalls(conntrack: Conntrack, ingress: IngressPart, clock: Clock): 
  * Creates the controllers that apply the routes on the host, in order. The mesh comes first, because the others depend
  * on it.
  */
-function createParts(
+function createNetworkControllers(
   paths: AgentPaths,
   engine: DockerEngine,
-): { readonly parts: readonly NetworkPart[]; readonly ingress: IngressPart } {
+): { readonly controllers: readonly NetworkController[]; readonly ingress: IngressController } {
   const run = runOnHost;
-  const finder = new EndpointFinder(lookUpName, createLog("firewall"));
+  const finder = new EndpointResolver(resolveHostName, createLog("firewall"));
   const clock = createSystemClock();
   const ingress = createIngress({
     run,
@@ -226,26 +226,26 @@ function createParts(
     log: createLog("ingress"),
     stateDir: paths.stateDir,
   });
-  const parts = [
-    new MeshPart({
+  const controllers = [
+    new MeshController({
       run,
       clock,
-      lookup: lookUpName,
+      lookup: resolveHostName,
       log: createLog("mesh"),
       keyPath: meshKeyPath(paths),
       directory: `${paths.stateDir}/mesh`,
       unitDirectory: "/etc/systemd/system",
-      lookAgainMs: LOOK_AT_MESH_MS,
+      recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
     }),
-    new FirewallPart({
+    new FirewallController({
       host: new LinuxHost(run, clock),
       clock,
       log: createLog("firewall"),
       conntrack: new Conntrack(run),
-      ports: new PortGuard(new LinuxPorts(run, engine, createLog("resolver")), createLog("firewall")),
+      antiSpoofing: new AntiSpoofing(new LinuxBridgePorts(run, engine, createLog("resolver")), createLog("firewall")),
       endpointsOf: (nodes) => finder.find(nodes),
     }),
-    new ResolverPart({
+    new DnsController({
       run,
       clock,
       log: createLog("resolver"),
@@ -254,7 +254,7 @@ function createParts(
     }),
     ingress,
   ];
-  return { parts, ingress };
+  return { controllers, ingress };
 }
 
 function meshKeyPath(paths: AgentPaths): string {
@@ -274,21 +274,21 @@ function poolLimits(cores: number): PoolLimits {
   return { look: 8, make: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };
 }
 
-function ownPorts(core: AgentCore): ReadonlySet<string> {
+function publishedPorts(core: AgentCore): ReadonlySet<string> {
   const running = core.view.containers.filter((container) => container.state === "running");
   return new Set(running.flatMap((container) => (container.labels["davit.ports"] ?? "").split(",")));
 }
 
 /** Notifies systemd's watchdog from a timer on the event loop, so that the notifications stop if the loop hangs. */
-function keepAlive(systemd: SdNotify, core: AgentCore): ReturnType<typeof setInterval> {
-  tellSystemd(systemd, core);
-  return setInterval(() => tellSystemd(systemd, core), ALIVE_EVERY_MS);
+function startWatchdog(systemd: SdNotify, core: AgentCore): ReturnType<typeof setInterval> {
+  notifySystemd(systemd, core);
+  return setInterval(() => notifySystemd(systemd, core), WATCHDOG_INTERVAL_MS);
 }
 
-function tellSystemd(systemd: SdNotify, core: AgentCore): void {
+function notifySystemd(systemd: SdNotify, core: AgentCore): void {
   systemd.alive();
   systemd.status(core.state);
-  if (core.isLeaving) systemd.extend(LEAVE_ON_MS);
+  if (core.isShuttingDown) systemd.extend(STOP_TIMEOUT_EXTENSION_MS);
 }
 
 /**
@@ -299,9 +299,9 @@ function stopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
   const stopping = new AbortController();
   const stop = async (): Promise<void> => {
     if (await isHostStopping(runOnHost)) {
-      const left = core.leave();
-      tellSystemd(systemd, core);
-      await left;
+      const prepared = core.prepareShutdown();
+      notifySystemd(systemd, core);
+      await prepared;
     }
     stopping.abort();
   };

@@ -6,11 +6,14 @@ import type { Database } from "bun:sqlite";
 import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
 
 /** The setting that stores, as JSON, adopted epochs whose number is already used in the epoch table. */
-const OTHERS = "other-epochs";
+const CONFLICTING_EPOCHS_SETTING = "other-epochs";
 
 /** Returns all known epochs, with this database's newest one last. */
 export function readChain(database: Database): EpochChain {
-  return [...readOthers(database), ...database.query<Epoch, []>("SELECT epoch, nonce FROM epoch ORDER BY epoch").all()];
+  return [
+    ...readConflictingEpochs(database),
+    ...database.query<Epoch, []>("SELECT epoch, nonce FROM epoch ORDER BY epoch").all(),
+  ];
 }
 
 /** Adds epochs that nodes have accepted. Returns the newest epoch number; the next start continues from it. */
@@ -19,21 +22,23 @@ export function adoptEpochs(database: Database, epochs: EpochChain, atMs: number
     const known = new Set(readChain(database).map(keyOf));
     const missing = epochs.filter((epoch) => !known.has(keyOf(epoch))).toSorted((a, b) => a.epoch - b.epoch);
     const insert = database.query("INSERT OR IGNORE INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)");
-    const others = missing.filter(({ epoch, nonce }) => insert.run(epoch, nonce, atMs).changes === 0);
-    if (others.length > 0)
+    const conflicting = missing.filter(({ epoch, nonce }) => insert.run(epoch, nonce, atMs).changes === 0);
+    if (conflicting.length > 0)
       database
         .query(
           "INSERT INTO setting (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
         )
-        .run(OTHERS, JSON.stringify([...readOthers(database), ...others]));
+        .run(CONFLICTING_EPOCHS_SETTING, JSON.stringify([...readConflictingEpochs(database), ...conflicting]));
     const newest = "SELECT coalesce(max(epoch), 0) AS newest FROM epoch";
     return database.query<{ newest: number }, []>(newest).get()?.newest ?? 0;
   })();
 }
 
-function readOthers(database: Database): EpochChain {
-  const found = database.query<{ value: string }, [string]>("SELECT value FROM setting WHERE name = ?").get(OTHERS);
-  return found === null ? [] : (JSON.parse(found.value) as EpochChain);
+function readConflictingEpochs(database: Database): EpochChain {
+  const row = database
+    .query<{ value: string }, [string]>("SELECT value FROM setting WHERE name = ?")
+    .get(CONFLICTING_EPOCHS_SETTING);
+  return row === null ? [] : (JSON.parse(row.value) as EpochChain);
 }
 
 function keyOf({ epoch, nonce }: Epoch): string {

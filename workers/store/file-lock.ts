@@ -5,7 +5,7 @@ import { dlopen, FFIType } from "bun:ffi";
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
 import { DavitError } from "../../src/core/model/errors.ts";
 
-const LOCK_EXCLUSIVE_NOW = 2 | 4;
+const LOCK_EXCLUSIVE_NONBLOCKING = 2 | 4;
 
 /**
  * Takes the lock and returns a function that releases it. Throws `conflict` with the holder's pid if the lock is taken.
@@ -15,7 +15,7 @@ export function lockFile(path: string): () => void {
   const libc = dlopen(process.platform === "darwin" ? "libSystem.B.dylib" : "libc.so.6", {
     flock: { args: [FFIType.i32, FFIType.i32], returns: FFIType.i32 },
   });
-  if (libc.symbols.flock(file, LOCK_EXCLUSIVE_NOW) !== 0) {
+  if (libc.symbols.flock(file, LOCK_EXCLUSIVE_NONBLOCKING) !== 0) {
     const holder = readFileSync(path, "utf8").trim();
     closeSync(file);
     throw new DavitError(

@@ -8,7 +8,7 @@ import { existsSync, statSync } from "node:fs";
 import { DavitError } from "../../src/core/model/errors.ts";
 
 /** The offset of the four-byte user_version in SQLite's file header. */
-const USER_VERSION_AT = 60;
+const USER_VERSION_OFFSET = 60;
 
 export function markInUse(database: Database, epoch: number): void {
   database.exec(`PRAGMA user_version = ${Math.trunc(epoch)}`);
@@ -30,7 +30,7 @@ export function markClosed(database: Database): boolean {
 
 /** Clears the mark in place in a serialised database, which is complete and needs no log. */
 export function withoutMark(bytes: Uint8Array): Uint8Array {
-  return bytes.fill(0, USER_VERSION_AT, USER_VERSION_AT + 4);
+  return bytes.fill(0, USER_VERSION_OFFSET, USER_VERSION_OFFSET + 4);
 }
 
 /** Call this before opening the database, because SQLite creates an empty log on opening. */
@@ -39,7 +39,7 @@ export function hasWriteAheadLog(path: string): boolean {
 }
 
 /** Call this when the log is missing. Closes the database and throws if the mark shows that it was in use. */
-export function refuseWithoutLog(database: Database, path: string): void {
+export function throwIfLogIsNeeded(database: Database, path: string): void {
   const mark = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
   if (mark === 0) return;
   const newest = database.query<{ newest: number | null }, []>("SELECT max(epoch) AS newest FROM epoch").get()?.newest;

@@ -4,7 +4,7 @@ import { DavitError, DiskFullError } from "../../src/core/model/errors.ts";
 import type { StoreReply, StoreRequest } from "../../src/store/messages.ts";
 import { replaceData } from "./replace-data.ts";
 import { storageError } from "./storage-error.ts";
-import { StoreDatabase, takeBack } from "./store-database.ts";
+import { StoreDatabase, downgradeDatabase } from "./store-database.ts";
 
 declare const self: Worker;
 
@@ -13,10 +13,10 @@ let path = "the database";
 
 self.onmessage = (event: MessageEvent<StoreRequest>) => {
   const request = event.data;
-  self.postMessage(answer(request));
+  self.postMessage(handleRequest(request));
 };
 
-function answer(request: StoreRequest): StoreReply {
+function handleRequest(request: StoreRequest): StoreReply {
   try {
     return { id: request.id, ok: true, value: run(request) };
   } catch (thrown) {
@@ -33,7 +33,7 @@ function run(request: StoreRequest): unknown {
     database = new StoreDatabase(request.dataDir, request.acceptsLoss);
     return database.pragmas();
   }
-  if (request.call === "takeBack") return takeBack(request.dataDir, request.toVersion);
+  if (request.call === "takeBack") return downgradeDatabase(request.dataDir, request.toVersion);
   if (request.call === "replaceData") return replaceData(request.dataDir, request.from, request.keepIn);
   if (database === undefined) throw new DavitError("internal", "cannot use the store: it is not open");
   switch (request.call) {
@@ -52,9 +52,9 @@ function run(request: StoreRequest): unknown {
     case "audit":
       return database.audit(request.sinceSeq, request.limit);
     case "refused":
-      return database.refused(request.epoch, request.refusals);
+      return database.recordRefusals(request.epoch, request.refusals);
     case "copy":
-      return database.copy();
+      return database.snapshot();
     case "close":
       database.close();
       database = undefined;

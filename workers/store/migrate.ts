@@ -6,7 +6,7 @@ import { Database } from "bun:sqlite";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { Migration } from "../../src/store/migrations.ts";
 
-const LEDGER = `CREATE TABLE IF NOT EXISTS migration (
+const CREATE_MIGRATION_TABLE = `CREATE TABLE IF NOT EXISTS migration (
   version INTEGER PRIMARY KEY,
   name TEXT NOT NULL,
   hash TEXT NOT NULL
@@ -21,9 +21,9 @@ export function migrate(
   migrations: readonly Migration[],
   backup: (fromVersion: number) => void,
 ): readonly number[] {
-  const done = appliedTo(database, migrations);
-  const missing = migrations.filter(({ version }) => !done.includes(version));
-  if (missing.length > 0 && done.length > 0) backup(done.at(-1) ?? 0);
+  const applied = appliedVersions(database, migrations);
+  const missing = migrations.filter(({ version }) => !applied.includes(version));
+  if (missing.length > 0 && applied.length > 0) backup(applied.at(-1) ?? 0);
   database.transaction(() => {
     for (const migration of missing) {
       database.exec(migration.sql);
@@ -45,44 +45,44 @@ export function migrateBack(
   toVersion: number,
   backup: (fromVersion: number) => void,
 ): readonly number[] {
-  const undone = appliedTo(database, migrations).filter((version) => version > toVersion);
-  if (undone.length === 0) return undone;
-  const earlier = new Database(":memory:");
+  const reverted = appliedVersions(database, migrations).filter((version) => version > toVersion);
+  if (reverted.length === 0) return reverted;
+  const scratchDatabase = new Database(":memory:");
   migrate(
-    earlier,
+    scratchDatabase,
     migrations.filter(({ version }) => version <= toVersion),
     () => undefined,
   );
-  const before = schemaOf(earlier);
-  earlier.close();
-  const now = schemaOf(database);
-  if ([...before].some(([name, { sql }]) => now.get(name)?.sql !== sql)) {
+  const targetSchema = schemaOf(scratchDatabase);
+  scratchDatabase.close();
+  const currentSchema = schemaOf(database);
+  if ([...targetSchema].some(([name, { sql }]) => currentSchema.get(name)?.sql !== sql)) {
     throw new DavitError("not_supported", `cannot convert the database to schema ${toVersion}`, {
       wayOut: `start the older davit on the copy from before the upgrade: stop the coordinator, remove davit.db-wal, and put davit.db.schema-${toVersion} in the place of davit.db`,
     });
   }
-  backup(undone.at(-1) ?? 0);
+  backup(reverted.at(-1) ?? 0);
   database.transaction(() => {
     // Drop indexes first, because dropping a table also drops its indexes.
     for (const kind of ["index", "table"])
-      for (const [name, one] of now)
-        if (one.type === kind && !before.has(name)) database.exec(`DROP ${kind} "${name}"`);
+      for (const [name, schemaObject] of currentSchema)
+        if (schemaObject.type === kind && !targetSchema.has(name)) database.exec(`DROP ${kind} "${name}"`);
     database.query("DELETE FROM migration WHERE version > ?").run(toVersion);
   })();
-  return undone;
+  return reverted;
 }
 
 /**
  * Returns the versions applied to the database, in order. Throws `storage_failed` if one is unknown or differs from the
  * one in `migrations`.
  */
-function appliedTo(database: Database, migrations: readonly Migration[]): readonly number[] {
-  database.exec(LEDGER);
-  const done = database
+function appliedVersions(database: Database, migrations: readonly Migration[]): readonly number[] {
+  database.exec(CREATE_MIGRATION_TABLE);
+  const applied = database
     .query<{ version: number; hash: string }, []>("SELECT version, hash FROM migration ORDER BY version")
     .all();
   const known = new Map(migrations.map((migration) => [migration.version, migration]));
-  for (const { version, hash } of done) {
+  for (const { version, hash } of applied) {
     const migration = known.get(version);
     if (migration === undefined) {
       throw new DavitError(
@@ -102,19 +102,19 @@ function appliedTo(database: Database, migrations: readonly Migration[]): readon
       );
     }
   }
-  return done.map(({ version }) => version);
+  return applied.map(({ version }) => version);
 }
 
-type SchemaPart = { readonly name: string; readonly type: string; readonly sql: string };
+type SchemaObject = { readonly name: string; readonly type: string; readonly sql: string };
 
 /** Returns the explicitly created tables and indexes, by name. */
-function schemaOf(database: Database): ReadonlyMap<string, SchemaPart> {
-  const parts = database
-    .query<SchemaPart, []>(
+function schemaOf(database: Database): ReadonlyMap<string, SchemaObject> {
+  const rows = database
+    .query<SchemaObject, []>(
       "SELECT name, type, sql FROM sqlite_master WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite_%'",
     )
     .all();
-  return new Map(parts.map((part) => [part.name, part]));
+  return new Map(rows.map((row) => [row.name, row]));
 }
 
 function hashOf(migration: Migration): string {

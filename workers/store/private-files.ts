@@ -8,7 +8,7 @@ import { basename, dirname, join } from "node:path";
  * Creates an empty file with mode 0600 for SQLite to fill, if none exists. SQLite itself would create it
  * world-readable.
  */
-export function makePrivate(path: string): void {
+export function createPrivateFile(path: string): void {
   if (!existsSync(path)) closeSync(openSync(path, "wx", 0o600));
 }
 
@@ -23,11 +23,11 @@ export function syncPath(path: string): void {
  * Removes group and other access from the database, its log and the pre-migration databases. Earlier releases left them
  * readable.
  */
-export function tighten(database: string): void {
-  const directory = dirname(database);
+export function restrictPermissions(databasePath: string): void {
+  const directory = dirname(databasePath);
   for (const name of readdirSync(directory)) {
     const path = join(directory, name);
-    if (!name.startsWith(basename(database)) || (statSync(path).mode & 0o077) === 0) continue;
+    if (!name.startsWith(basename(databasePath)) || (statSync(path).mode & 0o077) === 0) continue;
     try {
       chmodSync(path, 0o600);
     } catch (error) {

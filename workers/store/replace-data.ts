@@ -8,25 +8,25 @@ import { lockFile } from "./file-lock.ts";
 import { syncPath } from "./private-files.ts";
 
 /** Matches the database, its log, the pre-migration databases and the key. */
-const OWN = /^(davit\.db|secret\.key)/;
+const DATA_FILE_PATTERN = /^(davit\.db|secret\.key)/;
 
 /**
  * `from` and `keepIn` are folders inside the data directory. Returns whether any old files were kept. Throws `conflict`
  * if a coordinator is running.
  */
 export function replaceData(dataDir: string, from: string, keepIn: string): boolean {
-  const [source, kept] = [join(dataDir, from), join(dataDir, keepIn)];
+  const [source, keepDirectory] = [join(dataDir, from), join(dataDir, keepIn)];
   const unlock = lockFile(join(dataDir, "lock"));
   try {
-    const old = readdirSync(dataDir).filter((name) => OWN.test(name));
-    if (old.length > 0) mkdirSync(kept, { recursive: true, mode: 0o700 });
-    for (const name of old) renameSync(join(dataDir, name), join(kept, name));
+    const oldFiles = readdirSync(dataDir).filter((name) => DATA_FILE_PATTERN.test(name));
+    if (oldFiles.length > 0) mkdirSync(keepDirectory, { recursive: true, mode: 0o700 });
+    for (const name of oldFiles) renameSync(join(dataDir, name), join(keepDirectory, name));
     // Move the database last. A coordinator refuses to start with only the key or only the database.
-    const fresh = readdirSync(source).filter((name) => OWN.test(name));
-    for (const name of fresh.toSorted().toReversed()) renameSync(join(source, name), join(dataDir, name));
+    const newFiles = readdirSync(source).filter((name) => DATA_FILE_PATTERN.test(name));
+    for (const name of newFiles.toSorted().toReversed()) renameSync(join(source, name), join(dataDir, name));
     syncPath(dataDir);
     rmSync(source, { recursive: true });
-    return existsSync(kept);
+    return existsSync(keepDirectory);
   } finally {
     unlock();
   }

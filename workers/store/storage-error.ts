@@ -4,7 +4,7 @@ import { DavitError, DiskFullError, reasonOf } from "../../src/core/model/errors
 
 /** Matches a write that failed for lack of space. SQLite rolls the transaction back, so nothing of it was written. */
 const DISK_FULL = /SQLITE_FULL|disk is full|ENOSPC/i;
-const WAYS_OUT: readonly (readonly [RegExp, string, string])[] = [
+const KNOWN_ERRORS: readonly (readonly [RegExp, string, string])[] = [
   [
     /SQLITE_READONLY|readonly|read-only/i,
     "the file is read-only",
@@ -43,9 +43,9 @@ export function storageError(thrown: unknown, path: string): DavitError {
         "free some space on the file system of the data directory, then try again. Nothing that was saved is lost",
       cause: thrown,
     });
-  const known = WAYS_OUT.find(([pattern]) => pattern.test(text));
-  const what = known === undefined ? "the database reports an error" : known[1];
-  return new DavitError("storage_failed", `cannot use ${path}: ${what} (${reasonOf(thrown)})`, {
+  const known = KNOWN_ERRORS.find(([pattern]) => pattern.test(text));
+  const description = known === undefined ? "the database reports an error" : known[1];
+  return new DavitError("storage_failed", `cannot use ${path}: ${description} (${reasonOf(thrown)})`, {
     wayOut: known?.[2] ?? "start the coordinator again. If this does not help, check the disk",
     cause: thrown,
   });

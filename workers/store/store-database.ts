@@ -17,15 +17,15 @@ import type {
 } from "../../src/core/model/records.ts";
 import { combineRefusals, type Refusal } from "../../src/core/model/refusals.ts";
 import { RECORD_KINDS } from "../../src/core/model/world.ts";
-import type { Commit, Committed, Guard } from "../../src/ports/store.ts";
-import type { DatabaseCopy } from "../../src/store/messages.ts";
+import type { Commit, CommitResult, Precondition } from "../../src/ports/store.ts";
+import type { DatabaseSnapshot } from "../../src/store/messages.ts";
 import { MIGRATIONS } from "../../src/store/migrations.ts";
-import { copyDatabase, tellCopies } from "./copies.ts";
+import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./copies.ts";
 import { adoptEpochs, readChain } from "./epochs.ts";
 import { lockFile } from "./file-lock.ts";
-import { hasWriteAheadLog, markClosed, markInUse, refuseWithoutLog, withoutMark } from "./log-mark.ts";
+import { hasWriteAheadLog, markClosed, markInUse, throwIfLogIsNeeded, withoutMark } from "./log-mark.ts";
 import { migrate, migrateBack } from "./migrate.ts";
-import { makePrivate, tighten } from "./private-files.ts";
+import { createPrivateFile, restrictPermissions } from "./private-files.ts";
 import { storageError } from "./storage-error.ts";
 import { type Cell, putSql, putValues, TABLES } from "./tables.ts";
 
@@ -33,14 +33,14 @@ import { type Cell, putSql, putValues, TABLES } from "./tables.ts";
  * The number of events, and of audited changes, that are kept. That is weeks of history for a small cluster, and a few
  * megabytes.
  */
-export const KEPT_HISTORY = 10_000;
+export const HISTORY_LIMIT = 10_000;
 /**
  * Audit entries for denied requests have their own limit, so that many denials cannot push out the record of changes.
  */
-export const KEPT_REFUSALS = 1_000;
+export const REFUSAL_HISTORY_LIMIT = 1_000;
 const IS_REFUSED = "json_extract(record, '$.outcome') = 'refused'";
 /** Trimming needs a table scan, so it runs only once per this many rows. */
-const TRIM_EVERY = 500;
+const TRIM_INTERVAL_ROWS = 500;
 /** The write-ahead log is checkpointed after this many 4 KiB pages, which keeps it near 4 MiB. */
 const CHECKPOINT_PAGES = 1_000;
 
@@ -60,14 +60,14 @@ export class StoreDatabase {
   /**
    * History rows written since the last trim. The number is unknown at start-up, so the first write triggers a trim.
    */
-  #untrimmed = TRIM_EVERY;
+  #rowsSinceTrim = TRIM_INTERVAL_ROWS;
 
   constructor(dataDir: string, acceptsLoss = false) {
     this.#path = join(dataDir, "davit.db");
     this.#unlock = lockFile(join(dataDir, "lock"));
     try {
       this.#database = openDatabase(this.#path, acceptsLoss);
-      migrate(this.#database, MIGRATIONS, (version) => copyDatabase(this.#database, this.#path, version));
+      migrate(this.#database, MIGRATIONS, (version) => savePreMigrationDatabase(this.#database, this.#path, version));
     } catch (error) {
       this.#unlock();
       throw storageError(error, this.#path);
@@ -94,24 +94,24 @@ export class StoreDatabase {
   beginEpoch(next: Epoch, atMs: number): void {
     this.#database.transaction(() => {
       const newest = this.#newestEpoch();
-      if (next.epoch !== newest + 1) throw forked(next.epoch, newest);
+      if (next.epoch !== newest + 1) throw staleCoordinatorError(next.epoch, newest);
       this.#statement("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(next.epoch, next.nonce, atMs);
       markInUse(this.#database, next.epoch);
     })();
     // Write the in-use mark to the main file, so that it shows that it needs its log.
     this.#database.exec("PRAGMA wal_checkpoint(PASSIVE)");
-    tellCopies(this.#path, next, atMs);
+    addEpochToPreMigrationDatabases(this.#path, next, atMs);
   }
 
   adoptEpochs(epochs: EpochChain, atMs: number): number {
     return adoptEpochs(this.#database, epochs, atMs);
   }
 
-  commit(commit: Commit): Committed {
+  commit(commit: Commit): CommitResult {
     return this.#database.transaction(() => {
       const newest = this.#newestEpoch();
-      if (commit.epoch !== newest) throw forked(commit.epoch, newest);
-      for (const guard of commit.guards) this.#check(guard);
+      if (commit.epoch !== newest) throw staleCoordinatorError(commit.epoch, newest);
+      for (const precondition of commit.guards) this.#checkPrecondition(precondition);
       const revision = this.#revision() + 1;
       this.#statement("UPDATE meta SET revision = ?").run(revision);
       for (const change of commit.changes) this.#apply(change);
@@ -130,7 +130,7 @@ export class StoreDatabase {
   putSetting(epoch: number, name: string, value: string): void {
     this.#database.transaction(() => {
       const newest = this.#newestEpoch();
-      if (epoch !== newest) throw forked(epoch, newest);
+      if (epoch !== newest) throw staleCoordinatorError(epoch, newest);
       this.#statement(
         "INSERT INTO setting (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
       ).run(name, value);
@@ -138,14 +138,14 @@ export class StoreDatabase {
   }
 
   events(sinceSeq: number, limit: number): { events: DavitEvent[]; oldestSeq: number; newestSeq: number } {
-    const ends = this.#statement("SELECT min(seq) AS oldest, max(seq) AS newest FROM event").get() as {
+    const seqRange = this.#statement("SELECT min(seq) AS oldest, max(seq) AS newest FROM event").get() as {
       oldest: number | null;
       newest: number | null;
     };
     return {
       events: this.#history<DavitEvent>("event", sinceSeq, limit),
-      oldestSeq: ends.oldest ?? 0,
-      newestSeq: ends.newest ?? 0,
+      oldestSeq: seqRange.oldest ?? 0,
+      newestSeq: seqRange.newest ?? 0,
     };
   }
 
@@ -153,20 +153,20 @@ export class StoreDatabase {
     return this.#history<AuditEntry>("audit", sinceSeq, limit);
   }
 
-  refused(epoch: number, refusals: readonly Refusal[]): void {
+  recordRefusals(epoch: number, refusals: readonly Refusal[]): void {
     this.#database.transaction(() => {
       const newest = this.#newestEpoch();
-      if (epoch !== newest) throw forked(epoch, newest);
-      const kept = this.#history<AuditEntry>("audit", 0, Number.MAX_SAFE_INTEGER, IS_REFUSED);
-      const { gone, entries } = combineRefusals(kept, refusals);
+      if (epoch !== newest) throw staleCoordinatorError(epoch, newest);
+      const existing = this.#history<AuditEntry>("audit", 0, Number.MAX_SAFE_INTEGER, IS_REFUSED);
+      const { gone, entries } = combineRefusals(existing, refusals);
       for (const seq of gone) this.#statement("DELETE FROM audit WHERE seq = ?").run(seq);
       const revision = this.#revision();
       for (const { atMs, ...draft } of entries) this.#insertAudit(revision, atMs, draft);
-      this.#trimAudit(IS_REFUSED, KEPT_REFUSALS);
+      this.#trimAudit(IS_REFUSED, REFUSAL_HISTORY_LIMIT);
     })();
   }
 
-  copy(): DatabaseCopy {
+  snapshot(): DatabaseSnapshot {
     return { bytes: withoutMark(this.#database.serialize()), revision: this.#revision() };
   }
 
@@ -200,15 +200,15 @@ export class StoreDatabase {
     else this.#statement(putSql(change.kind)).run(...putValues(change.kind, change.record));
   }
 
-  #check(guard: Guard): void {
+  #checkPrecondition(precondition: Precondition): void {
     const row = this.#statement(
-      `SELECT json_extract(record, '$.index') AS idx FROM ${TABLES[guard.kind].table} WHERE id = ?`,
-    ).get(guard.id) as { idx: number } | null;
+      `SELECT json_extract(record, '$.index') AS idx FROM ${TABLES[precondition.kind].table} WHERE id = ?`,
+    ).get(precondition.id) as { idx: number } | null;
     const index = row?.idx ?? 0;
-    if (index === guard.index) return;
+    if (index === precondition.index) return;
     throw new DavitError(
       "out_of_sequence",
-      `cannot change ${guard.kind} ${guard.id}: its index is ${index}, not ${guard.index}`,
+      `cannot change ${precondition.kind} ${precondition.id}: its index is ${index}, not ${precondition.index}`,
       {
         wayOut: "somebody changed it in the meantime: read it again, then repeat the change",
       },
@@ -226,11 +226,11 @@ export class StoreDatabase {
   }
 
   #trim(written: number): void {
-    this.#untrimmed += written;
-    if (written === 0 || this.#untrimmed < TRIM_EVERY) return;
-    this.#untrimmed = 0;
-    this.#statement("DELETE FROM event WHERE seq <= (SELECT max(seq) FROM event) - ?").run(KEPT_HISTORY);
-    this.#trimAudit(`NOT ${IS_REFUSED}`, KEPT_HISTORY);
+    this.#rowsSinceTrim += written;
+    if (written === 0 || this.#rowsSinceTrim < TRIM_INTERVAL_ROWS) return;
+    this.#rowsSinceTrim = 0;
+    this.#statement("DELETE FROM event WHERE seq <= (SELECT max(seq) FROM event) - ?").run(HISTORY_LIMIT);
+    this.#trimAudit(`NOT ${IS_REFUSED}`, HISTORY_LIMIT);
   }
 
   /** Deletes all but the newest `limit` audit entries that match a condition. */
@@ -257,10 +257,10 @@ export class StoreDatabase {
   }
 }
 
-function forked(wanted: number, newest: number): DavitError {
+function staleCoordinatorError(ownEpoch: number, newest: number): DavitError {
   return new DavitError(
     "forked_history",
-    `cannot save the change: another coordinator uses this database (its epoch is ${newest}, that of this one ${wanted})`,
+    `cannot save the change: another coordinator uses this database (its epoch is ${newest}, that of this one ${ownEpoch})`,
     {
       wayOut: "another coordinator was started with this database: stop this one",
     },
@@ -269,8 +269,8 @@ function forked(wanted: number, newest: number): DavitError {
 
 function openDatabase(path: string, acceptsLoss: boolean): Database {
   const isNew = !existsSync(path);
-  makePrivate(path);
-  tighten(path);
+  createPrivateFile(path);
+  restrictPermissions(path);
   const hasLog = hasWriteAheadLog(path);
   const database = new Database(path, { create: true, readwrite: true, strict: true });
   database.exec(
@@ -288,25 +288,29 @@ function openDatabase(path: string, acceptsLoss: boolean): Database {
     );
   }
   if (!isNew) {
-    const found = database.query<{ quick_check: string }, []>("PRAGMA quick_check(1)").get()?.quick_check;
-    if (found !== "ok")
-      throw new DavitError("storage_failed", `cannot open ${path}: the file is damaged: ${found ?? "unreadable"}`, {
-        wayOut: DAMAGED_WAY_OUT,
-      });
+    const checkResult = database.query<{ quick_check: string }, []>("PRAGMA quick_check(1)").get()?.quick_check;
+    if (checkResult !== "ok")
+      throw new DavitError(
+        "storage_failed",
+        `cannot open ${path}: the file is damaged: ${checkResult ?? "unreadable"}`,
+        {
+          wayOut: DAMAGED_FILE_HINT,
+        },
+      );
   }
-  if (!hasLog && !acceptsLoss) refuseWithoutLog(database, path);
+  if (!hasLog && !acceptsLoss) throwIfLogIsNeeded(database, path);
   markClosed(database); // Clear the mark, because pre-migration databases need no log.
   return database;
 }
 
 /** Downgrades the database to an earlier schema for an older davit. No coordinator may be using the data directory. */
-export function takeBack(dataDir: string, toVersion: number): void {
+export function downgradeDatabase(dataDir: string, toVersion: number): void {
   const path = join(dataDir, "davit.db");
   if (!existsSync(path)) throw new DavitError("not_found", `cannot convert ${path}: the file does not exist`);
   const unlock = lockFile(join(dataDir, "lock"));
   try {
     const database = openDatabase(path, false);
-    migrateBack(database, MIGRATIONS, toVersion, (version) => copyDatabase(database, path, version));
+    migrateBack(database, MIGRATIONS, toVersion, (version) => savePreMigrationDatabase(database, path, version));
     database.exec("PRAGMA wal_checkpoint(TRUNCATE)");
     database.close();
   } catch (error) {
@@ -316,7 +320,7 @@ export function takeBack(dataDir: string, toVersion: number): void {
   }
 }
 
-export const DAMAGED_WAY_OUT =
+export const DAMAGED_FILE_HINT =
   "stop everything that uses it, keep the file, and start from the newest file of `davit backup`; running containers are not affected";
 
 function pragmasOf(database: Database): Pragmas {

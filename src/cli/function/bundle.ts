@@ -5,12 +5,12 @@ import { realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";
 import { textOfFile } from "../../compose/tree/disk.ts";
 import type { Bundle, BundleMessage } from "../../compose/x-davit/function.ts";
-import { BUNDLE_FOLDER, BUNDLE_MAIN, MAX_BUNDLE_BYTES, PACKED } from "../../core/model/function.ts";
+import { BUNDLE_FOLDER, BUNDLE_MAIN, MAX_BUNDLE_BYTES, COMPRESSED_SUFFIX } from "../../core/model/function.ts";
 import { readDiskFile } from "../compose-disk.ts";
-import { portable, type SourceMap } from "./portable.ts";
+import { makePortable, type SourceMap } from "./portable.ts";
 
 /** `sources` lists the absolute paths of the files that were read. It may be incomplete. */
-export type Bundled = Bundle & { readonly sources: readonly string[] };
+export type BundleResult = Bundle & { readonly sources: readonly string[] };
 
 /** By default the bundler runs macros with the user's permissions. Bun's type definitions lack this option. */
 const WITHOUT_MACROS = { macros: false } as const;
@@ -19,53 +19,53 @@ const WITHOUT_MACROS = { macros: false } as const;
  * `path` is absolute. Messages name files relative to `cwd`. Errors in the source files are returned as problems, never
  * thrown.
  */
-export async function bundleFunction(path: string, cwd: string): Promise<Bundled> {
-  const refused = (fault: string, sources = [path]): Bundled => {
+export async function bundleFunction(path: string, cwd: string): Promise<BundleResult> {
+  const failure = (problem: string, sources = [path]): BundleResult => {
     return {
       files: new Map(),
-      problems: [{ message: `${relative(cwd, path) || "."} ${fault}` }],
+      problems: [{ message: `${relative(cwd, path) || "."} ${problem}` }],
       warnings: [],
       sources,
     };
   };
-  const fault = faultOfSource(path);
-  if (fault !== undefined) return refused(fault);
+  const problem = validateSourceFile(path);
+  if (problem !== undefined) return failure(problem);
   const entry = realpathSync(path);
-  const built = await build(entry);
-  const { success, logs, metafile } = built;
-  const said = (level: string): readonly BundleMessage[] =>
+  const output = await build(entry);
+  const { success, logs, metafile } = output;
+  const messagesOfLevel = (level: string): readonly BundleMessage[] =>
     logs.filter((log) => log.level === level).map((log) => messageOf(log, cwd));
   const inputs = Object.keys(metafile?.inputs ?? {});
   const sources = [
     entry,
     ...[...inputs, ...logs.flatMap(({ position }) => position?.file ?? [])].map((name) => resolve(name)),
   ];
-  if (!success) return { files: new Map(), problems: said("error"), warnings: [], sources };
+  if (!success) return { files: new Map(), problems: messagesOfLevel("error"), warnings: [], sources };
   if (!Object.values(metafile?.outputs ?? {}).some(({ exports }) => exports.includes("default")))
-    return refused(
+    return failure(
       'has no default export: write export default { fetch: (request) => new Response("hello") }',
       sources,
     );
-  const native = inputs.find((name) => name.endsWith(".node"));
-  if (native !== undefined)
-    return refused(`needs the native addon ${basename(native)}: use a package without one, or an image`, sources);
-  const { files, map } = await filesOf(built, dirname(entry));
+  const nativeAddon = inputs.find((name) => name.endsWith(".node"));
+  if (nativeAddon !== undefined)
+    return failure(`needs the native addon ${basename(nativeAddon)}: use a package without one, or an image`, sources);
+  const { files, map } = await collectOutputFiles(output, dirname(entry));
   const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
   if (bytes > MAX_BUNDLE_BYTES)
-    return refused(
-      `has ${mib(bytes)} with what it imports, and the maximum is ${mib(MAX_BUNDLE_BYTES)}: import less, or use an image`,
+    return failure(
+      `has ${formatMib(bytes)} with what it imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or use an image`,
       sources,
     );
-  const packed = [...files, [`${BUNDLE_MAIN}.map`, map] as const].map(
-    ([name, content]) => [`${name}${PACKED}`, Bun.zstdCompressSync(content)] as const,
+  const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, map] as const].map(
+    ([name, content]) => [`${name}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(content)] as const,
   );
-  return { files: new Map(packed), problems: [], warnings: said("warning"), sources };
+  return { files: new Map(compressedFiles), problems: [], warnings: messagesOfLevel("warning"), sources };
 }
 
-function faultOfSource(path: string): string | undefined {
+function validateSourceFile(path: string): string | undefined {
   const content = readDiskFile(path);
-  const read = textOfFile(content);
-  if ("fault" in read && content.kind !== "large") return read.fault;
+  const result = textOfFile(content);
+  if ("fault" in result && content.kind !== "large") return result.fault;
   return /\.([cm]?[jt]s|[jt]sx)$/.test(path) ? undefined : "is not a TypeScript or JavaScript file";
 }
 
@@ -89,15 +89,15 @@ function build(entry: string): Promise<Bun.BuildOutput> {
   });
 }
 
-async function filesOf(
+async function collectOutputFiles(
   { outputs, metafile }: Bun.BuildOutput,
   folder: string,
 ): Promise<{ readonly files: ReadonlyMap<string, Uint8Array>; readonly map: string }> {
   const main = outputs.find(({ kind }) => kind === "entry-point");
-  const written = (await outputs.find(({ kind }) => kind === "sourcemap")?.json()) as SourceMap;
-  const { code, map } = await portable(
+  const sourceMap = (await outputs.find(({ kind }) => kind === "sourcemap")?.json()) as SourceMap;
+  const { code, map } = await makePortable(
     (await main?.text()) ?? "",
-    written,
+    sourceMap,
     Object.keys(metafile?.inputs ?? {}),
     folder,
   );
@@ -119,6 +119,6 @@ function messageOf({ message: text, position }: BuildMessage | ResolveMessage, c
   return { at: { file: relative(cwd, resolve(position.file)), line: position.line, column: position.column }, message };
 }
 
-function mib(bytes: number): string {
+function formatMib(bytes: number): string {
   return `${Math.ceil((bytes / 1_048_576) * 10) / 10} MiB`;
 }

@@ -6,19 +6,19 @@ import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
 import { RUNTIME_ROLE, RUNTIME_VARIABLES } from "../../core/model/function.ts";
-import { type CliContext, note, pause } from "../context.ts";
+import { type CliContext, printInfo, delay } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";
-import type { Bundled } from "./bundle.ts";
+import type { BundleResult } from "./bundle.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 
 /** Files are polled, because polling works however an editor saves files, and on shared folders. */
-const LOOK_MS = 150;
+const POLL_INTERVAL_MS = 150;
 
 type Variables = Readonly<Record<string, string>>;
-type Version = { readonly files: Bundled["files"]; readonly env: Variables };
+type Version = { readonly files: BundleResult["files"]; readonly env: Variables };
 
-export async function develop(
+export async function runFunctionLocally(
   context: CliContext,
   source: FunctionSource,
   port: number,
@@ -26,7 +26,7 @@ export async function develop(
 ): Promise<void> {
   const local = new LocalFunction(context, source);
   const stop = new AbortController();
-  const release = context.onInterrupt(() => stop.abort());
+  const removeInterruptListener = context.onInterrupt(() => stop.abort());
   try {
     const version = await local.load();
     if (isScheduled) {
@@ -35,24 +35,24 @@ export async function develop(
       if ((await child.exited) !== 0) context.process.exitCode = EXIT.failed;
       return;
     }
-    const settings = { [RUNTIME_VARIABLES.localPort]: String(freePort(port)) };
-    await local.start(version, settings);
+    const runtimeEnv = { [RUNTIME_VARIABLES.localPort]: String(freePort(port)) };
+    await local.start(version, runtimeEnv);
     while (!stop.signal.aborted) {
-      await local.reloadIfChanged(settings);
-      await pause(context, LOOK_MS);
+      await local.reloadIfChanged(runtimeEnv);
+      await delay(context, POLL_INTERVAL_MS);
     }
   } finally {
-    release();
+    removeInterruptListener();
     await local.close();
   }
 }
 
 /** Returns the requested port if it is free, or any free port for 0. */
-function freePort(wanted: number): number {
+function freePort(requestedPort: number): number {
   try {
     const listener = Bun.listen({
       hostname: "127.0.0.1",
-      port: wanted,
+      port: requestedPort,
       exclusive: true,
       socket: { data: () => undefined },
     });
@@ -60,7 +60,7 @@ function freePort(wanted: number): number {
     listener.stop(true);
     return port;
   } catch (cause) {
-    throw new DavitError("conflict", `cannot listen on port ${wanted}: it is in use, or needs root`, {
+    throw new DavitError("conflict", `cannot listen on port ${requestedPort}: it is in use, or needs root`, {
       wayOut: "choose another one with --port",
       cause,
     });
@@ -70,9 +70,9 @@ function freePort(wanted: number): number {
 class LocalFunction {
   readonly #context: CliContext;
   readonly #source: FunctionSource;
-  readonly #scratch = mkdtempSync(join(tmpdir(), "davit-function-"));
+  readonly #tempDir = mkdtempSync(join(tmpdir(), "davit-function-"));
   /** The last change time (ctime) of each watched path. */
-  readonly #stamps = new Map<string, number | undefined>();
+  readonly #changeTimes = new Map<string, number | undefined>();
   #child: Bun.Subprocess | undefined;
   #running: Version | undefined;
   #lastError = "";
@@ -84,61 +84,61 @@ class LocalFunction {
 
   async load(): Promise<Version> {
     const { path, flags } = this.#source;
-    const bundles = new Map<string, Bundled>();
-    for (const file of [path, ...this.#stamps.keys()]) this.#stamps.set(file, stampOf(file));
+    const bundles = new Map<string, BundleResult>();
+    for (const file of [path, ...this.#changeTimes.keys()]) this.#changeTimes.set(file, changeTimeOf(file));
     try {
       const { stack } = await loadFunction(this.#context, this.#source, bundles);
       return { files: bundles.get(path)?.files ?? new Map(), env: stack.services[0]?.template.container.env ?? {} };
     } finally {
       const sources = bundles.get(path)?.sources ?? [];
       const envFiles = (flags.envFile ?? []).map((file) => resolve(this.#context.cwd, file));
-      const own = sources.filter((file) => !file.includes("/node_modules/"));
+      const projectFiles = sources.filter((file) => !file.includes("/node_modules/"));
       // Folders are watched too, because they change when a missing file or package appears.
-      const packages = [this.#context.cwd, dirname(path)].map((folder) => join(folder, "node_modules"));
-      for (const file of [...own, ...own.map(dirname), ...packages, ...envFiles])
-        if (!this.#stamps.has(file)) this.#stamps.set(file, stampOf(file));
+      const packageFolders = [this.#context.cwd, dirname(path)].map((folder) => join(folder, "node_modules"));
+      for (const file of [...projectFiles, ...projectFiles.map(dirname), ...packageFolders, ...envFiles])
+        if (!this.#changeTimes.has(file)) this.#changeTimes.set(file, changeTimeOf(file));
     }
   }
 
-  async reloadIfChanged(settings: Variables): Promise<void> {
+  async reloadIfChanged(runtimeEnv: Variables): Promise<void> {
     if (this.#child !== undefined && (this.#child.exitCode ?? this.#child.signalCode) !== null) {
-      note(this.#context, "the function has ended; save one of its files to start it again");
+      printInfo(this.#context, "the function has ended; save one of its files to start it again");
       await this.#stop();
     }
-    if ([...this.#stamps].every(([file, stamp]) => stampOf(file) === stamp)) return;
+    if ([...this.#changeTimes].every(([file, changeTime]) => changeTimeOf(file) === changeTime)) return;
     try {
       const version = await this.load();
-      if (this.#lastError !== "" || !Bun.deepEquals(version, this.#running)) await this.start(version, settings);
+      if (this.#lastError !== "" || !Bun.deepEquals(version, this.#running)) await this.start(version, runtimeEnv);
       this.#lastError = "";
     } catch (error) {
       const text = renderError(error, false);
-      if (text !== this.#lastError) note(this.#context, text);
+      if (text !== this.#lastError) printInfo(this.#context, text);
       this.#lastError = text;
     }
   }
 
   /** As in the cluster, the function gets only the configured variables and inherits none from the shell. */
-  async start(version: Version, settings: Variables): Promise<Bun.Subprocess> {
+  async start(version: Version, runtimeEnv: Variables): Promise<Bun.Subprocess> {
     await this.#stop();
-    const folder = join(this.#scratch, "bundle");
+    const folder = join(this.#tempDir, "bundle");
     rmSync(folder, { recursive: true, force: true });
     mkdirSync(folder);
     for (const [name, bytes] of version.files) writeFileSync(join(folder, name), bytes);
-    const davit = Bun.main.includes("/$bunfs/") ? [process.execPath] : [process.execPath, Bun.main];
+    const davitCommand = Bun.main.includes("/$bunfs/") ? [process.execPath] : [process.execPath, Bun.main];
     this.#running = version;
-    this.#child = Bun.spawn([...davit, RUNTIME_ROLE, folder], {
+    this.#child = Bun.spawn([...davitCommand, RUNTIME_ROLE, folder], {
       cwd: folder,
-      env: { ...version.env, ...settings, TMPDIR: folder },
+      env: { ...version.env, ...runtimeEnv, TMPDIR: folder },
       stdio: ["ignore", "inherit", "inherit"],
       ipc: (port: unknown) =>
-        note(this.#context, `listening on http://127.0.0.1:${Number(port)}; changes reload it, Ctrl-C stops it`),
+        printInfo(this.#context, `listening on http://127.0.0.1:${Number(port)}; changes reload it, Ctrl-C stops it`),
     });
     return this.#child;
   }
 
   async close(): Promise<void> {
     await this.#stop();
-    rmSync(this.#scratch, { recursive: true, force: true });
+    rmSync(this.#tempDir, { recursive: true, force: true });
   }
 
   async #stop(): Promise<void> {
@@ -149,6 +149,6 @@ class LocalFunction {
   }
 }
 
-function stampOf(path: string): number | undefined {
+function changeTimeOf(path: string): number | undefined {
   return statSync(path, { throwIfNoEntry: false })?.ctimeMs;
 }

@@ -5,8 +5,8 @@ import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
-import { FUNCTIONS } from "../../core/protocol/unknown-to-agent.ts";
-import { stackOf } from "./flags.ts";
+import { FIRST_PROTOCOL_WITH_FUNCTIONS } from "../../core/protocol/unknown-to-agent.ts";
+import { functionStackName } from "./flags.ts";
 
 export type FunctionView = {
   /** The name given to `davit function deploy`. For a function from a Compose file, the full service name. */
@@ -18,15 +18,17 @@ export type FunctionView = {
 
 export async function listFunctions(client: DavitClient): Promise<readonly FunctionView[]> {
   const [services, routes] = await Promise.all([client("GET /v1/services"), client("GET /v1/ingress")]);
-  const all = services.filter(isFunction);
-  const views = all.map((service): FunctionView => {
-    const key = service.name.slice(`${service.stack}_`.length);
-    const job = all.find(({ name, mode }) => name === `${service.name}${SCHEDULED_SUFFIX}` && isJobMode(mode));
+  const functionServices = services.filter(isFunction);
+  const views = functionServices.map((service): FunctionView => {
+    const shortName = service.name.slice(`${service.stack}_`.length);
+    const job = functionServices.find(
+      ({ name, mode }) => name === `${service.name}${SCHEDULED_SUFFIX}` && isJobMode(mode),
+    );
     const urls = routes
       .filter((route) => route.service === service.name)
       .map(({ tls, host, path }) => `${tls === "off" ? "http" : "https"}://${host}${path}`);
     return {
-      name: service.stack === stackOf(key) ? key : service.name,
+      name: service.stack === functionStackName(shortName) ? shortName : service.name,
       service,
       ...(job === undefined ? {} : { job }),
       urls,
@@ -39,17 +41,17 @@ export async function listFunctions(client: DavitClient): Promise<readonly Funct
  * Throws if the stack has functions and the coordinator is too old for them. It would treat a function as an image, and
  * the nodes would try to pull it from a registry.
  */
-export async function checkKnowsFunctions(client: DavitClient, { name, services }: StackSpec): Promise<void> {
+export async function requireFunctionSupport(client: DavitClient, { name, services }: StackSpec): Promise<void> {
   if (!services.some(({ template }) => isFunction(template.container))) return;
   const { protocol } = await client("GET /v1/version");
-  if (protocol >= FUNCTIONS) return;
+  if (protocol >= FIRST_PROTOCOL_WITH_FUNCTIONS) return;
   throw new DavitError("not_supported", `cannot deploy ${name}: the coordinator is too old for functions`, {
     wayOut: "run davit upgrade",
   });
 }
 
 /** Finds a function by its name or its service name. Throws `not_found`. */
-export function named(functions: readonly FunctionView[], ref: string): FunctionView {
+export function findFunction(functions: readonly FunctionView[], ref: string): FunctionView {
   const found = functions.find(({ name, service }) => name === ref || service.name === ref);
   if (found !== undefined) return found;
   throw new DavitError("not_found", `there is no function '${ref}'`, {

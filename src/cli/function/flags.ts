@@ -6,30 +6,40 @@ import type { Problem } from "../../compose/tree/node.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 import { FUNCTION_PORT } from "../../core/model/function.ts";
 
-const one = (placeholder: string, brief: string) =>
+const stringFlag = (placeholder: string, brief: string) =>
   ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
-const many = (placeholder: string, brief: string) => ({ ...one(placeholder, brief), variadic: true }) as const;
+const repeatableFlag = (placeholder: string, brief: string) =>
+  ({ ...stringFlag(placeholder, brief), variadic: true }) as const;
 
 /** Flags shared with `davit function dev`. */
 export const RUN_FLAGS = {
-  env: many("NAME=VALUE", "set an environment variable"),
-  envFile: many("FILE", "read environment variables from this file"),
-  requestTimeout: one("TIME", "answer with status 504 if the function takes longer (default: 30s)"),
+  env: repeatableFlag("NAME=VALUE", "set an environment variable"),
+  envFile: repeatableFlag("FILE", "read environment variables from this file"),
+  requestTimeout: stringFlag("TIME", "answer with status 504 if the function takes longer (default: 30s)"),
 } as const;
 
 export const FUNCTION_FLAGS = {
-  host: many("NAME", "serve it over HTTPS under this host name, such as hello.example.org or example.org/hello"),
-  name: one("NAME", "the function's name (default: that of the file; for index.ts that of the project's directory)"),
-  publish: one("PORT", "serve it over HTTP on this port of every node"),
+  host: repeatableFlag(
+    "NAME",
+    "serve it over HTTPS under this host name, such as hello.example.org or example.org/hello",
+  ),
+  name: stringFlag(
+    "NAME",
+    "the function's name (default: that of the file; for index.ts that of the project's directory)",
+  ),
+  publish: stringFlag("PORT", "serve it over HTTP on this port of every node"),
   ...RUN_FLAGS,
-  secret: many("NAME=SECRET", "set an environment variable to a secret of davit secret create"),
-  network: many("NAME", "join this network, such as shop_default, to call its services and be called by them"),
-  replicas: one("NUMBER", "how many tasks run (default: 1)"),
-  idle: one("TIME", "stop all tasks after this time without connections; the next request starts them"),
-  memory: one("SIZE", "memory limit of each task (default: 256m)"),
-  cpus: one("NUMBER", "CPU limit of each task, such as 0.5 (default: none)"),
-  schedule: one("CRON", 'call its scheduled handler at these times, such as "0 3 * * *"'),
-  timezone: one("ZONE", "time zone of the schedule, such as Europe/Berlin (default: UTC)"),
+  secret: repeatableFlag("NAME=SECRET", "set an environment variable to a secret of davit secret create"),
+  network: repeatableFlag(
+    "NAME",
+    "join this network, such as shop_default, to call its services and be called by them",
+  ),
+  replicas: stringFlag("NUMBER", "how many tasks run (default: 1)"),
+  idle: stringFlag("TIME", "stop all tasks after this time without connections; the next request starts them"),
+  memory: stringFlag("SIZE", "memory limit of each task (default: 256m)"),
+  cpus: stringFlag("NUMBER", "CPU limit of each task, such as 0.5 (default: none)"),
+  schedule: stringFlag("CRON", 'call its scheduled handler at these times, such as "0 3 * * *"'),
+  timezone: stringFlag("ZONE", "time zone of the schedule, such as Europe/Berlin (default: UTC)"),
 } as const;
 
 export type FunctionFlags = {
@@ -44,10 +54,10 @@ export const FLAGS_FILE = "flags";
  * The length is limited because the name appears twice in the name of the function's job, which can have at most 63
  * characters.
  */
-const NAME = /^(?!x-)[a-z0-9][a-z0-9-]{0,23}$/;
+const NAME_PATTERN = /^(?!x-)[a-z0-9][a-z0-9-]{0,23}$/;
 
 /** Maps keys of the generated service to the flags that set them. */
-const FLAG_OF: Readonly<Record<string, string>> = {
+const FLAG_BY_KEY: Readonly<Record<string, string>> = {
   "x-davit.ingress": "--host",
   ports: "--publish",
   environment: "--env",
@@ -66,7 +76,7 @@ const FLAG_OF: Readonly<Record<string, string>> = {
  * Returns the name of a function's stack. Each function has its own stack; the prefix keeps it from replacing a Compose
  * project of the same name.
  */
-export function stackOf(name: string): string {
+export function functionStackName(name: string): string {
   return `fn-${name}`;
 }
 
@@ -74,24 +84,24 @@ export function stackOf(name: string): string {
  * Returns the function's name: the explicit name, or one derived from `path`, which is absolute. Throws
  * `invalid_input`.
  */
-export function nameOf(path: string, given: string | undefined): string {
+export function resolveFunctionName(path: string, explicitName: string | undefined): string {
   const file = basename(path, extname(path));
-  const usual = ["index", "main"].includes(file) ? basename(dirname(path).replace(/\/src$/, "")) : file;
-  const name = given ?? usual.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
-  if (NAME.test(name)) return name;
+  const defaultName = ["index", "main"].includes(file) ? basename(dirname(path).replace(/\/src$/, "")) : file;
+  const name = explicitName ?? defaultName.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
+  if (NAME_PATTERN.test(name)) return name;
   throw new DavitError("invalid_input", `'${name}' is not a valid name of a function`, {
     wayOut: "set one with --name: at most 24 lower-case letters, digits and -, not starting with - or x-",
   });
 }
 
 /** Generates the Compose file for the flags. Throws `invalid_input` for flag values that cannot be converted. */
-export function composeOf(name: string, path: string, flags: FunctionFlags): string {
+export function generateComposeFile(name: string, path: string, flags: FunctionFlags): string {
   const { schedule: cron, timezone, idle, publish, network = [] } = flags;
   if (timezone !== undefined && cron === undefined)
     throw new DavitError("invalid_input", "--timezone needs --schedule");
-  const secrets = (flags.secret ?? []).map(secretOf);
+  const secrets = (flags.secret ?? []).map(parseSecretFlag);
   const external = (names: readonly string[]): object =>
-    Object.fromEntries(names.map((each) => [each, { external: true }]));
+    Object.fromEntries(names.map((externalName) => [externalName, { external: true }]));
   const service = {
     environment: flags.env,
     env_file: flags.envFile,
@@ -102,7 +112,7 @@ export function composeOf(name: string, path: string, flags: FunctionFlags): str
     cpus: flags.cpus,
     "x-davit": {
       function: { file: path, timeout: flags.requestTimeout },
-      ingress: flags.host?.map(routeOf),
+      ingress: flags.host?.map(parseRoute),
       secret_env: Object.fromEntries(secrets),
       scale: idle === undefined ? undefined : { min: 0, idle },
       schedule: cron === undefined ? undefined : { cron, timezone },
@@ -117,7 +127,7 @@ export function composeOf(name: string, path: string, flags: FunctionFlags): str
   return JSON.stringify(file, undefined, 1).replaceAll("$", "$$$$");
 }
 
-function routeOf(text: string): object {
+function parseRoute(text: string): object {
   if (/^[./]|:\/\//.test(text))
     throw new DavitError("invalid_input", `'${text}' of --host is not a host name, such as hello.example.org`, {
       wayOut: "to choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy …",
@@ -126,7 +136,7 @@ function routeOf(text: string): object {
   return { host, path: `/${path.join("/")}` };
 }
 
-function secretOf(text: string): readonly [variable: string, secret: string] {
+function parseSecretFlag(text: string): readonly [variable: string, secret: string] {
   const [, variable, secret] = /^([^=]+)=(.+)$/.exec(text) ?? [];
   if (variable !== undefined && secret !== undefined) return [variable, secret];
   throw new DavitError("invalid_input", "--secret needs a variable and the name of a secret", {
@@ -138,9 +148,9 @@ function secretOf(text: string): readonly [variable: string, secret: string] {
  * Converts a problem from the loader to an error detail that points to a line of a source file, or to the flag that
  * caused it.
  */
-export function detailOf({ at, path, message }: Problem): ErrorDetail {
+export function toErrorDetail({ at, path, message }: Problem): ErrorDetail {
   if (at.file !== FLAGS_FILE) return { at, message };
   const key = path.split(".").slice(2).join(".");
-  const where = Object.entries(FLAG_OF).find(([start]) => key.startsWith(start))?.[1];
+  const where = Object.entries(FLAG_BY_KEY).find(([prefix]) => key.startsWith(prefix))?.[1];
   return where === undefined ? { message } : { where, message };
 }

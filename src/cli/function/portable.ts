@@ -10,34 +10,37 @@ export type SourceMap = {
 };
 
 /** The text after `column` in a line has moved by `offset` characters. */
-type Shift = { readonly column: number; readonly by: number };
+type Shift = { readonly column: number; readonly offset: number };
 
 /** `inputs` are the bundled files. `folder` contains the function's source file. */
-export async function portable(
+export async function makePortable(
   code: string,
   map: SourceMap,
   inputs: readonly string[],
   folder: string,
 ): Promise<{ readonly code: string; readonly map: string }> {
-  const comments = new Set(inputs.flatMap((name) => [`// ${name}`, `/* ${name} */`]));
-  const invented = await namesAfterFolders(inputs, folder);
+  const pathComments = new Set(inputs.flatMap((name) => [`// ${name}`, `/* ${name} */`]));
+  const generatedNamePattern = await folderDerivedNamePattern(inputs, folder);
   // An identifier that occurs in the sources may be the user's own, so it is not renamed.
-  const words = [...new Set(code.match(invented))].filter(
-    (word) => !map.sourcesContent.some((text) => text?.includes(word) === true),
+  const generatedNames = [...new Set(code.match(generatedNamePattern))].filter(
+    (identifier) => !map.sourcesContent.some((text) => text?.includes(identifier) === true),
   );
   const mappings = map.mappings.split(";");
   const lines = code
     .replace(/\/\/# debugId=\w+\s*$/, "")
     .split("\n")
-    .map((line, at) => {
-      if (comments.has(line)) return "";
+    .map((line, lineIndex) => {
+      if (pathComments.has(line)) return "";
       const shifts: Shift[] = [];
-      const renamed = line.replaceAll(invented, (word, column: number) => {
-        const name = words.includes(word) ? `$davit_index${words.indexOf(word)}` : word;
-        shifts.push({ column, by: name.length - word.length });
+      const renamed = line.replaceAll(generatedNamePattern, (identifier, column: number) => {
+        const name = generatedNames.includes(identifier)
+          ? `$davit_index${generatedNames.indexOf(identifier)}`
+          : identifier;
+        shifts.push({ column, offset: name.length - identifier.length });
         return name;
       });
-      if (shifts.length > 0 && mappings[at] !== undefined) mappings[at] = shifted(mappings[at], shifts);
+      if (shifts.length > 0 && mappings[lineIndex] !== undefined)
+        mappings[lineIndex] = shiftMappings(mappings[lineIndex], shifts);
       return renamed;
     });
   const sources = map.sources.map((name) => relative(folder, name).replace(/^.*\/node_modules\//, "node_modules/"));
@@ -53,7 +56,7 @@ export async function portable(
  * Returns a pattern for identifiers that the bundler derives from folder names, such as shop_default and exports_shop
  * for shop/index.ts. A trial build shows how it spells each folder name.
  */
-async function namesAfterFolders(inputs: readonly string[], folder: string): Promise<RegExp> {
+async function folderDerivedNamePattern(inputs: readonly string[], folder: string): Promise<RegExp> {
   const patterns = ["(?!)"];
   for (const path of inputs.map((name) => resolve(name))) {
     if (!/^index\.[cm]?[jt]sx?$/.test(basename(path)) || !`${folder}/`.startsWith(`${dirname(path)}/`)) continue;
@@ -69,23 +72,25 @@ async function namesAfterFolders(inputs: readonly string[], folder: string): Pro
   return new RegExp(`(?<![\\w$])(?:${patterns.join("|")})\\d*(?![\\w$])`, "g");
 }
 
-const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+const BASE64_DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /**
  * Applies column shifts to one line of source map mappings. Each segment starts with twice its distance from the
  * previous one, in base 32 with the lowest digit first (VLQ). Pure.
  */
-export function shifted(segments: string, shifts: readonly Shift[]): string {
+export function shiftMappings(segments: string, shifts: readonly Shift[]): string {
   let to = 0;
   return segments.replaceAll(/(?<=^|,)[g-z0-9+/]*[A-Za-f]/g, (digits) => {
     const from = to;
-    to += digits.split("").reduceRight((sum, digit) => sum * 32 + (DIGITS.indexOf(digit) % 32), 0) / 2;
+    to += digits.split("").reduceRight((sum, digit) => sum * 32 + (BASE64_DIGITS.indexOf(digit) % 32), 0) / 2;
     const between = shifts.filter(({ column }) => column >= from && column < to);
-    return digitsOf(2 * between.reduce((sum, { by }) => sum + by, to - from));
+    return encodeVlq(2 * between.reduce((sum, { offset }) => sum + offset, to - from));
   });
 }
 
 /** Encodes a number as VLQ digits. All digits but the last have the continuation bit (32) set. */
-function digitsOf(value: number): string {
-  return value < 32 ? DIGITS.charAt(value) : DIGITS.charAt(32 + (value % 32)) + digitsOf(Math.floor(value / 32));
+function encodeVlq(value: number): string {
+  return value < 32
+    ? BASE64_DIGITS.charAt(value)
+    : BASE64_DIGITS.charAt(32 + (value % 32)) + encodeVlq(Math.floor(value / 32));
 }

@@ -5,18 +5,18 @@ import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { FUNCTION_PORT, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
-import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "../context.ts";
-import { manyRefs, namesBy, oneRef } from "../refs.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { manyRefs, createCompleter, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "../service/logs.ts";
 import { deployStack } from "../stack/verbs.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { listFunctions, named, servicesOf } from "./find.ts";
-import { FUNCTION_FLAGS, type FunctionFlags, nameOf, RUN_FLAGS, stackOf } from "./flags.ts";
+import { listFunctions, findFunction, servicesOf } from "./find.ts";
+import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS, functionStackName } from "./flags.ts";
 import { loadFunction } from "./load.ts";
 
-const FILE = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");
-const functionNames = namesBy(async (client) => (await listFunctions(client)).map(({ name }) => name));
+const FILE_ARGUMENT = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");
+const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
 type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
 
@@ -27,7 +27,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
       "Bundles the file with its npm packages and runs it as a service. The flags describe the whole function, so repeat them with each update. Here --host is the function's host name. To choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy.",
   },
   parameters: {
-    positional: FILE,
+    positional: FILE_ARGUMENT,
     aliases: { e: "env" },
     flags: {
       ...FUNCTION_FLAGS,
@@ -38,11 +38,11 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   },
   async func(flags, file) {
     const path = resolve(this.cwd, file);
-    const name = nameOf(path, flags.name);
+    const name = resolveFunctionName(path, flags.name);
     const loaded = await loadFunction(this, { name, path, flags });
-    await checkReplaces(this, name, flags);
+    await checkSafeToDeploy(this, name, flags);
     await deployStack(this, loaded, flags);
-    if (!flags.dryRun && !flags.json && !this.process.exitCode) await sayAddresses(this, name, flags);
+    if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });
 
@@ -50,18 +50,18 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
  * Rejects a deployment that would remove other services, or that would make the function unreachable because flags such
  * as --host were forgotten.
  */
-async function checkReplaces(context: CliContext, name: string, flags: FunctionFlags): Promise<void> {
+async function checkSafeToDeploy(context: CliContext, name: string, flags: FunctionFlags): Promise<void> {
   const client = await context.client();
-  const stack = stackOf(name);
-  const own = `${stack}_${name}`;
+  const stack = functionStackName(name);
+  const serviceName = `${stack}_${name}`;
   const services = await client("GET /v1/services", { stack });
-  const other = services.find(
-    (service) => !isFunction(service) || ![own, `${own}${SCHEDULED_SUFFIX}`].includes(service.name),
+  const unrelatedService = services.find(
+    (service) => !isFunction(service) || ![serviceName, `${serviceName}${SCHEDULED_SUFFIX}`].includes(service.name),
   );
-  if (other !== undefined)
+  if (unrelatedService !== undefined)
     throw new DavitError(
       "conflict",
-      `cannot deploy ${name}: that would replace the stack ${stack} with its service ${other.name}`,
+      `cannot deploy ${name}: that would replace the stack ${stack} with its service ${unrelatedService.name}`,
       {
         wayOut: "choose another name with --name",
       },
@@ -72,18 +72,18 @@ async function checkReplaces(context: CliContext, name: string, flags: FunctionF
   });
 }
 
-async function sayAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {
+async function printAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {
   const routes = await (await context.client())("GET /v1/ingress");
   for (const { service, host, path, certificate, trouble } of routes) {
-    if (service !== `${stackOf(name)}_${name}`) continue;
-    say(context, `https://${host}${path}`);
+    if (service !== `${functionStackName(name)}_${name}`) continue;
+    printResult(context, `https://${host}${path}`);
     if (certificate !== "valid")
-      note(
+      printInfo(
         context,
         `the certificate for ${host} is not there yet${trouble === undefined ? "" : ` (${trouble})`}. The name must point to a node; see davit certificate ls`,
       );
   }
-  if (publish !== undefined) say(context, `HTTP on port ${publish} of every node`);
+  if (publish !== undefined) printResult(context, `HTTP on port ${publish} of every node`);
 }
 
 type DevFlags = Pick<FunctionFlags, keyof typeof RUN_FLAGS> & { readonly port: number; readonly scheduled: boolean };
@@ -91,7 +91,7 @@ type DevFlags = Pick<FunctionFlags, keyof typeof RUN_FLAGS> & { readonly port: n
 const dev = buildCommand<DevFlags, [string], CliContext>({
   docs: { brief: "run a function on this machine, and reload it when its files change" },
   parameters: {
-    positional: FILE,
+    positional: FILE_ARGUMENT,
     aliases: { e: "env" },
     flags: {
       port: {
@@ -106,7 +106,7 @@ const dev = buildCommand<DevFlags, [string], CliContext>({
     },
   },
   async func(flags, file) {
-    const { develop } = await import("./dev.ts");
+    const { runFunctionLocally: develop } = await import("./dev.ts");
     await develop(this, { name: "dev", path: resolve(this.cwd, file), flags }, flags.port, flags.scheduled);
   },
 });
@@ -121,9 +121,9 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {
     const functions = await listFunctions(await this.client());
-    if (json) return sayJson(this, functions);
+    if (json) return printJson(this, functions);
     if (functions.length === 0)
-      return say(
+      return printResult(
         this,
         "there are no functions yet; create one with davit function deploy hello.ts --host hello.example.org",
       );
@@ -135,7 +135,7 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
       service.name,
       job?.name ?? "",
     ]);
-    say(this, renderTable(["NAME", "HEALTHY", "VERSION", "ADDRESS", "SERVICE", "JOB"], rows));
+    printResult(this, renderTable(["NAME", "HEALTHY", "VERSION", "ADDRESS", "SERVICE", "JOB"], rows));
   },
 });
 
@@ -148,11 +148,13 @@ const logs = buildCommand<LogFlags, [string], CliContext>({
   },
   async func(flags, ref) {
     const client = await this.client();
-    const found = named(await listFunctions(client), ref);
+    const functionView = findFunction(await listFunctions(client), ref);
     const runs =
-      found.job === undefined ? [] : await client("GET /v1/services/{ref}/tasks", { ref: found.job.id, all: true });
+      functionView.job === undefined
+        ? []
+        : await client("GET /v1/services/{ref}/tasks", { ref: functionView.job.id, all: true });
     // Skip a job without runs: its message "no task has run yet" would seem to be about the function itself.
-    const services = runs.length > 0 || flags.follow ? servicesOf(found) : [found.service];
+    const services = runs.length > 0 || flags.follow ? servicesOf(functionView) : [functionView.service];
     await Promise.all(
       services.map(({ id }) =>
         printLogs(this, flags, async (_, query, signal) => client.serviceLogs(id, query, signal)),
@@ -169,16 +171,17 @@ const rm = buildCommand<Omit<WaitFlags, "waitMonitor">, string[], CliContext>({
   },
   async func(flags, ...refs) {
     const client = await this.client();
-    const all = await listFunctions(client);
-    const functions = [...new Set(refs.map((ref) => named(all, ref)))];
-    for (const found of functions) {
-      const services = servicesOf(found);
-      const stack = stackOf(found.name);
+    const allFunctions = await listFunctions(client);
+    const functions = [...new Set(refs.map((ref) => findFunction(allFunctions, ref)))];
+    for (const functionView of functions) {
+      const services = servicesOf(functionView);
+      const stack = functionStackName(functionView.name);
       const isWholeStack =
-        found.service.stack === stack && (await client("GET /v1/services", { stack })).length === services.length;
+        functionView.service.stack === stack &&
+        (await client("GET /v1/services", { stack })).length === services.length;
       if (isWholeStack) await client("DELETE /v1/stacks/{name}", { name: stack, volumes: false });
       else for (const { id } of services.toReversed()) await client("DELETE /v1/services/{ref}", { ref: id });
-      say(this, `- function ${found.name}: its tasks stop`);
+      printResult(this, `- function ${functionView.name}: its tasks stop`);
     }
     await waitUnlessDetached(this, functions.flatMap(servicesOf), { ...flags, waitMonitor: false });
   },

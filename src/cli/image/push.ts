@@ -6,20 +6,20 @@ import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { NodeView } from "../../contract/nodes.ts";
-import { pushedName } from "../../core/commands/images.ts";
+import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { isImageName } from "../../core/model/image-name.ts";
 import { shortReference } from "../../core/model/image.ts";
 import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
 import type { Bytes } from "../../images/streams.ts";
-import { type CliContext, note } from "../context.ts";
-import { bytes } from "../render/units.ts";
-import { type Pushed, uploadImage } from "./upload.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { formatBytes } from "../render/units.ts";
+import { type PushedImage, uploadImage } from "./upload.ts";
 
 /** Not /tmp, which is often in memory and so unsuitable for large files. */
-const LARGE_FILES = "/var/tmp";
-const ARCHIVE_NAME = /^[./]|\.(tar|tgz|gz|zst)$/i;
-const IMAGE_ID = /^(sha256:)?[0-9a-f]{12,64}$/;
+const DEFAULT_TEMP_DIR = "/var/tmp";
+const ARCHIVE_PATH_PATTERN = /^[./]|\.(tar|tgz|gz|zst)$/i;
+const IMAGE_ID_PATTERN = /^(sha256:)?[0-9a-f]{12,64}$/;
 
 export type PushOptions = { readonly name?: string; readonly stack?: string };
 
@@ -28,34 +28,35 @@ export async function pushImages(
   context: CliContext,
   source: string,
   options: PushOptions,
-): Promise<readonly Pushed[]> {
+): Promise<readonly PushedImage[]> {
   if (source === "-") {
-    if (context.pipeIn !== undefined) return await push(context, "standard input", context.pipeIn(), options);
+    if (context.pipeIn !== undefined) return await pushArchive(context, "standard input", context.pipeIn(), options);
     throw new DavitError("invalid_input", "cannot read an image: standard input is a terminal", {
       wayOut: "pipe an archive in: docker save NAME | davit image push -",
     });
   }
-  if (!ARCHIVE_NAME.test(source)) return await pushLocalImage(context, source, options);
-  return await push(context, source, fileOf(resolve(context.cwd, source)), options);
+  if (!ARCHIVE_PATH_PATTERN.test(source)) return await pushLocalImage(context, source, options);
+  return await pushArchive(context, source, streamFile(resolve(context.cwd, source)), options);
 }
 
 export async function pushLocalImage(
   context: CliContext,
   image: string,
   options: PushOptions,
-): Promise<readonly Pushed[]> {
+): Promise<readonly PushedImage[]> {
   if (!isImageName(image))
     throw new DavitError("invalid_input", `'${image}' is not the name of an image`, {
       wayOut: `docker image ls lists the names. For a file, write ./${image}`,
     });
-  if (IMAGE_ID.test(image) || image.includes("@")) return await push(context, image, saved(context, image), options);
+  if (IMAGE_ID_PATTERN.test(image) || image.includes("@"))
+    return await pushArchive(context, image, streamDockerSave(context, image), options);
   // Always pass a tag: without one, `docker save` exports all tags.
-  const name = pushedName(image);
-  return await push(context, image, saved(context, name), { name, ...options });
+  const name = parseImageName(image);
+  return await pushArchive(context, image, streamDockerSave(context, name), { name, ...options });
 }
 
-export function describePushed({ reference, sentBytes, sizeBytes }: Pushed): string {
-  return `${shortReference(reference)} is in the cluster: ${bytes(sizeBytes)}, ${sentBytes === 0 ? "nothing to send" : `${bytes(sentBytes)} sent`}`;
+export function describePushed({ reference, sentBytes, sizeBytes }: PushedImage): string {
+  return `${shortReference(reference)} is in the cluster: ${formatBytes(sizeBytes)}, ${sentBytes === 0 ? "nothing to send" : `${formatBytes(sentBytes)} sent`}`;
 }
 
 /**
@@ -82,18 +83,23 @@ export async function nodePlatforms(context: CliContext): Promise<ReadonlyMap<st
   return Map.groupBy(nodes, ({ platform }) => `${platform.os}/${platform.arch}`);
 }
 
-async function push(context: CliContext, what: string, input: Bytes, options: PushOptions): Promise<readonly Pushed[]> {
-  const given = options.name === undefined ? undefined : pushedName(options.name);
+async function pushArchive(
+  context: CliContext,
+  sourceName: string,
+  input: Bytes,
+  options: PushOptions,
+): Promise<readonly PushedImage[]> {
+  const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
   const platforms = await clusterPlatforms(context);
-  note(context, `reading ${what}`);
-  await using archive = await read(context, what, input);
-  const pushed: Pushed[] = [];
-  for (const [name, image] of chooseImages(what, archive.images, given, platforms)) {
-    const others = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
-    if (others.length > 0)
-      note(
+  printInfo(context, `reading ${sourceName}`);
+  await using archive = await readImageArchive(context, sourceName, input);
+  const pushed: PushedImage[] = [];
+  for (const [name, image] of chooseImages(sourceName, archive.images, explicitName, platforms)) {
+    const incompatibleNodes = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
+    if (incompatibleNodes.length > 0)
+      printInfo(
         context,
-        `warning: ${name} is for ${image.platform}, unlike ${others.map((node) => node.name).join(", ")}. Build it with --platform, or keep its services away from there with a constraint on node.platform.arch`,
+        `warning: ${name} is for ${image.platform}, unlike ${incompatibleNodes.map((node) => node.name).join(", ")}. Build it with --platform, or keep its services away from there with a constraint on node.platform.arch`,
       );
     pushed.push(await uploadImage(context, archive, image, { ...options, name }));
   }
@@ -105,42 +111,50 @@ async function push(context: CliContext, what: string, input: Bytes, options: Pu
  * nodes.
  */
 function chooseImages(
-  what: string,
+  sourceName: string,
   images: readonly ArchivedImage[],
-  given: string | undefined,
+  explicitName: string | undefined,
   platforms: ReadonlyMap<string, readonly unknown[]>,
 ): ReadonlyMap<string, ArchivedImage> {
-  if (given === undefined && images.some(({ names }) => names.length === 0))
-    throw new DavitError("invalid_input", `cannot push ${what}: an image in it has no name`, {
+  if (explicitName === undefined && images.some(({ names }) => names.length === 0))
+    throw new DavitError("invalid_input", `cannot push ${sourceName}: an image in it has no name`, {
       wayOut: "give it one: --name app:1.2",
     });
-  const different = (of: (image: ArchivedImage) => string): number => new Set(images.map(of)).size;
-  if (given !== undefined && different(({ config }) => config.digest) > different(({ platform }) => platform))
-    throw new DavitError("invalid_input", `cannot push ${what} as ${given}: it contains several images`, {
+  const countDistinct = (keyOf: (image: ArchivedImage) => string): number => new Set(images.map(keyOf)).size;
+  if (
+    explicitName !== undefined &&
+    countDistinct(({ config }) => config.digest) > countDistinct(({ platform }) => platform)
+  )
+    throw new DavitError("invalid_input", `cannot push ${sourceName} as ${explicitName}: it contains several images`, {
       wayOut: "leave out --name, or save one image at a time",
     });
-  const nodesFor = ({ platform }: ArchivedImage): number => platforms.get(platform)?.length ?? 0;
+  const nodeCountFor = ({ platform }: ArchivedImage): number => platforms.get(platform)?.length ?? 0;
   return new Map(
     images
-      .toSorted((a, b) => nodesFor(a) - nodesFor(b))
-      .flatMap((image) => (given === undefined ? image.names.map(pushedName) : [given]).map((name) => [name, image])),
+      .toSorted((a, b) => nodeCountFor(a) - nodeCountFor(b))
+      .flatMap((image) =>
+        (explicitName === undefined ? image.names.map(parseImageName) : [explicitName]).map((name) => [name, image]),
+      ),
   );
 }
 
-async function read(context: CliContext, what: string, input: Bytes): Promise<Archive> {
+async function readImageArchive(context: CliContext, sourceName: string, input: Bytes): Promise<Archive> {
   try {
-    return await readArchive(input, context.env["TMPDIR"] ?? LARGE_FILES);
+    return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR);
   } catch (cause) {
     if (!(cause instanceof DavitError)) throw cause;
-    const usual =
+    const defaultHint =
       cause.code === "storage_failed"
         ? "set TMPDIR to a folder with room for the uncompressed image"
         : "write the archive with docker save -o FILE.tar NAME; docker export and PowerShell's > write something else";
-    throw new DavitError(cause.code, `cannot read ${what}: ${cause.message}`, { wayOut: cause.wayOut ?? usual, cause });
+    throw new DavitError(cause.code, `cannot read ${sourceName}: ${cause.message}`, {
+      wayOut: cause.wayOut ?? defaultHint,
+      cause,
+    });
   }
 }
 
-async function* fileOf(path: string): AsyncGenerator<Uint8Array> {
+async function* streamFile(path: string): AsyncGenerator<Uint8Array> {
   try {
     if ((await stat(path)).isDirectory()) throw new Error("it is a folder");
     yield* createReadStream(path, { highWaterMark: 1024 * 1024 }) as Bytes;
@@ -153,15 +167,15 @@ async function* fileOf(path: string): AsyncGenerator<Uint8Array> {
   }
 }
 
-async function* saved({ cwd, env }: CliContext, image: string): AsyncGenerator<Uint8Array> {
+async function* streamDockerSave({ cwd, env }: CliContext, image: string): AsyncGenerator<Uint8Array> {
   const child = spawn("docker", ["save", "--", image], { cwd, env: { ...env }, stdio: ["ignore", "pipe", "pipe"] });
-  let said = "";
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (said = (said + text).slice(-1_000)));
+  let stderrTail = "";
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderrTail = (stderrTail + text).slice(-1_000)));
   const failure = new Promise<string | undefined>((done) => {
     child.on("error", (error: NodeJS.ErrnoException) =>
       done(error.code === "ENOENT" ? "the docker command is not installed on this machine" : reasonOf(error)),
     );
-    child.on("close", (code) => done(code === 0 ? undefined : `docker save failed: ${said.trim()}`));
+    child.on("close", (code) => done(code === 0 ? undefined : `docker save failed: ${stderrTail.trim()}`));
   });
   try {
     if (child.pid !== undefined) yield* child.stdout as Bytes;

@@ -4,10 +4,10 @@
 import { buildCommand } from "@stricli/core";
 import type { ImageView } from "../../contract/images.ts";
 import { shortReference } from "../../core/model/image.ts";
-import { type CliContext, type Commands, JSON_FLAG, say, sayJson } from "../context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "../context.ts";
 import { imageNames, manyRefs, oneRef } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { ago, bytes } from "../render/units.ts";
+import { formatAge, formatBytes } from "../render/units.ts";
 import type { PushOptions } from "./push.ts";
 
 const STACK_FLAG = {
@@ -42,8 +42,8 @@ const push = buildCommand<PushOptions & { readonly json: boolean }, [string], Cl
     const { describePushed, pushImages } = await import("./push.ts");
     const options = { ...(name === undefined ? {} : { name }), ...(stack === undefined ? {} : { stack }) };
     const pushed = await pushImages(this, source, options);
-    if (json) sayJson(this, pushed);
-    else for (const image of pushed) say(this, describePushed(image));
+    if (json) printJson(this, pushed);
+    else for (const image of pushed) printResult(this, describePushed(image));
   },
 });
 
@@ -53,19 +53,22 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const images = await client("GET /v1/images");
-    if (json) return sayJson(this, images);
+    if (json) return printJson(this, images);
     if (images.length === 0)
-      return say(this, "the cluster stores no images yet; send one with davit image push or davit deploy --build");
+      return printResult(
+        this,
+        "the cluster stores no images yet; send one with davit image push or davit deploy --build",
+      );
     const rows = images.map((image) => [
       shortReference(image.reference),
       image.stack ?? "",
       image.platform,
-      bytes(image.sizeBytes),
-      `${ago(image.pushedAt, this.nowMs())} ago`,
+      formatBytes(image.sizeBytes),
+      `${formatAge(image.pushedAt, this.nowMs())} ago`,
       image.services.join(", "),
       stateOf(image),
     ]);
-    say(this, renderTable(["IMAGE", "STACK", "PLATFORM", "SIZE", "PUSHED", "SERVICES", "STATE"], rows));
+    printResult(this, renderTable(["IMAGE", "STACK", "PLATFORM", "SIZE", "PUSHED", "SERVICES", "STATE"], rows));
   },
 });
 
@@ -83,10 +86,10 @@ const rm = buildCommand<{ readonly stack?: string }, string[], CliContext>({
   async func(flags, ...names) {
     const client = await this.client();
     for (const name of names) {
-      const staying = await client("DELETE /v1/images/{name}", { name, ...flags });
-      say(this, `${name} removed`);
-      for (const { reference, services } of staying)
-        say(this, `  ${shortReference(reference)} stays while versions of ${services.join(", ")} need it`);
+      const retainedImages = await client("DELETE /v1/images/{name}", { name, ...flags });
+      printResult(this, `${name} removed`);
+      for (const { reference, services } of retainedImages)
+        printResult(this, `  ${shortReference(reference)} stays while versions of ${services.join(", ")} need it`);
     }
   },
 });

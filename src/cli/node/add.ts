@@ -6,14 +6,14 @@ import type { DavitClient } from "../../client/types.ts";
 import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail, reasonOf } from "../../core/model/errors.ts";
 import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
-import type { LockedKey, Resolved } from "../../ssh/config/resolve.ts";
-import { type CliContext, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
+import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { parseLabels } from "../labels.ts";
 import { manyRefs } from "../refs.ts";
-import { agreesToHostKeys, HostKeyQuestion, newHostKeyOf, withHostKey } from "./host-keys.ts";
-import { JoinBoard } from "./join-board.ts";
-import { JoinQuestions } from "./join-questions.ts";
+import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
+import { JoinProgressPrinter } from "./join-board.ts";
+import { JoinPrompts } from "./join-questions.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 
 type Flags = {
@@ -28,7 +28,7 @@ type Flags = {
   readonly json: boolean;
 };
 
-const text = { kind: "parsed", parse: String, optional: true } as const;
+const STRING_FLAG = { kind: "parsed", parse: String, optional: true } as const;
 
 export const nodeAdd = buildCommand<Flags, string[], CliContext>({
   docs: {
@@ -40,11 +40,16 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
     aliases: { i: "identity", l: "label" },
     positional: manyRefs("[user@]host[:port]", "hosts to add"),
     flags: {
-      identity: { ...text, variadic: true, brief: "private key file; no other key is used", placeholder: "FILE" },
-      name: { ...text, brief: "name of the node (one host only); default: its host name", placeholder: "NAME" },
-      label: { ...text, variadic: true, brief: "label for the node", placeholder: "K=V" },
+      identity: {
+        ...STRING_FLAG,
+        variadic: true,
+        brief: "private key file; no other key is used",
+        placeholder: "FILE",
+      },
+      name: { ...STRING_FLAG, brief: "name of the node (one host only); default: its host name", placeholder: "NAME" },
+      label: { ...STRING_FLAG, variadic: true, brief: "label for the node", placeholder: "K=V" },
       endpoint: {
-        ...text,
+        ...STRING_FLAG,
         brief:
           "address at which other nodes reach this one, if it is not the host's own, for example behind NAT (one host only)",
         placeholder: "HOST[:PORT]",
@@ -57,7 +62,7 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
           "add hosts that still belong to an old davit cluster: deletes the containers of that cluster on them, keeps the volumes",
         default: false,
       },
-      sshConfig: { ...text, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
+      sshConfig: { ...STRING_FLAG, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
       json: JSON_FLAG,
     },
   },
@@ -66,8 +71,8 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
 
 type Failure = { readonly target: string; readonly error: unknown };
 
-async function addNodes(this: CliContext, flags: Flags, ...words: string[]): Promise<void> {
-  const targets = [...new Set(words)];
+async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): Promise<void> {
+  const targets = [...new Set(hostArgs)];
   if (flags.name !== undefined && targets.length > 1)
     throw new DavitError("invalid_input", "--name is for one host, but several were given");
   if (flags.endpoint !== undefined && targets.length > 1)
@@ -76,104 +81,107 @@ async function addNodes(this: CliContext, flags: Flags, ...words: string[]): Pro
   const labels = parseLabels(flags.label ?? []);
   const sudoPassword = flags.sudoPasswordStdin ? (await this.readStdin()).replace(/\r?\n$/, "") : undefined;
   const abort = new AbortController();
-  const board = new JoinBoard(this);
-  const questions = new JoinQuestions(this, board);
-  let isRefused = false;
-  const hostKeys = new HostKeyQuestion(targets, async (keys) => {
-    const isRight = await questions.inTurn(() => agreesToHostKeys(this, keys));
-    isRefused ||= !isRight;
-    return isRight;
+  const printer = new JoinProgressPrinter(this);
+  const prompts = new JoinPrompts(this, printer);
+  let wereKeysRejected = false;
+  const hostKeys = new HostKeyPrompt(targets, async (keys) => {
+    const isAccepted = await prompts.runExclusive(() => confirmHostKeys(this, keys));
+    wereKeysRejected ||= !isAccepted;
+    return isAccepted;
   });
-  const release = this.onInterrupt(() => {
+  const removeInterruptListener = this.onInterrupt(() => {
     abort.abort();
     hostKeys.cancel();
   });
-  const asking = { board, questions, hostKeys };
+  const interaction = { printer, prompts, hostKeys };
   const job = {
     context: this,
     flags,
     meshEndpoint,
     labels,
     sudoPassword,
-    ...asking,
+    ...interaction,
     signal: abort.signal,
-    isAlone: targets.length === 1,
+    isOnlyHost: targets.length === 1,
   };
-  const results = await Promise.allSettled(targets.map((target) => join(job, target)));
-  board.close();
-  release();
+  const results = await Promise.allSettled(targets.map((target) => joinHost(job, target)));
+  printer.close();
+  removeInterruptListener();
   const joined = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
-  if (flags.json) sayJson(this, joined);
-  else for (const node of joined) say(this, `${node.name} (${node.address}) is ${node.presence}`);
+  if (flags.json) printJson(this, joined);
+  else for (const node of joined) printResult(this, `${node.name} (${node.address}) is ${node.presence}`);
   if (abort.signal.aborted) {
-    note(this, "stopped: run the same command again to continue where each host stopped");
+    printInfo(this, "stopped: run the same command again to continue where each host stopped");
     this.process.exitCode = EXIT.detached;
     return;
   }
   if (joined.length > 0 && !flags.json) await suggestRebalance(this);
-  const failures = results.flatMap((result, at): Failure[] =>
-    result.status === "rejected" ? [{ target: targets[at] ?? "", error: result.reason }] : [],
+  const failures = results.flatMap((result, index): Failure[] =>
+    result.status === "rejected" ? [{ target: targets[index] ?? "", error: result.reason }] : [],
   );
   if (failures.length === 0) return;
-  if (isRefused && joined.length === 0 && failures.every(({ error }) => isForItsKey(error)))
+  if (wereKeysRejected && joined.length === 0 && failures.every(({ error }) => isUnknownHostKeyError(error)))
     throw new DavitError("ssh_failed", "no host was added: you did not accept the host keys");
-  throw failureOf(failures, targets.length);
+  throw combineFailures(failures, targets.length);
 }
 
-type Job = {
+type JoinJob = {
   readonly context: CliContext;
   readonly flags: Flags;
   readonly labels: Readonly<Record<string, string>>;
   readonly meshEndpoint: MeshEndpoint | undefined;
   readonly sudoPassword: string | undefined;
-  readonly board: JoinBoard;
-  readonly questions: JoinQuestions;
-  readonly hostKeys: HostKeyQuestion;
+  readonly printer: JoinProgressPrinter;
+  readonly prompts: JoinPrompts;
+  readonly hostKeys: HostKeyPrompt;
   readonly signal: AbortSignal;
   /** True if this is the only host to add, so its failure is the command's error. */
-  readonly isAlone: boolean;
+  readonly isOnlyHost: boolean;
 };
 
 /**
  * Joins one host. After a failure it prompts for missing input and retries, as long as the answers change the request.
  */
-async function join(job: Job, target: string): Promise<NodeView> {
-  const { context, board, hostKeys, signal, isAlone } = job;
+async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
+  const { context, printer, hostKeys, signal, isOnlyHost } = job;
   try {
-    const { lockedKeys, skippedKeys, ...access } = await resolve(job, target);
+    const { lockedKeys, skippedKeys, ...access } = await resolveSshTarget(job, target);
     const client = await context.client();
-    const member = (await client("GET /v1/nodes")).find((node) => node.presence === "ready" && isAt(node, access));
-    if (member !== undefined) return tellMember(job, target, member);
-    for (let request = requestOf(job, access); ;) {
-      const failed: JoinProgress[] = [];
+    const member = (await client("GET /v1/nodes")).find(
+      (node) => node.presence === "ready" && hasAddress(node, access),
+    );
+    if (member !== undefined) return reportExistingMember(job, target, member);
+    for (let request = buildJoinRequest(job, access); ;) {
+      const failedSteps: JoinProgress[] = [];
       try {
-        return await client.join(request, (progress) => tell(job, target, progress, failed), signal);
+        return await client.join(request, (progress) => reportStep(job, target, progress, failedSteps), signal);
       } catch (error) {
-        const next = signal.aborted ? undefined : await mend(job, target, request, lockedKeys, error);
-        if (next === undefined) {
-          board.ended(target);
-          const known = await memberAt(client, request, error);
-          if (known === undefined) {
+        const retryRequest = signal.aborted ? undefined : await promptForRetry(job, target, request, lockedKeys, error);
+        if (retryRequest === undefined) {
+          printer.endHost(target);
+          const existingNode = await findExistingMember(client, request, error);
+          if (existingNode === undefined) {
             // For a single host or an unaccepted host key, the final error already reports the failure.
-            if (!isAlone && !isForItsKey(error)) for (const progress of failed) board.step(target, progress);
-            throw shownError(error, skippedKeys);
+            if (!isOnlyHost && !isUnknownHostKeyError(error))
+              for (const progress of failedSteps) printer.step(target, progress);
+            throw toDisplayError(error, skippedKeys);
           }
-          return tellMember(job, target, known);
+          return reportExistingMember(job, target, existingNode);
         }
-        request = next;
+        request = retryRequest;
       }
     }
   } finally {
-    hostKeys.settled(target);
+    hostKeys.markSettled(target);
   }
 }
 
-function tellMember({ board }: Job, target: string, node: NodeView): NodeView {
-  board.note(`${target}  it is node ${node.name} already: nothing to do`);
+function reportExistingMember({ printer }: JoinJob, target: string, node: NodeView): NodeView {
+  printer.printLine(`${target}  it is node ${node.name} already: nothing to do`);
   return node;
 }
 
-async function resolve({ context, flags }: Job, target: string): Promise<Resolved> {
+async function resolveSshTarget({ context, flags }: JoinJob, target: string): Promise<ResolvedTarget> {
   const { resolveTarget } = await import("../../ssh/config/resolve.ts");
   return resolveTarget(target, {
     environment: context.env,
@@ -182,7 +190,7 @@ async function resolve({ context, flags }: Job, target: string): Promise<Resolve
   });
 }
 
-function requestOf(job: Job, resolved: Omit<Resolved, "lockedKeys" | "skippedKeys">): JoinRequest {
+function buildJoinRequest(job: JoinJob, resolved: Omit<ResolvedTarget, "lockedKeys" | "skippedKeys">): JoinRequest {
   const { context, flags, labels, meshEndpoint, sudoPassword } = job;
   const { agentSocket, ...access } = resolved;
   return {
@@ -200,40 +208,49 @@ function requestOf(job: Job, resolved: Omit<Resolved, "lockedKeys" | "skippedKey
 /**
  * Prints a join step. Failed steps are collected and not printed yet, because a prompt and a retry may still fix them.
  */
-function tell({ board, hostKeys }: Job, target: string, progress: JoinProgress, failed: JoinProgress[]): void {
+function reportStep(
+  { printer, hostKeys }: JoinJob,
+  target: string,
+  progress: JoinProgress,
+  failedSteps: JoinProgress[],
+): void {
   const { step, state } = progress;
   // Once the login has succeeded, the host cannot present a new key.
-  if (step !== "connect" || state === "done") hostKeys.settled(target);
-  if (state === "failed") failed.push(progress);
-  board.step(target, progress, state === "failed");
+  if (step !== "connect" || state === "done") hostKeys.markSettled(target);
+  if (state === "failed") failedSteps.push(progress);
+  printer.step(target, progress, state === "failed");
 }
 
 /** Prompts the user for input that may fix the error. Returns the request to retry with, or undefined. */
-async function mend(
-  { context, questions, hostKeys }: Job,
+async function promptForRetry(
+  { context, prompts, hostKeys }: JoinJob,
   target: string,
   request: JoinRequest,
   lockedKeys: readonly LockedKey[],
   error: unknown,
 ): Promise<JoinRequest | undefined> {
   const key = newHostKeyOf(error);
-  if (key === undefined) return await questions.mend(request, lockedKeys, error);
-  return context.canAsk && (await hostKeys.isRight(target, key)) ? withHostKey(request, key) : undefined;
+  if (key === undefined) return await prompts.promptForRetry(request, lockedKeys, error);
+  return context.canAsk && (await hostKeys.confirm(target, key)) ? withHostKey(request, key) : undefined;
 }
 
 /**
  * Returns the host's node if the only error is that the host is already a member. This makes it safe to run the command
  * again.
  */
-async function memberAt(client: DavitClient, request: JoinRequest, error: unknown): Promise<NodeView | undefined> {
+async function findExistingMember(
+  client: DavitClient,
+  request: JoinRequest,
+  error: unknown,
+): Promise<NodeView | undefined> {
   if (!(error instanceof DavitError) || error.details.length !== 1) return undefined;
   const name = error.details[0]?.node;
   const node = name === undefined ? undefined : await client("GET /v1/nodes/{ref}", { ref: name });
   // If the node has a different address, the user must decide which one is right.
-  return node !== undefined && isAt(node, request) ? node : undefined;
+  return node !== undefined && hasAddress(node, request) ? node : undefined;
 }
 
-function isAt({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | "port">): boolean {
+function hasAddress({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | "port">): boolean {
   return [port === 22 ? host : "", `${host}:${port}`].includes(address);
 }
 
@@ -241,7 +258,7 @@ function isAt({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | 
  * Prepares an SSH error for display: removes the known_hosts line, which is meant for programs, and lists the key files
  * that could not be used.
  */
-function shownError(error: unknown, skippedKeys: readonly string[]): unknown {
+function toDisplayError(error: unknown, skippedKeys: readonly string[]): unknown {
   if (!(error instanceof DavitError) || error.code !== "ssh_failed") return error;
   const details = error.details.filter(({ where }) => where !== "known_hosts");
   return new DavitError(error.code, error.message, {
@@ -252,14 +269,14 @@ function shownError(error: unknown, skippedKeys: readonly string[]): unknown {
   });
 }
 
-function isForItsKey(error: unknown): boolean {
+function isUnknownHostKeyError(error: unknown): boolean {
   return error instanceof DavitError && error.kind === "host_key_unknown";
 }
 
 /**
  * Returns the error unchanged if only one host was given. Otherwise combines the errors of all failed hosts into one.
  */
-function failureOf(failures: readonly Failure[], total: number): unknown {
+function combineFailures(failures: readonly Failure[], total: number): unknown {
   const [first] = failures;
   if (failures.length === 1 && total === 1) return first?.error;
   const codes = new Set(failures.map(({ error }) => (error instanceof DavitError ? error.code : "internal")));
@@ -276,15 +293,15 @@ function failureOf(failures: readonly Failure[], total: number): unknown {
 
 function detailsOf({ target, error }: Failure): readonly ErrorDetail[] {
   if (!(error instanceof DavitError)) return [{ where: target, message: reasonOf(error) }];
-  const own = {
+  const summary = {
     where: target,
     ...(error.kind === undefined ? {} : { kind: error.kind }),
     message: error.message,
     ...(error.wayOut === undefined ? {} : { wayOut: error.wayOut }),
   };
-  const more = error.details.map((detail) => ({
+  const nestedDetails = error.details.map((detail) => ({
     ...detail,
     where: detail.where === undefined ? target : `${target}: ${detail.where}`,
   }));
-  return [own, ...more];
+  return [summary, ...nestedDetails];
 }

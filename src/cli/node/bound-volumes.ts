@@ -5,22 +5,22 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import type { CliContext } from "../context.ts";
 
-type Bound = { readonly volume: VolumeView; readonly users: readonly string[] };
+type BoundVolume = { readonly volume: VolumeView; readonly users: readonly string[] };
 
 /** Returns the volumes in use whose data is only on this node, each with the services that use it there. */
-export async function boundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly Bound[]> {
+export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
   const client = await context.client();
-  const running = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
+  const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
     ({ desired }) => desired === "running",
   );
   return (await client("GET /v1/volumes")).flatMap((volume) => {
-    const users = running.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
+    const users = runningTasks.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
     if (users.length === 0 || volume.nodes.some((other) => other !== name)) return [];
     return [{ volume, users: [...new Set(users)].sort() }];
   });
 }
 
 /** Formats the services and their volumes, such as "shop_db (shop_data); shop_web (shop_files)". */
-export function placesOf(bound: readonly Bound[]): string {
-  return bound.map(({ volume, users }) => `${users.join(", ")} (${volume.name})`).join("; ");
+export function formatBoundVolumes(volumes: readonly BoundVolume[]): string {
+  return volumes.map(({ volume, users }) => `${users.join(", ")} (${volume.name})`).join("; ");
 }

@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { type Paint, paintFor, plain } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
@@ -35,50 +35,62 @@ export const nodeCheck = buildCommand<Flags, string[], CliContext>({
 
 async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise<void> {
   const client = await this.client();
-  const pairs = pairsOf(
+  const pairs = selectPairs(
     await client("GET /v1/nodes"),
     await Promise.all(refs.map((ref) => client("GET /v1/nodes/{ref}", { ref }))),
     flags.all,
   );
   const checks: PeerCheckView[] = [];
   for (const [from, to] of pairs) {
-    if (!flags.json) note(this, `${from.name} to ${to.name} …`);
+    if (!flags.json) printInfo(this, `${from.name} to ${to.name} …`);
     checks.push(
-      await checkOne(from, to, () =>
+      await checkPair(from, to, () =>
         client("POST /v1/nodes/{ref}/check", { ref: from.id, peer: to.id, throughput: flags.throughput }),
       ),
     );
   }
-  if (flags.json) sayJson(this, checks);
-  else say(this, renderChecks(checks, paintFor(this.hasColor.stdout)));
+  if (flags.json) printJson(this, checks);
+  else printResult(this, renderChecks(checks, paintFor(this.hasColor.stdout)));
   if (checks.some(({ verdict }) => verdict === "bad")) this.process.exitCode = EXIT.failed;
 }
 
 /** Returns the directed pairs of nodes to test. Throws `invalid_input` if there are none. */
-export function pairsOf(all: readonly NodeView[], named: readonly NodeView[], isAll: boolean): readonly Pair[] {
-  if (named.length === 0 && !isAll)
+export function selectPairs(
+  allNodes: readonly NodeView[],
+  namedNodes: readonly NodeView[],
+  isAll: boolean,
+): readonly Pair[] {
+  if (namedNodes.length === 0 && !isAll)
     throw new DavitError("invalid_input", "no node is given", {
       wayOut: "run davit node check --all, or name the nodes to check",
     });
-  if (all.length === 0)
+  if (allNodes.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there are no nodes", {
       wayOut: "add some with davit node add user@host",
     });
-  const one = named.length === 1 ? named[0] : undefined;
-  const chosen = isAll || one !== undefined ? all : named;
-  const pairs = chosen.flatMap((from) => chosen.filter((to) => to.id !== from.id).map((to): Pair => [from, to]));
-  const wanted = pairs.filter(([from, to]) => isAll || one === undefined || from.id === one.id || to.id === one.id);
-  if (wanted.length === 0)
+  const singleNode = namedNodes.length === 1 ? namedNodes[0] : undefined;
+  const candidates = isAll || singleNode !== undefined ? allNodes : namedNodes;
+  const pairs = candidates.flatMap((from) =>
+    candidates.filter((to) => to.id !== from.id).map((to): Pair => [from, to]),
+  );
+  const selectedPairs = pairs.filter(
+    ([from, to]) => isAll || singleNode === undefined || from.id === singleNode.id || to.id === singleNode.id,
+  );
+  if (selectedPairs.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there is only one node", {
       wayOut: "add another one with davit node add user@host",
     });
-  return wanted;
+  return selectedPairs;
 }
 
 /** Reports an unreachable node as a failed check instead of throwing, so that the other pairs are still tested. */
-async function checkOne(from: NodeView, to: NodeView, ask: () => Promise<PeerCheckView>): Promise<PeerCheckView> {
+async function checkPair(
+  from: NodeView,
+  to: NodeView,
+  requestCheck: () => Promise<PeerCheckView>,
+): Promise<PeerCheckView> {
   try {
-    return await ask();
+    return await requestCheck();
   } catch (error) {
     if (!(error instanceof DavitError) || !["unavailable", "timeout", "not_yet", "not_found"].includes(error.code))
       throw error;
@@ -97,17 +109,17 @@ async function checkOne(from: NodeView, to: NodeView, ask: () => Promise<PeerChe
 }
 
 export function renderChecks(checks: readonly PeerCheckView[], paint: Paint = plain): string {
-  const rows = checks.map((one) => [
-    one.from,
-    one.to,
-    paint(one.verdict === "good" ? "good" : "bad", one.verdict),
-    one.latencyMs === undefined ? "-" : `${one.latencyMs.toFixed(2)} ms`,
-    `${Math.round(one.loss * 100)} %`,
-    one.mtu === 0 ? "-" : `${one.mtu}${one.carriesFullPackets ? "" : " lost"}`,
-    one.bitsPerSecond === undefined ? "-" : `${(one.bitsPerSecond / 1e6).toFixed(0)} Mbit/s`,
+  const rows = checks.map((result) => [
+    result.from,
+    result.to,
+    paint(result.verdict === "good" ? "good" : "bad", result.verdict),
+    result.latencyMs === undefined ? "-" : `${result.latencyMs.toFixed(2)} ms`,
+    `${Math.round(result.loss * 100)} %`,
+    result.mtu === 0 ? "-" : `${result.mtu}${result.carriesFullPackets ? "" : " lost"}`,
+    result.bitsPerSecond === undefined ? "-" : `${(result.bitsPerSecond / 1e6).toFixed(0)} Mbit/s`,
   ]);
   const table = renderTable(["FROM", "TO", "VERDICT", "ROUND TRIP", "LOSS", "MTU", "THROUGHPUT"], rows);
-  const faults = checks.filter(({ problem }) => problem !== "");
-  const words = faults.map(({ problem, wayOut }) => `${problem}\n  hint: ${wayOut}`);
-  return [table, ...words].join("\n");
+  const failedChecks = checks.filter(({ problem }) => problem !== "");
+  const explanations = failedChecks.map(({ problem, wayOut }) => `${problem}\n  hint: ${wayOut}`);
+  return [table, ...explanations].join("\n");
 }

@@ -4,15 +4,15 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { TaskView } from "../../contract/tasks.ts";
-import { agrees, type CliContext, note, say } from "../context.ts";
+import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { parseDuration } from "../durations.ts";
 import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
-import { untilArrived } from "../volume-data.ts";
+import { waitForTransfer } from "../volume-data.ts";
 import { WAIT_FLAGS, type WaitFlags } from "../wait.ts";
-import { boundVolumes, placesOf } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
 
-const MAX_NAMES = 8;
+const MAX_LISTED_TASKS = 8;
 
 type Flags = Omit<WaitFlags, "waitMonitor"> & {
   readonly deadline?: number;
@@ -53,12 +53,12 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
 async function drain(this: CliContext, flags: Flags, ref: string): Promise<void> {
   const { deadline, yes } = flags;
   if (flags.moveVolumes && !(await moveVolumes(this, ref, flags))) return;
-  if (!(await isAgreed(this, ref, yes))) return note(this, "nothing was changed");
+  if (!(await confirmDrain(this, ref, yes))) return printInfo(this, "nothing was changed");
   const client = await this.client();
-  const until = deadline === undefined ? {} : { drainDeadlineMs: deadline };
-  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...until } });
-  if (flags.detach) return say(this, `${node.name} is draining`);
-  await untilDrained(this, node, flags.timeout);
+  const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
+  const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
+  if (flags.detach) return printResult(this, `${node.name} is draining`);
+  await waitUntilDrained(this, node, flags.timeout);
 }
 
 /**
@@ -68,23 +68,23 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
 async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
-  const tried = new Set<string>();
+  const attempted = new Set<string>();
   for (;;) {
-    const next = (await boundVolumes(context, node)).find(({ volume }) => !tried.has(volume.name));
+    const next = (await findBoundVolumes(context, node)).find(({ volume }) => !attempted.has(volume.name));
     if (next === undefined) break;
     const { id, name } = next.volume;
     try {
       const volume = await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} });
-      if (!(await untilArrived(context, volume, { detach: false, timeout }))) return false;
+      if (!(await waitForTransfer(context, volume, { detach: false, timeout }))) return false;
     } catch (error) {
       if (!(error instanceof DavitError) || (error.code !== "conflict" && error.code !== "not_supported")) throw error;
-      note(context, error.message);
+      printInfo(context, error.message);
     }
-    tried.add(name);
+    attempted.add(name);
   }
-  const left = (await boundVolumes(context, node)).map(({ volume }) => volume.name);
-  if (left.length === 0 || yes || context.canAsk) return true;
-  throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${left.join(", ")} did not move`, {
+  const unmovedVolumes = (await findBoundVolumes(context, node)).map(({ volume }) => volume.name);
+  if (unmovedVolumes.length === 0 || yes || context.canAsk) return true;
+  throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${unmovedVolumes.join(", ")} did not move`, {
     wayOut: "run the command again with --yes to stop these services",
   });
 }
@@ -93,78 +93,88 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
  * Lists the services that will stop because their data stays on the node, and asks for confirmation if there is a
  * terminal.
  */
-async function isAgreed(context: CliContext, ref: string, yes: boolean): Promise<boolean> {
+async function confirmDrain(context: CliContext, ref: string, yes: boolean): Promise<boolean> {
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { name } = node;
-  const stopping = await boundVolumes(context, node);
-  if (stopping.length === 0) return true;
-  const [first] = stopping;
-  note(
+  const affectedVolumes = await findBoundVolumes(context, node);
+  if (affectedVolumes.length === 0) return true;
+  const [first] = affectedVolumes;
+  printInfo(
     context,
-    `these services stop until ${name} is active again, because their data is there: ${placesOf(stopping)}\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`,
+    `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(affectedVolumes)}\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`,
   );
-  return yes || !context.canAsk || (await agrees(context, `Drain ${name}?`));
+  return yes || !context.canAsk || (await askYesNo(context, `Drain ${name}?`));
 }
 
 /** Waits until all tasks have left the node, and prints the result. Throws `timeout`. */
-async function untilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<void> {
+async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<void> {
   const client = await context.client();
-  const seen = new Set<string>();
-  const last = await waitForChange(context, {
+  const seenTaskNames = new Set<string>();
+  const lastState = await waitForChange(context, {
     read: async () => {
-      const left = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isStillThere);
-      for (const task of left) seen.add(task.name);
-      return { left, isDrained: left.length === 0 || (await waitOnlyForEngine(context, node, left)) };
+      const remaining = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isActiveTask);
+      for (const task of remaining) seenTaskNames.add(task.name);
+      return {
+        left: remaining,
+        isDrained: remaining.length === 0 || (await isBlockedByEngine(context, node, remaining)),
+      };
     },
     isDone: ({ isDrained }) => isDrained,
-    describe: ({ left }) => renderLeft(node.name, left),
+    describe: ({ left: remaining }) => renderRemainingTasks(node.name, remaining),
     timeoutMs,
-    what: "the drain",
+    operation: "the drain",
     progressCommand: `davit ps --node ${node.name}`,
   });
-  if (last === undefined) return;
-  const { left, isDrained } = last;
+  if (lastState === undefined) return;
+  const { left: remaining, isDrained } = lastState;
   if (!isDrained)
-    throw new DavitError("timeout", `drain ${renderLeft(node.name, left)}`, {
-      details: left.filter((task) => task.reason !== "").map((task) => ({ where: task.name, message: task.reason })),
+    throw new DavitError("timeout", `drain ${renderRemainingTasks(node.name, remaining)}`, {
+      details: remaining
+        .filter((task) => task.reason !== "")
+        .map((task) => ({ where: task.name, message: task.reason })),
       wayOut: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it`,
     });
-  tellHomeless(
+  reportUnschedulableTasks(
     context,
-    (await client("GET /v1/tasks")).filter(({ name }) => seen.has(name)),
+    (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
-  say(context, left.length === 0 ? `${node.name} is empty` : renderUnstopped(node.name, left));
+  printResult(context, remaining.length === 0 ? `${node.name} is empty` : renderUnstoppedTasks(node.name, remaining));
 }
 
 /**
  * Returns true if all these tasks should stop, but the node cannot stop them because its Docker engine does not
  * respond.
  */
-async function waitOnlyForEngine(context: CliContext, { id }: NodeView, left: readonly TaskView[]): Promise<boolean> {
-  if (left.some(({ desired }) => desired === "running")) return false;
+async function isBlockedByEngine(
+  context: CliContext,
+  { id }: NodeView,
+  remaining: readonly TaskView[],
+): Promise<boolean> {
+  if (remaining.some(({ desired }) => desired === "running")) return false;
   const client = await context.client();
   return (await client("GET /v1/nodes/{ref}", { ref: id })).engineTrouble !== undefined;
 }
 
-function renderUnstopped(name: string, left: readonly TaskView[]): string {
-  const names = left.map((task) => task.name).join(", ");
+function renderUnstoppedTasks(name: string, remaining: readonly TaskView[]): string {
+  const names = remaining.map((task) => task.name).join(", ");
   return `${name} is drained, but Docker does not answer there. These tasks may run until it does: ${names}`;
 }
 
 /** Prints the drained tasks that no other node can run, with the reason. */
-function tellHomeless(context: CliContext, tasks: readonly TaskView[]): void {
+function reportUnschedulableTasks(context: CliContext, tasks: readonly TaskView[]): void {
   for (const task of tasks)
-    if (task.node === undefined && task.reason !== "") note(context, `${task.name} has no other node: ${task.reason}`);
+    if (task.node === undefined && task.reason !== "")
+      printInfo(context, `${task.name} has no other node: ${task.reason}`);
 }
 
-function renderLeft(name: string, left: readonly TaskView[]): string {
-  const names = left.slice(0, MAX_NAMES).map((task) => task.name);
-  const rest = left.length > MAX_NAMES ? ", …" : "";
-  return `${name}: ${left.length} ${left.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${rest}`;
+function renderRemainingTasks(name: string, remaining: readonly TaskView[]): string {
+  const names = remaining.slice(0, MAX_LISTED_TASKS).map((task) => task.name);
+  const ellipsis = remaining.length > MAX_LISTED_TASKS ? ", …" : "";
+  return `${name}: ${remaining.length} ${remaining.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
 }
 
 /** Ended tasks stay in the node's task list as history; they do not block the drain. */
-function isStillThere(task: TaskView): boolean {
+function isActiveTask(task: TaskView): boolean {
   return task.desired === "running" || ["accepted", "preparing", "ready", "starting", "running"].includes(task.state);
 }

@@ -5,7 +5,7 @@ import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseKnownHosts } from "../../ssh/config/known-hosts.ts";
 import { fingerprintOf } from "../../ssh/host-keys.ts";
-import { agrees, type CliContext } from "../context.ts";
+import { askYesNo, type CliContext } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 
 export type NewHostKey = {
@@ -37,60 +37,63 @@ export function withHostKey(request: JoinRequest, { knownHostsLine }: NewHostKey
 }
 
 /** Shows the keys and asks the user to accept them. */
-export async function agreesToHostKeys(context: CliContext, keys: readonly NewHostKey[]): Promise<boolean> {
+export async function confirmHostKeys(context: CliContext, keys: readonly NewHostKey[]): Promise<boolean> {
   const rows = [...new Map(keys.map(({ host, type, fingerprint }) => [host, [host, type, fingerprint]])).values()];
-  const isOne = rows.length === 1;
+  const isSingleHost = rows.length === 1;
   const question = [
-    `${isOne ? "This host is" : "These hosts are"} new. To check the key, run this on ${isOne ? "the host" : "each host"}: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`,
+    `${isSingleHost ? "This host is" : "These hosts are"} new. To check the key, run this on ${isSingleHost ? "the host" : "each host"}: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub`,
     renderTable(["HOST", "KEY TYPE", "FINGERPRINT"], rows),
-    isOne ? "Accept this host key?" : "Accept all these host keys?",
+    isSingleHost ? "Accept this host key?" : "Accept all these host keys?",
   ];
-  return await agrees(context, question.join("\n"));
+  return await askYesNo(context, question.join("\n"));
 }
 
-export class HostKeyQuestion {
+export class HostKeyPrompt {
   readonly #targets: readonly string[];
   /** Hosts that may still present a new key. */
-  readonly #awaited: Set<string>;
-  readonly #shown = new Map<string, { readonly key: NewHostKey; readonly answer: (isRight: boolean) => void }>();
+  readonly #pendingTargets: Set<string>;
+  readonly #unconfirmedKeys = new Map<
+    string,
+    { readonly key: NewHostKey; readonly answer: (confirm: boolean) => void }
+  >();
   readonly #ask: (keys: readonly NewHostKey[]) => Promise<boolean>;
 
   constructor(targets: readonly string[], ask: (keys: readonly NewHostKey[]) => Promise<boolean>) {
     this.#targets = targets;
-    this.#awaited = new Set(targets);
+    this.#pendingTargets = new Set(targets);
     this.#ask = ask;
   }
 
   /** Records that this host will present no more new keys. */
-  settled(target: string): void {
-    if (this.#awaited.delete(target)) this.#askIfComplete();
+  markSettled(target: string): void {
+    if (this.#pendingTargets.delete(target)) this.#askIfComplete();
   }
 
   /** Resolves with the user's answer. The user is asked once every other host is settled or has presented its key. */
-  isRight(target: string, key: NewHostKey): Promise<boolean> {
+  confirm(target: string, key: NewHostKey): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#shown.set(target, { key, answer: resolve });
-      this.#awaited.delete(target);
+      this.#unconfirmedKeys.set(target, { key, answer: resolve });
+      this.#pendingTargets.delete(target);
       this.#askIfComplete();
     });
   }
 
   /** Cancels the waiting confirmations, which resolve with false. */
   cancel(): void {
-    for (const { answer } of this.#shown.values()) answer(false);
-    this.#shown.clear();
+    for (const { answer } of this.#unconfirmedKeys.values()) answer(false);
+    this.#unconfirmedKeys.clear();
   }
 
   #askIfComplete(): void {
-    if (this.#awaited.size > 0 || this.#shown.size === 0) return;
-    const shown = new Map(this.#shown);
-    this.#shown.clear();
-    const answered = (isRight: boolean): void => {
+    if (this.#pendingTargets.size > 0 || this.#unconfirmedKeys.size === 0) return;
+    const batch = new Map(this.#unconfirmedKeys);
+    this.#unconfirmedKeys.clear();
+    const onAnswer = (confirm: boolean): void => {
       // The accepted host may be a jump host, and then the next host presents its own key.
-      if (isRight) for (const target of shown.keys()) this.#awaited.add(target);
-      for (const { answer } of shown.values()) answer(isRight);
+      if (confirm) for (const target of batch.keys()) this.#pendingTargets.add(target);
+      for (const { answer } of batch.values()) answer(confirm);
     };
-    const keys = this.#targets.flatMap((target) => shown.get(target)?.key ?? []);
-    this.#ask(keys).then(answered, () => answered(false));
+    const keys = this.#targets.flatMap((target) => batch.get(target)?.key ?? []);
+    this.#ask(keys).then(onAnswer, () => onAnswer(false));
   }
 }

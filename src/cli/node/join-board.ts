@@ -2,33 +2,33 @@
 // the finished ones. Otherwise it prints one line per finished step, and a periodic line for slow steps.
 
 import type { JoinProgress } from "../../contract/nodes.ts";
-import { type CliContext, note } from "../context.ts";
-import { clean } from "../render/clean.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { sanitize } from "../render/clean.ts";
 import { type Paint, paintFor } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
-import { duration } from "../render/units.ts";
+import { formatDuration } from "../render/units.ts";
 
 /** The duration of shorter steps is not printed. */
-const WORTH_TELLING_MS = 100;
+const MIN_SHOWN_DURATION_MS = 100;
 /** Without a terminal, the interval between progress lines for a slow step. */
-const SILENT_MS = 10_000;
+const PROGRESS_INTERVAL_MS = 10_000;
 
 /** `lastPrintedMs` is the step's elapsed time when its last progress line was printed. */
-type Running = { readonly line: string; readonly toldMs: number };
+type RunningStep = { readonly line: string; readonly lastPrintedMs: number };
 
-export class JoinBoard {
+export class JoinProgressPrinter {
   readonly #context: CliContext;
-  readonly #live: LiveLines;
+  readonly #liveLines: LiveLines;
   readonly #paint: Paint;
   /** The running steps, by host and step name. A host can run several at once. */
-  readonly #now = new Map<string, Map<string, Running>>();
+  readonly #runningSteps = new Map<string, Map<string, RunningStep>>();
   /** Lines buffered while a prompt is on the terminal. Undefined if there is no prompt. */
-  #held: string[] | undefined;
+  #bufferedLines: string[] | undefined;
 
   constructor(context: CliContext) {
     this.#context = context;
     this.#paint = paintFor(context.hasColor.stderr);
-    this.#live = new LiveLines({
+    this.#liveLines = new LiveLines({
       write: (text) => context.terminal.write("stderr", new TextEncoder().encode(text)),
       size: () => context.terminal.size(),
     });
@@ -38,62 +38,62 @@ export class JoinBoard {
    * Records and prints the progress of a step. With `skipResultLine`, the step's result is not printed, because it is
    * reported later or elsewhere.
    */
-  step(target: string, progress: JoinProgress, isToldLater = false): void {
+  step(target: string, progress: JoinProgress, skipResultLine = false): void {
     const { state, step, message, elapsedMs } = progress;
-    const running = this.#now.get(target) ?? new Map<string, Running>();
-    this.#now.set(target, running);
+    const running = this.#runningSteps.get(target) ?? new Map<string, RunningStep>();
+    this.#runningSteps.set(target, running);
     if (state === "started") {
-      const line = `${target}  ${step}: ${clean(message)} …`;
-      const toldMs = running.get(step)?.toldMs ?? 0;
-      const isLate = !this.#context.isTerminal && elapsedMs - toldMs >= SILENT_MS;
-      running.set(step, { line, toldMs: isLate ? elapsedMs : toldMs });
-      if (isLate) this.note(line);
+      const line = `${target}  ${step}: ${sanitize(message)} …`;
+      const lastPrintedMs = running.get(step)?.lastPrintedMs ?? 0;
+      const isProgressLineDue = !this.#context.isTerminal && elapsedMs - lastPrintedMs >= PROGRESS_INTERVAL_MS;
+      running.set(step, { line, lastPrintedMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
+      if (isProgressLineDue) this.printLine(line);
       return this.#draw();
     }
     running.delete(step);
-    if (isToldLater) return this.#draw();
-    const time = elapsedMs >= WORTH_TELLING_MS ? ` (${duration(elapsedMs)})` : "";
-    const words = `${state === "skipped" ? "nothing to do: " : ""}${clean(message)}${time}`;
+    if (skipResultLine) return this.#draw();
+    const durationSuffix = elapsedMs >= MIN_SHOWN_DURATION_MS ? ` (${formatDuration(elapsedMs)})` : "";
+    const description = `${state === "skipped" ? "nothing to do: " : ""}${sanitize(message)}${durationSuffix}`;
     const tone = state === "failed" ? "bad" : state === "skipped" ? "quiet" : "good";
-    this.note(`${target}  ${this.#paint(tone, state === "failed" ? `${step} failed` : step)}: ${words}`);
+    this.printLine(`${target}  ${this.#paint(tone, state === "failed" ? `${step} failed` : step)}: ${description}`);
   }
 
   /** Removes the host's running steps from the display. */
-  ended(target: string): void {
-    this.#now.delete(target);
+  endHost(target: string): void {
+    this.#runningSteps.delete(target);
     this.#draw();
   }
 
   /** Clears the live lines. */
   close(): void {
-    if (this.#context.isTerminal) this.#live.clear();
+    if (this.#context.isTerminal) this.#liveLines.clear();
   }
 
   /** Prints a permanent line. */
-  note(line: string): void {
-    if (this.#held !== undefined) this.#held.push(line);
-    else if (this.#context.isTerminal) this.#live.print(line, this.#lines());
-    else note(this.#context, line);
+  printLine(line: string): void {
+    if (this.#bufferedLines !== undefined) this.#bufferedLines.push(line);
+    else if (this.#context.isTerminal) this.#liveLines.print(line, this.#runningLines());
+    else printInfo(this.#context, line);
   }
 
   #draw(): void {
-    if (this.#context.isTerminal && this.#held === undefined) this.#live.show(this.#lines());
+    if (this.#context.isTerminal && this.#bufferedLines === undefined) this.#liveLines.show(this.#runningLines());
   }
 
-  #lines(): readonly string[] {
-    return [...this.#now.values()].flatMap((running) => [...running.values()].map(({ line }) => line));
+  #runningLines(): readonly string[] {
+    return [...this.#runningSteps.values()].flatMap((running) => [...running.values()].map(({ line }) => line));
   }
 
   /** Pauses output while `ask` prompts the user. Lines from that time are printed afterwards. */
-  async hold<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+  async withOutputPaused<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
     this.close();
-    const held: string[] = [];
-    this.#held = held;
+    const bufferedLines: string[] = [];
+    this.#bufferedLines = bufferedLines;
     try {
       return await ask();
     } finally {
-      this.#held = undefined;
-      for (const line of held) this.note(line);
+      this.#bufferedLines = undefined;
+      for (const line of bufferedLines) this.printLine(line);
       this.#draw();
     }
   }

@@ -2,12 +2,12 @@
 // installed. Volumes are deleted only with --volumes.
 
 import { buildCommand } from "@stricli/core";
-import { listIfKnown } from "../../client/client.ts";
+import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
-import { agrees, type CliContext, note, say } from "../context.ts";
+import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
-import { boundVolumes, placesOf } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
 
@@ -22,49 +22,50 @@ export const nodeRm = buildCommand<Flags, [string], CliContext>({
     },
     aliases: { y: "yes" },
   },
-  func: remove,
+  func: removeNode,
 });
 
-async function remove(this: CliContext, { yes, ...options }: Flags, ref: string): Promise<void> {
+async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: string): Promise<void> {
   const client = await this.client();
-  const removed = (await listIfKnown(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
+  const removed = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
   if (removed !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
     await client("DELETE /v1/removed-nodes/{ref}", { ref: removed.id });
-    return say(this, `${ref} was removed before; davit leaves its host as it is`);
+    return printResult(this, `${ref} was removed before; davit leaves its host as it is`);
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
-  if (!yes && this.canAsk && !(await isAgreed(this, node, options.volumes))) return note(this, "nothing was changed");
-  const interrupted = new AbortController();
-  const release = this.onInterrupt(() => interrupted.abort());
+  if (!yes && this.canAsk && !(await confirmRemoval(this, node, options.volumes)))
+    return printInfo(this, "nothing was changed");
+  const abort = new AbortController();
+  const removeInterruptListener = this.onInterrupt(() => abort.abort());
   try {
     // Print progress, because the connection to a host that is off takes a while to time out.
     await client.removeNode(
       id,
       options,
-      (progress) => note(this, `${name}: ${progress.message}${progress.state === "started" ? " …" : ""}`),
-      interrupted.signal,
+      (progress) => printInfo(this, `${name}: ${progress.message}${progress.state === "started" ? " …" : ""}`),
+      abort.signal,
     );
   } catch (error) {
-    if (!interrupted.signal.aborted) throw error;
-    return reportDetached(this, { what: `the removal of ${name}`, progressCommand: "davit node ls" });
+    if (!abort.signal.aborted) throw error;
+    return reportDetached(this, { operation: `the removal of ${name}`, progressCommand: "davit node ls" });
   } finally {
-    release();
+    removeInterruptListener();
   }
-  say(this, `removed ${name}`);
+  printResult(this, `removed ${name}`);
 }
 
 /** Explains what happens to the node's data, and asks for confirmation. */
-async function isAgreed(context: CliContext, node: NodeView, withVolumes: boolean): Promise<boolean> {
-  const bound = await boundVolumes(context, node);
-  if (bound.length > 0) {
-    note(
+async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: boolean): Promise<boolean> {
+  const localVolumes = await findBoundVolumes(context, node);
+  if (localVolumes.length > 0) {
+    printInfo(
       context,
       withVolumes
-        ? `the data of these services is deleted: ${placesOf(bound)}`
-        : `these services stop until the host is added again, because their data is there: ${placesOf(bound)}`,
+        ? `the data of these services is deleted: ${formatBoundVolumes(localVolumes)}`
+        : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(localVolumes)}`,
     );
-    note(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
+    printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
   }
-  return await agrees(context, `Remove ${node.name} (${node.address}) from the cluster?`);
+  return await askYesNo(context, `Remove ${node.name} (${node.address}) from the cluster?`);
 }

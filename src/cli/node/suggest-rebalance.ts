@@ -1,7 +1,7 @@
 // Suggests `davit rebalance` after a node is added or activated, because running tasks do not move to it automatically.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, note } from "../context.ts";
+import { type CliContext, printInfo } from "../context.ts";
 
 /**
  * Prints the suggestion if a dry run would move tasks. Ignores API errors, because the calling command has already
@@ -13,7 +13,7 @@ export async function suggestRebalance(context: CliContext): Promise<void> {
     const { moves } = await client("POST /v1/rebalance", { dryRun: true, body: {} });
     if (moves.length === 0) return;
     const tasks = moves.length === 1 ? "1 task" : `${moves.length} tasks`;
-    note(context, `to use all nodes better, run davit rebalance: it would move ${tasks}, and asks first`);
+    printInfo(context, `to use all nodes better, run davit rebalance: it would move ${tasks}, and asks first`);
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;
   }

@@ -1,18 +1,18 @@
 // Defines the short `davit node` commands. `add`, `check`, `drain` and `rm` have their own files.
 
 import { buildCommand } from "@stricli/core";
-import { listIfKnown } from "../../client/client.ts";
+import { listIfSupported } from "../../client/client.ts";
 import type { JoiningHostView, NodePatch, NodeView, RemovedNodeView } from "../../contract/nodes.ts";
 import type { VersionView } from "../../contract/system.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { Availability } from "../../core/model/records.ts";
-import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseLabelChanges } from "../labels.ts";
 import { manyRefs, nodeNames, oneRef } from "../refs.ts";
 import { type Paint, paintFor, plain } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
-import { ago, bytes } from "../render/units.ts";
+import { formatAge, formatBytes } from "../render/units.ts";
 import { nodeAdd } from "./add.ts";
 import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";
@@ -34,29 +34,33 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const nodes = await client("GET /v1/nodes");
-    if (json) return sayJson(this, nodes);
-    const joining = await listIfKnown(client("GET /v1/joins"));
+    if (json) return printJson(this, nodes);
+    const joining = await listIfSupported(client("GET /v1/joins"));
     // A host gets its node record shortly before its join ends, so avoid listing it twice.
-    const hosts = joining.filter(({ address }) => !nodes.some((node) => node.address === address));
-    if (nodes.length + hosts.length === 0) say(this, "there are no nodes yet; add one with davit node add user@host");
+    const joiningHosts = joining.filter(({ address }) => !nodes.some((node) => node.address === address));
+    if (nodes.length + joiningHosts.length === 0)
+      printResult(this, "there are no nodes yet; add one with davit node add user@host");
     else {
       const coordinator = await client("GET /v1/version");
-      say(this, renderNodes([...nodes, ...hosts], coordinator, this.nowMs(), paintFor(this.hasColor.stdout)));
+      printResult(
+        this,
+        renderNodes([...nodes, ...joiningHosts], coordinator, this.nowMs(), paintFor(this.hasColor.stdout)),
+      );
     }
-    for (const removed of await listIfKnown(client("GET /v1/removed-nodes"))) {
-      const line = renderRemoved(removed);
-      if (line !== "") note(this, line);
+    for (const removed of await listIfSupported(client("GET /v1/removed-nodes"))) {
+      const line = renderRemovedNode(removed);
+      if (line !== "") printInfo(this, line);
     }
   },
 });
 
 /** Formats a notice about a removed node. Returns "" if its host has been cleaned up. */
-export function renderRemoved({ name, address, state, message }: RemovedNodeView): string {
-  const why = message === "" ? "" : ` (${message})`;
+export function renderRemovedNode({ name, address, state, message }: RemovedNodeView): string {
+  const reason = message === "" ? "" : ` (${message})`;
   if (state === "cleaning")
-    return `${name} (${address}) is removed; its host is cleaned when it answers: until then old containers may run there${why}`;
+    return `${name} (${address}) is removed; its host is cleaned when it answers: until then old containers may run there${reason}`;
   if (state === "given_up")
-    return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${why}. Join it again, or run davit node rm ${name} to hide this`;
+    return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${reason}. Join it again, or run davit node rm ${name} to hide this`;
   return "";
 }
 
@@ -70,12 +74,12 @@ export function renderNodes(
   return renderTable(
     ["NAME", "ADDRESS", "STATE", "AVAILABILITY", "TASKS", "CPU", "MEMORY", "DOCKER", "LABELS", "MESSAGE"],
     nodes.map((node) =>
-      "steps" in node ? rowOfJoining(node, nowMs, paint) : rowOfNode(node, coordinator, nowMs, paint),
+      "steps" in node ? joiningHostRow(node, nowMs, paint) : nodeRow(node, coordinator, nowMs, paint),
     ),
   );
 }
 
-function rowOfNode(
+function nodeRow(
   node: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,
   nowMs: number,
@@ -90,18 +94,18 @@ function rowOfNode(
     node.measured === undefined ? "-" : `${Math.round(node.measured.cpuFraction * 100)} %`,
     node.measured === undefined
       ? "-"
-      : `${bytes(node.measured.memoryUsedBytes)} of ${bytes(node.resources.memoryBytes)}`,
+      : `${formatBytes(node.measured.memoryUsedBytes)} of ${formatBytes(node.resources.memoryBytes)}`,
     node.engineVersion,
     Object.entries(node.labels)
       .map(([key, value]) => `${key}=${value}`)
       .join(","),
-    [node.message, otherVersion(node, coordinator)].filter((text) => text !== "").join("; "),
+    [node.message, describeVersionMismatch(node, coordinator)].filter((text) => text !== "").join("; "),
   ];
 }
 
-function rowOfJoining({ name = "-", address, startedAt, steps }: JoiningHostView, nowMs: number, paint: Paint) {
-  const state = paint("quiet", `joining (${ago(startedAt, nowMs)})`);
-  const message = steps.map((one) => `${one.step}: ${one.message}`).join("; ");
+function joiningHostRow({ name = "-", address, startedAt, steps }: JoiningHostView, nowMs: number, paint: Paint) {
+  const state = paint("quiet", `joining (${formatAge(startedAt, nowMs)})`);
+  const message = steps.map((progress) => `${progress.step}: ${progress.message}`).join("; ");
   return [name, address, state, "-", "-", "-", "-", "-", "", message];
 }
 
@@ -109,26 +113,26 @@ function rowOfJoining({ name = "-", address, startedAt, steps }: JoiningHostView
  * Describes a version difference between agent and coordinator, as during an upgrade. Returns "" if there is none, or
  * if the node's own message already reports it.
  */
-function otherVersion(
+function describeVersionMismatch(
   { agentVersion, protocol = 1, needsUpgrade }: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,
 ): string {
   const isSame = agentVersion === coordinator.version && protocol === coordinator.protocol;
   if (isSame || agentVersion === "" || needsUpgrade === true) return "";
-  const [own, other] =
+  const [agentLabel, coordinatorLabel] =
     agentVersion === coordinator.version
       ? [`${agentVersion} (protocol ${protocol})`, `${coordinator.version} (protocol ${coordinator.protocol})`]
       : [agentVersion, coordinator.version];
-  return `agent ${own}, coordinator ${other}: run davit upgrade`;
+  return `agent ${agentLabel}, coordinator ${coordinatorLabel}: run davit upgrade`;
 }
 
 function stateOf(node: NodeView, nowMs: number): string {
   if (node.engineTrouble !== undefined) return "engine down";
-  return node.presence + (node.unseenSince === undefined ? "" : ` (${ago(node.unseenSince, nowMs)})`);
+  return node.presence + (node.unseenSince === undefined ? "" : ` (${formatAge(node.unseenSince, nowMs)})`);
 }
 
 /** Parses a JSON string, such as the agent's key, so that it is printed as fields. Returns other text unchanged. */
-function readable(jsonText: string): unknown {
+function parseJsonOrKeep(jsonText: string): unknown {
   try {
     return JSON.parse(jsonText);
   } catch {
@@ -151,8 +155,8 @@ const nodeInspect = buildCommand<InspectFlags, [string], CliContext>({
   async func({ agent, json }, ref) {
     const client = await this.client();
     const node = await client("GET /v1/nodes/{ref}", { ref });
-    const shown = json ? node : { ...node, agentKey: readable(node.agentKey) };
-    sayJson(this, agent ? { ...shown, agent: await client("GET /v1/nodes/{ref}/state", { ref }) } : shown);
+    const output = json ? node : { ...node, agentKey: parseJsonOrKeep(node.agentKey) };
+    printJson(this, agent ? { ...output, agent: await client("GET /v1/nodes/{ref}/state", { ref }) } : output);
   },
 });
 
@@ -166,7 +170,7 @@ const nodeLabel = buildCommand<Record<never, never>, string[], CliContext>({
     const client = await this.client();
     const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { labels: parseLabelChanges(texts) } });
     const labels = Object.entries(node.labels).map(([key, value]) => `${key}=${value}`);
-    say(this, `${node.name}: ${labels.join(" ") || "no labels"}`);
+    printResult(this, `${node.name}: ${labels.join(" ") || "no labels"}`);
   },
 });
 
@@ -176,7 +180,7 @@ const nodePause = buildCommand<Record<never, never>, [string], CliContext>({
   parameters: { positional: NODE_REF, flags: {} },
   async func(_flags, ref) {
     const { name } = await setAvailability(this, ref, "pause");
-    say(this, `${name} keeps its tasks and gets no new ones; davit node activate ${name} undoes it`);
+    printResult(this, `${name} keeps its tasks and gets no new ones; davit node activate ${name} undoes it`);
   },
 });
 
@@ -186,7 +190,7 @@ const nodeActivate = buildCommand<Record<never, never>, [string], CliContext>({
   parameters: { positional: NODE_REF, flags: {} },
   async func(_flags, ref) {
     const { name } = await setAvailability(this, ref, "active");
-    say(this, `${name} gets tasks again; tasks that have moved away stay where they are`);
+    printResult(this, `${name} gets tasks again; tasks that have moved away stay where they are`);
     await suggestRebalance(this);
   },
 });
@@ -234,7 +238,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       throw new DavitError("invalid_input", "nothing to change: give --address, --endpoint, --name or --generic");
     const patch: NodePatch = {
       ...(flags.name === undefined ? {} : { name: flags.name }),
-      ...(flags.generic === undefined ? {} : { generic: parseGeneric(flags.generic) }),
+      ...(flags.generic === undefined ? {} : { generic: parseGenericResources(flags.generic) }),
       ...(flags.endpoint === undefined
         ? {}
         : { meshEndpoint: flags.endpoint === "none" ? null : parseMeshEndpoint(flags.endpoint) }),
@@ -245,7 +249,10 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     const generic = Object.entries(node.resources.generic).map(
       ([kind, amount]) => `${kind}=${node.genericIds?.[kind]?.join(",") ?? amount}`,
     );
-    say(this, `${node.name} is at ${node.address}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`);
+    printResult(
+      this,
+      `${node.name} is at ${node.address}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
+    );
   },
 });
 
@@ -253,7 +260,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
  * Parses generic resources: "gpu=2" is a count, "gpu=GPU-1,GPU-2" is a list of IDs, and "gpu-" becomes null, which
  * removes the resource.
  */
-function parseGeneric(texts: readonly string[]): NonNullable<NodePatch["generic"]> {
+function parseGenericResources(texts: readonly string[]): NonNullable<NodePatch["generic"]> {
   const changes: Record<string, number | readonly string[] | null> = {};
   for (const text of texts) {
     const match = /^([^=]+)=(.+)$/.exec(text) ?? /^([^=]+)-$/.exec(text);
@@ -262,9 +269,9 @@ function parseGeneric(texts: readonly string[]): NonNullable<NodePatch["generic"
         "invalid_input",
         `'${text}' is not a generic resource: write gpu=2, gpu=ID,ID, or gpu- to remove it`,
       );
-    const [, kind, what] = match;
-    if (what === undefined) changes[kind] = null;
-    else changes[kind] = /^\d{1,6}$/.test(what) ? Number(what) : what.split(",");
+    const [, kind, value] = match;
+    if (value === undefined) changes[kind] = null;
+    else changes[kind] = /^\d{1,6}$/.test(value) ? Number(value) : value.split(",");
   }
   return changes;
 }
@@ -287,7 +294,7 @@ const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>
   async func(_flags, ref) {
     const client = await this.client();
     const node = await client("POST /v1/nodes/{ref}/confirm-dead", { ref });
-    say(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
+    printResult(this, `${node.name} is marked as dead; davit node activate ${node.name} undoes it`);
   },
 });
 

@@ -1,13 +1,13 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
 import { DavitError, type ErrorDetail, reasonOf, withHint } from "../../core/model/errors.ts";
-import { clean, jsonText } from "./clean.ts";
+import { sanitize, toSafeJson } from "./clean.ts";
 
 /** Returns the text for standard error, without a trailing line break. */
 export function renderError(error: unknown, withStack: boolean): string {
-  const lines = [`davit: ${clean(reasonOf(error))}`];
+  const lines = [`davit: ${sanitize(reasonOf(error))}`];
   if (error instanceof DavitError) {
-    if (!isSaid(error)) lines.push(...error.details.map(renderDetail));
+    if (!hasRedundantDetail(error)) lines.push(...error.details.map(renderDetail));
     if (error.wayOut !== undefined) lines.push(`  hint: ${error.wayOut}`);
   } else if (!withStack) {
     lines.push("  hint: this is a bug in davit; set DAVIT_DEBUG=1 to see where it happened");
@@ -17,16 +17,16 @@ export function renderError(error: unknown, withStack: boolean): string {
 }
 
 /** Returns true if the error has a single detail that only repeats its message and hint. */
-function isSaid({ message, wayOut, details }: DavitError): boolean {
-  const [only, ...more] = details;
-  if (only === undefined || more.length > 0 || only.at !== undefined) return false;
-  return message.endsWith(only.message) && (only.wayOut === undefined || only.wayOut === wayOut);
+function hasRedundantDetail({ message, wayOut, details }: DavitError): boolean {
+  const [detail, ...otherDetails] = details;
+  if (detail === undefined || otherDetails.length > 0 || detail.at !== undefined) return false;
+  return message.endsWith(detail.message) && (detail.wayOut === undefined || detail.wayOut === wayOut);
 }
 
 function renderDetail({ at, where, message, wayOut }: ErrorDetail): string {
   const position = at === undefined ? "" : `${at.file}:${at.line}:${at.column} `;
-  const place = `${position}${where === undefined ? "" : `${where}: `}`;
-  const text = `${place}${clean(message)}${wayOut === undefined ? "" : `; ${wayOut}`}`;
+  const location = `${position}${where === undefined ? "" : `${where}: `}`;
+  const text = `${location}${sanitize(message)}${wayOut === undefined ? "" : `; ${wayOut}`}`;
   return `  - ${text.replaceAll("\n", "\n    ")}`;
 }
 
@@ -42,5 +42,5 @@ export function renderErrorAsJson(error: unknown): string {
           details: error.details.map(withHint),
         })
       : { code: "internal", message: reasonOf(error), details: [] };
-  return jsonText({ error: data }, 2);
+  return toSafeJson({ error: data }, 2);
 }

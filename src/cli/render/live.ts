@@ -1,21 +1,21 @@
 // Shows lines at the bottom of a terminal and updates them in place. Other output appears above them.
 
-import { cleanBut } from "./clean.ts";
-import { cut } from "./table.ts";
+import { sanitizeKeepingColors } from "./clean.ts";
+import { truncate } from "./table.ts";
 
-export type LiveInput = {
+export type LiveLinesTerminal = {
   /** Writes to the terminal unfiltered, because moving the cursor needs escape sequences. */
   readonly write: (text: string) => void;
   readonly size: () => { readonly columns: number; readonly rows: number };
 };
 
 export class LiveLines {
-  readonly #input: LiveInput;
+  readonly #terminal: LiveLinesTerminal;
   #lines: readonly string[] = [];
-  #drawn = 0;
+  #drawnLineCount = 0;
 
-  constructor(input: LiveInput) {
-    this.#input = input;
+  constructor(terminal: LiveLinesTerminal) {
+    this.#terminal = terminal;
   }
 
   /** Replaces the live lines. If they do not fit in the terminal, the last line shows how many are omitted. */
@@ -35,15 +35,15 @@ export class LiveLines {
     this.show([]);
   }
 
-  #draw(above: string): void {
-    const { columns, rows } = this.#input.size();
-    const room = Math.max(1, rows - 1);
-    const lines = this.#lines.slice(0, this.#lines.length > room ? room - 1 : room);
+  #draw(permanentText: string): void {
+    const { columns, rows } = this.#terminal.size();
+    const maxLines = Math.max(1, rows - 1);
+    const lines = this.#lines.slice(0, this.#lines.length > maxLines ? maxLines - 1 : maxLines);
     if (lines.length < this.#lines.length) lines.push(`… and ${this.#lines.length - lines.length} more lines`);
-    const up = this.#drawn === 0 ? "" : `\u001b[${this.#drawn}A\u001b[0J`;
-    this.#drawn = lines.length;
-    const shown = lines.map((line) => `${cut(cleanBut(line, true), columns - 1)}\n`);
-    const text = `${up}${cleanBut(above, true)}${shown.join("")}`;
-    if (text !== "") this.#input.write(text);
+    const eraseSequence = this.#drawnLineCount === 0 ? "" : `\u001b[${this.#drawnLineCount}A\u001b[0J`;
+    this.#drawnLineCount = lines.length;
+    const visibleLines = lines.map((line) => `${truncate(sanitizeKeepingColors(line, true), columns - 1)}\n`);
+    const text = `${eraseSequence}${sanitizeKeepingColors(permanentText, true)}${visibleLines.join("")}`;
+    if (text !== "") this.#terminal.write(text);
   }
 }

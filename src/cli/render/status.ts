@@ -2,24 +2,24 @@
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem, StatusView } from "../../contract/status.ts";
-import { onOneLine } from "./clean.ts";
+import { toSingleLine } from "./clean.ts";
 import type { Paint } from "./color.ts";
 import { renderTable } from "./table.ts";
-import { ago } from "./units.ts";
+import { formatAge } from "./units.ts";
 
 export function renderProblems({ problems, stack }: StatusView, paint: Paint): string {
-  const where = stack === undefined ? "" : ` in stack ${stack}`;
-  if (problems.length === 0) return paint("good", `no problems${where}`);
-  const heading = `${problems.length} ${problems.length === 1 ? "problem" : "problems"}${where}`;
+  const scope = stack === undefined ? "" : ` in stack ${stack}`;
+  if (problems.length === 0) return paint("good", `no problems${scope}`);
+  const heading = `${problems.length} ${problems.length === 1 ? "problem" : "problems"}${scope}`;
   return [heading, ...problems.map((problem) => renderProblem(problem, paint))].join("\n\n");
 }
 
 function renderProblem({ severity, subject, summary, reason, remedy }: ClusterProblem, paint: Paint): string {
   const label = paint(severity === "error" ? "bad" : "busy", `${severity}:`);
   return [
-    `${label} ${onOneLine(`${subject.kind} ${subject.name} ${summary}`)}`,
-    ...(reason === "" ? [] : [`  reason: ${onOneLine(reason)}`]),
-    `  remedy: ${onOneLine(remedy)}`,
+    `${label} ${toSingleLine(`${subject.kind} ${subject.name} ${summary}`)}`,
+    ...(reason === "" ? [] : [`  reason: ${toSingleLine(reason)}`]),
+    `  remedy: ${toSingleLine(remedy)}`,
   ].join("\n");
 }
 
@@ -27,15 +27,15 @@ export function renderControllers(controllers: readonly ControllerStatus[], nowM
   const rows = controllers.map((controller) => [
     controller.name,
     controller.state,
-    controller.lastRun === undefined ? "-" : ago(controller.lastRun.at, nowMs),
-    resultOf(controller, paint),
+    controller.lastRun === undefined ? "-" : formatAge(controller.lastRun.at, nowMs),
+    formatLastResult(controller, paint),
   ]);
   return renderTable(["CONTROLLER", "STATE", "LAST RUN", "RESULT"], rows);
 }
 
-function resultOf({ lastRun, failures }: ControllerStatus, paint: Paint): string {
+function formatLastResult({ lastRun, failures }: ControllerStatus, paint: Paint): string {
   if (lastRun === undefined) return "-";
   if (lastRun.ok) return paint("good", "ok");
   const failed = paint("bad", failures > 1 ? `failed ${failures} times` : "failed");
-  return lastRun.error === undefined ? failed : `${failed}: ${onOneLine(lastRun.error)}`;
+  return lastRun.error === undefined ? failed : `${failed}: ${toSingleLine(lastRun.error)}`;
 }

@@ -1,12 +1,12 @@
 // Formats tables. Each column is as wide as its widest cell, with two spaces between columns. Pure.
 
-import { onOneLine } from "./clean.ts";
+import { toSingleLine } from "./clean.ts";
 
 /** Renders the heading and the rows, without trailing spaces. */
 export function renderTable(heading: readonly string[], rows: readonly (readonly string[])[]): string {
-  const all = [heading, ...rows.map((row) => row.map(onOneLine))];
-  const widths = heading.map((_, column) => Math.max(...all.map((row) => Bun.stringWidth(row[column] ?? ""))));
-  return all.map((row) => renderRow(row, widths)).join("\n");
+  const allRows = [heading, ...rows.map((row) => row.map(toSingleLine))];
+  const widths = heading.map((_, column) => Math.max(...allRows.map((row) => Bun.stringWidth(row[column] ?? ""))));
+  return allRows.map((row) => renderRow(row, widths)).join("\n");
 }
 
 function renderRow(row: readonly string[], widths: readonly number[]): string {
@@ -20,7 +20,7 @@ function renderRow(row: readonly string[], widths: readonly number[]): string {
  * Truncates a text to a number of columns, with an ellipsis. Closes open colour codes, and replaces line breaks with
  * spaces.
  */
-export function cut(text: string, columns: number): string {
-  const line = onOneLine(text);
+export function truncate(text: string, columns: number): string {
+  const line = toSingleLine(text);
   return Bun.stringWidth(line) <= columns ? line : Bun.sliceAnsi(line, 0, Math.max(1, columns), "…");
 }

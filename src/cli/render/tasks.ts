@@ -1,18 +1,18 @@
 // Renders the table of tasks for all `ps` commands.
 
 import type { TaskView } from "../../contract/tasks.ts";
-import { type CliContext, say } from "../context.ts";
-import { clean } from "./clean.ts";
+import { type CliContext, printResult } from "../context.ts";
+import { sanitize } from "./clean.ts";
 import { type Paint, paintFor, plain, type Tone } from "./color.ts";
-import { cut, renderTable } from "./table.ts";
-import { ago, shortId, shortImage } from "./units.ts";
+import { truncate, renderTable } from "./table.ts";
+import { formatAge, shortId, shortImage } from "./units.ts";
 
 /** Longer reasons are shortened; `--json` shows them in full. */
 const MAX_REASON_COLUMNS = 100;
 
-export function sayTasks(context: CliContext, tasks: readonly TaskView[]): void {
-  if (tasks.length === 0) say(context, "there are no tasks");
-  else say(context, renderTasks(tasks, context.nowMs(), paintFor(context.hasColor.stdout)));
+export function printTasks(context: CliContext, tasks: readonly TaskView[]): void {
+  if (tasks.length === 0) printResult(context, "there are no tasks");
+  else printResult(context, renderTasks(tasks, context.nowMs(), paintFor(context.hasColor.stdout)));
 }
 
 export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Paint = plain): string {
@@ -21,15 +21,15 @@ export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Pa
     task.name,
     shortImage(task.image),
     task.node ?? "-",
-    paint(toneOf(task), stateOf(task)),
-    ago(task.stateAt, nowMs),
-    task.hostPorts.map(portOf).join(" "),
-    cut(clean(task.reason), MAX_REASON_COLUMNS),
+    paint(toneOf(task), formatTaskState(task)),
+    formatAge(task.stateAt, nowMs),
+    task.hostPorts.map(formatPort).join(" "),
+    truncate(sanitize(task.reason), MAX_REASON_COLUMNS),
   ]);
   return renderTable(["ID", "NAME", "IMAGE", "NODE", "STATE", "SINCE", "HOST PORTS", "REASON"], rows);
 }
 
-function portOf({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {
+function formatPort({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {
   return `${hostIp === undefined ? "" : `${hostIp}:`}${published}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
@@ -37,7 +37,7 @@ function portOf({ hostIp, published, target, protocol }: TaskView["hostPorts"][n
  * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "running?" while its node is
  * disconnected.
  */
-export function stateOf(task: TaskView): string {
+export function formatTaskState(task: TaskView): string {
   const health =
     task.state !== "running" || task.healthy === undefined ? "" : task.healthy ? " (healthy)" : " (unhealthy)";
   const attempt = task.attempt > 1 ? `, attempt ${task.attempt}` : "";

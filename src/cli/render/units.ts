@@ -3,11 +3,11 @@
 import { shortReference } from "../../core/model/image.ts";
 
 /** Formats the time since an ISO timestamp, such as "3 s", "5 min", "2 h" or "4 d". */
-export function ago(iso: string, nowMs: number): string {
-  return duration(Math.max(0, nowMs - Date.parse(iso)));
+export function formatAge(timestamp: string, nowMs: number): string {
+  return formatDuration(Math.max(0, nowMs - Date.parse(timestamp)));
 }
 
-export function duration(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   const seconds = Math.floor(ms / 1_000);
   if (seconds < 120) return `${seconds} s`;
@@ -15,7 +15,7 @@ export function duration(ms: number): string {
   return seconds < 172_800 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} d`;
 }
 
-export function bytes(amount: number): string {
+export function formatBytes(amount: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let value = amount;
   let unit = 0;

@@ -47,7 +47,7 @@ async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[])
     );
   }
   const client = await this.client();
-  const task = await runningTask(client, ref);
+  const task = await findRunningTask(client, ref);
   const { columns: cols, rows } = this.terminal.size();
   const stream = await client.exec(task.id, {
     argv,
@@ -56,28 +56,28 @@ async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[])
     ...(user === undefined ? {} : { user }),
     ...(workdir === undefined ? {} : { workingDir: workdir }),
   });
-  const release = connect(this, stream, { tty, interactive });
+  const detach = attachTerminal(this, stream, { tty, interactive });
   try {
     this.process.exitCode = await stream.exited;
   } finally {
-    release();
+    detach();
   }
 }
 
 /** Attaches the terminal to the command's streams. Returns a function that detaches it. */
-function connect(
+function attachTerminal(
   { terminal }: CliContext,
   stream: ExecStream,
   { tty, interactive }: { readonly tty: boolean; readonly interactive: boolean },
 ): () => void {
-  const releases: (() => void)[] = [];
+  const cleanups: (() => void)[] = [];
   stream.onOutput((name, bytes) => terminal.write(name, bytes));
   if (tty) {
-    releases.push(terminal.setRaw());
-    releases.push(terminal.onResize(() => stream.resize(terminal.size().columns, terminal.size().rows)));
+    cleanups.push(terminal.setRaw());
+    cleanups.push(terminal.onResize(() => stream.resize(terminal.size().columns, terminal.size().rows)));
   }
   if (interactive) {
-    releases.push(
+    cleanups.push(
       terminal.onInput(
         (bytes) => stream.write(bytes),
         () => stream.end(),
@@ -87,12 +87,12 @@ function connect(
     stream.end();
   }
   return () => {
-    for (const release of releases.toReversed()) release();
+    for (const cleanup of cleanups.toReversed()) cleanup();
   };
 }
 
 /** Returns the first running task of the service `ref`, or else the task `ref`. Throws `not_found` or `unavailable`. */
-async function runningTask(client: DavitClient, ref: string): Promise<TaskView> {
+async function findRunningTask(client: DavitClient, ref: string): Promise<TaskView> {
   const tasks = await client("GET /v1/services/{ref}/tasks", { ref }).catch(async (error: unknown) => {
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
     return [await client("GET /v1/tasks/{ref}", { ref }).catch(() => Promise.reject(error))];

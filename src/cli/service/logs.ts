@@ -6,10 +6,10 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import type { LogMessage } from "../../contract/tasks.ts";
 import type { DavitClient, LogQuery } from "../../client/types.ts";
-import { type CliContext, note } from "../context.ts";
+import { type CliContext, printInfo } from "../context.ts";
 import { durationMs } from "../durations.ts";
 import { oneRef, serviceNames } from "../refs.ts";
-import { clean, jsonText } from "../render/clean.ts";
+import { sanitize, toSafeJson } from "../render/clean.ts";
 import { paintFor } from "../render/color.ts";
 
 export type LogFlags = {
@@ -53,42 +53,43 @@ export const serviceLogs = buildCommand<LogFlags, [string], CliContext>({
 });
 
 async function showLogs(this: CliContext, flags: LogFlags, ref: string): Promise<void> {
-  await printLogs(this, flags, (client, query, signal) => open(client, ref, query, signal));
+  await printLogs(this, flags, (client, query, signal) => openLogStream(client, ref, query, signal));
 }
 
-type Open = (client: DavitClient, query: LogQuery, signal: AbortSignal) => Promise<AsyncIterable<LogMessage>>;
+type OpenLogStream = (client: DavitClient, query: LogQuery, signal: AbortSignal) => Promise<AsyncIterable<LogMessage>>;
 
 /**
  * The origin of the log lines: a container's output, or the proxy's access log, which contains untrusted request data.
  */
-type Writer = "container" | "proxy";
+type LogOrigin = "container" | "proxy";
 
 /** Prints log lines until the stream ends or the user presses Ctrl-C. */
 export async function printLogs(
   context: CliContext,
   flags: LogFlags,
-  source: Open,
-  writer: Writer = "container",
+  openStream: OpenLogStream,
+  origin: LogOrigin = "container",
 ): Promise<void> {
   const client = await context.client();
   const abort = new AbortController();
-  const release = context.onInterrupt(() => abort.abort());
+  const removeInterruptListener = context.onInterrupt(() => abort.abort());
   const query: LogQuery = {
     follow: flags.follow,
     ...(flags.tail === undefined ? {} : { tail: flags.tail }),
-    ...(flags.since === undefined ? {} : { since: sinceOf(flags.since, context.nowMs()) }),
+    ...(flags.since === undefined ? {} : { since: parseSince(flags.since, context.nowMs()) }),
   };
   try {
-    for await (const message of await source(client, query, abort.signal)) print(context, message, flags, writer);
+    for await (const message of await openStream(client, query, abort.signal))
+      printLogMessage(context, message, flags, origin);
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
-    release();
+    removeInterruptListener();
   }
 }
 
 /** Opens the log stream of the service `ref`, or else of the task `ref`. */
-async function open(
+async function openLogStream(
   client: DavitClient,
   ref: string,
   query: LogQuery,
@@ -105,18 +106,18 @@ async function open(
   }
 }
 
-function print(context: CliContext, message: LogMessage, flags: LogFlags, writer: Writer): void {
-  if (flags.json) return sayLine(context, message);
-  if (message.kind === "note") return note(context, `davit: ${message.message}`);
-  const from = clean(`${message.task}@${message.node} |`);
-  const prefix = paintFor(context.hasColor[message.stream])("quiet", from);
-  const text = writer === "container" ? message.text : clean(message.text);
-  const line = `${prefix} ${flags.timestamps ? `${clean(message.at)} ` : ""}${text}\n`;
+function printLogMessage(context: CliContext, message: LogMessage, flags: LogFlags, origin: LogOrigin): void {
+  if (flags.json) return printJsonLine(context, message);
+  if (message.kind === "note") return printInfo(context, `davit: ${message.message}`);
+  const label = sanitize(`${message.task}@${message.node} |`);
+  const prefix = paintFor(context.hasColor[message.stream])("quiet", label);
+  const text = origin === "container" ? message.text : sanitize(message.text);
+  const line = `${prefix} ${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
   context.terminal.write(message.stream, new TextEncoder().encode(line));
 }
 
-function sayLine(context: CliContext, message: LogMessage): void {
-  context.process.stdout.write(`${jsonText(message)}\n`);
+function printJsonLine(context: CliContext, message: LogMessage): void {
+  context.process.stdout.write(`${toSafeJson(message)}\n`);
 }
 
 function parseCount(text: string): number {
@@ -128,7 +129,7 @@ function parseCount(text: string): number {
  * Converts an ISO timestamp, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. Throws
  * `invalid_input`.
  */
-function sinceOf(text: string, nowMs: number): string {
+function parseSince(text: string, nowMs: number): string {
   const agoMs = durationMs(text);
   const atMs = agoMs === undefined ? Date.parse(text) : nowMs - agoMs;
   if (Number.isNaN(atMs))

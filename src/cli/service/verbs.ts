@@ -2,17 +2,25 @@
 
 import { buildCommand } from "@stricli/core";
 import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "../../contract/services.ts";
-import { keptDataNote } from "../../core/commands/replica-volumes.ts";
+import { retainedDataNote } from "../../core/commands/replica-volumes.ts";
 import { sharedVolumeWarning } from "../../core/commands/shared-volumes.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import {
+  ALWAYS_JSON_FLAG,
+  type CliContext,
+  type Commands,
+  JSON_FLAG,
+  printInfo,
+  printResult,
+  printJson,
+} from "../context.ts";
 import { parseVariables } from "../labels.ts";
-import { manyRefs, oneRef, serviceNames, serviceWishes } from "../refs.ts";
-import { cut, renderTable } from "../render/table.ts";
-import { sayTasks } from "../render/tasks.ts";
-import { sayNone, STACK_FLAG } from "../stack-filter.ts";
+import { manyRefs, oneRef, serviceNames, serviceScalePrefixes } from "../refs.ts";
+import { truncate, renderTable } from "../render/table.ts";
+import { printTasks } from "../render/tasks.ts";
+import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
 import { shortId, shortImage } from "../render/units.ts";
-import { type Awaited, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { type AwaitedService, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { serviceLogs } from "./logs.ts";
 import { serviceExec } from "./exec.ts";
 
@@ -30,15 +38,15 @@ const serviceLs = buildCommand<LsFlags, [], CliContext>({
   async func({ stack, json }) {
     const client = await this.client();
     const services = await client("GET /v1/services", stack === undefined ? {} : { stack });
-    if (json) return sayJson(this, services);
+    if (json) return printJson(this, services);
     if (services.length === 0)
-      return await sayNone(
+      return await printEmptyList(
         this,
         stack,
         "services",
         "there are no services yet; create some with davit deploy -f compose.yaml",
       );
-    say(this, renderServices(services));
+    printResult(this, renderServices(services));
   },
 });
 
@@ -49,14 +57,14 @@ export function renderServices(services: readonly ServiceView[]): string {
     service.mode.kind,
     `${service.healthy}/${service.desired}`,
     shortImage(service.image),
-    service.ports.map(portOf).join(" "),
+    service.ports.map(formatPort).join(" "),
     service.updateStatus?.state ?? "",
-    cut([...(service.asleep === true ? ["scaled down: no connections"] : []), ...service.waiting].join("; "), 80),
+    truncate([...(service.asleep === true ? ["scaled down: no connections"] : []), ...service.waiting].join("; "), 80),
   ]);
   return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows);
 }
 
-function portOf({ published: { from, to }, target, protocol }: ServiceView["ports"][number]): string {
+function formatPort({ published: { from, to }, target, protocol }: ServiceView["ports"][number]): string {
   return `${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
@@ -70,8 +78,8 @@ const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }
   async func({ all, json }, ...refs) {
     const client = await this.client();
     const tasks = (await Promise.all(refs.map((ref) => client("GET /v1/services/{ref}/tasks", { ref, all })))).flat();
-    if (json) sayJson(this, tasks);
-    else sayTasks(this, tasks);
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
   },
 });
 
@@ -84,7 +92,7 @@ const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliCon
   },
   async func(_flags, ref) {
     const client = await this.client();
-    sayJson(this, await client("GET /v1/services/{ref}", { ref }));
+    printJson(this, await client("GET /v1/services/{ref}", { ref }));
   },
 });
 
@@ -92,31 +100,31 @@ const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliCon
 const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
   docs: { brief: "change the number of replicas" },
   parameters: {
-    positional: manyRefs("SERVICE=N", "service and number of replicas, such as web=6", serviceWishes),
+    positional: manyRefs("SERVICE=N", "service and number of replicas, such as web=6", serviceScalePrefixes),
     flags: WAIT_FLAGS,
   },
-  async func(flags, ...wishes) {
-    const parsed = wishes.map(parseWish);
-    const twice = parsed.find(({ ref }, at) => parsed.findIndex((other) => other.ref === ref) !== at);
-    if (twice !== undefined)
-      throw new DavitError("invalid_input", `${twice.ref} is given twice: write one number of replicas for it`);
+  async func(flags, ...scaleArgs) {
+    const targets = scaleArgs.map(parseScaleArgument);
+    const duplicate = targets.find(({ ref }, index) => targets.findIndex((other) => other.ref === ref) !== index);
+    if (duplicate !== undefined)
+      throw new DavitError("invalid_input", `${duplicate.ref} is given twice: write one number of replicas for it`);
     const client = await this.client();
-    const services: Awaited[] = [];
-    for (const { ref, replicas } of parsed) {
+    const services: AwaitedService[] = [];
+    for (const { ref, replicas } of targets) {
       const service = await client("POST /v1/services/{ref}/scale", { ref, body: { replicas } });
-      say(this, `${service.name} is scaled to ${replicas}`);
+      printResult(this, `${service.name} is scaled to ${replicas}`);
       const { spec } = await client("GET /v1/services/{ref}", { ref: service.id });
       const warning = sharedVolumeWarning(spec);
-      if (warning !== undefined) note(this, `warning: ${warning}`);
-      const kept = keptDataNote(spec, await client("GET /v1/volumes"));
-      if (kept !== undefined) note(this, kept);
+      if (warning !== undefined) printInfo(this, `warning: ${warning}`);
+      const keptDataMessage = retainedDataNote(spec, await client("GET /v1/volumes"));
+      if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
       services.push(service);
     }
     await waitUnlessDetached(this, services, flags);
   },
 });
 
-function parseWish(text: string): { readonly ref: string; readonly replicas: number } {
+function parseScaleArgument(text: string): { readonly ref: string; readonly replicas: number } {
   const match = /^([^=]+)=(\d{1,6})$/.exec(text);
   if (match?.[1] === undefined)
     throw new DavitError(
@@ -176,9 +184,10 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     const before = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
     if (service.index === before.index)
-      say(this, `nothing to change: ${service.name} is already like this (version ${service.version})`);
-    else if (flags.force && Object.keys(patch).length === 1) say(this, `replacing the tasks of ${service.name}`);
-    else say(this, `${service.name} is updating to version ${service.version}`);
+      printResult(this, `nothing to change: ${service.name} is already like this (version ${service.version})`);
+    else if (flags.force && Object.keys(patch).length === 1)
+      printResult(this, `replacing the tasks of ${service.name}`);
+    else printResult(this, `${service.name} is updating to version ${service.version}`);
     await waitUnlessDetached(this, [service], flags);
   },
 });
@@ -207,7 +216,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
       ref,
       body: flags.to === undefined ? {} : { to: flags.to },
     });
-    say(this, `${service.name} returns to version ${service.version}`);
+    printResult(this, `${service.name} returns to version ${service.version}`);
     await waitUnlessDetached(this, [service], flags);
   },
 });
@@ -224,12 +233,12 @@ const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
   async func(flags, ref) {
     const client = await this.client();
     const service = await client("POST /v1/services/{ref}/restart", { ref });
-    say(this, `restarting ${service.name}`);
+    printResult(this, `restarting ${service.name}`);
     await waitUnlessDetached(this, [service], flags);
   },
 });
 
-const MAX_NAMES = 5;
+const MAX_LISTED_TASKS = 5;
 
 /** davit service explain SERVICE: shows for every node whether it can run a task of the service, and why. */
 const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliContext>({
@@ -244,36 +253,41 @@ const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliCon
   },
   async func({ json }, ref) {
     const client = await this.client();
-    const explained = await client("GET /v1/services/{ref}/explain", { ref });
-    if (json) sayJson(this, explained);
-    else say(this, renderExplained(explained));
+    const explanation = await client("GET /v1/services/{ref}/explain", { ref });
+    if (json) printJson(this, explanation);
+    else printResult(this, renderExplanation(explanation));
   },
 });
 
-function renderExplained({ summary, waiting, nodes }: ServiceExplainView): string {
+function renderExplanation({ summary, waiting, nodes }: ServiceExplainView): string {
   const reasons = waiting.map(({ reason, tasks }) => {
-    const names = `${tasks.slice(0, MAX_NAMES).join(", ")}${tasks.length > MAX_NAMES ? ", …" : ""}`;
+    const names = `${tasks.slice(0, MAX_LISTED_TASKS).join(", ")}${tasks.length > MAX_LISTED_TASKS ? ", …" : ""}`;
     return `${tasks.length} ${tasks.length === 1 ? "task waits" : "tasks wait"}: ${reason} (${names})`;
   });
   const [first] = waiting;
   // The summary describes only one task, so a reason that all waiting tasks share replaces it.
-  const isShared = waiting.length === 1 && first !== undefined && summary.endsWith(first.reason);
-  const lines = isShared
+  const isSharedReason = waiting.length === 1 && first !== undefined && summary.endsWith(first.reason);
+  const lines = isSharedReason
     ? first.tasks.length > 1
       ? reasons
       : [summary]
-    : [summary, ...reasons.map((one) => `  ${one}`)];
+    : [summary, ...reasons.map((line) => `  ${line}`)];
   if (nodes.length === 0) return lines.join("\n");
-  const rows = nodes.map((node) => [node.node, String(node.tasks), verdictOf(node), cut(scoresOf(node), 100)]);
+  const rows = nodes.map((node) => [
+    node.node,
+    String(node.tasks),
+    formatEligibility(node),
+    truncate(formatScores(node), 100),
+  ]);
   return [...lines, "", renderTable(["NODE", "TASKS", "RESULT", "SCORES"], rows)].join("\n");
 }
 
-function verdictOf({ takes, rank, reason }: NodeExplainView): string {
-  if (!takes) return reason;
+function formatEligibility({ takes: isEligible, rank, reason }: NodeExplainView): string {
+  if (!isEligible) return reason;
   return rank === undefined ? "eligible" : `eligible, rank ${rank}`;
 }
 
-function scoresOf({ scores }: NodeExplainView): string {
+function formatScores({ scores }: NodeExplainView): string {
   return scores.map(({ name, value }) => `${name} ${value}`).join(", ");
 }
 
@@ -284,7 +298,7 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
     positional: {
       kind: "tuple",
       parameters: [
-        { parse: parseSwitch, placeholder: "on|off", brief: "on or off", proposeCompletions: () => ["on", "off"] },
+        { parse: parseOnOff, placeholder: "on|off", brief: "on or off", proposeCompletions: () => ["on", "off"] },
         {
           parse: String,
           placeholder: "SERVICE",
@@ -295,17 +309,17 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
     },
     flags: {},
   },
-  async func(_flags, wish, ref) {
+  async func(_flags, mode, ref) {
     const client = await this.client();
-    const service = await client("POST /v1/services/{ref}/maintenance", { ref, body: { on: wish === "on" } });
-    say(
+    const service = await client("POST /v1/services/{ref}/maintenance", { ref, body: { on: mode === "on" } });
+    printResult(
       this,
-      wish === "on" ? `${service.name} answers with its maintenance page` : `${service.name} answers requests again`,
+      mode === "on" ? `${service.name} answers with its maintenance page` : `${service.name} answers requests again`,
     );
   },
 });
 
-function parseSwitch(text: string): "on" | "off" {
+function parseOnOff(text: string): "on" | "off" {
   if (text === "on" || text === "off") return text;
   throw new DavitError("invalid_input", `'${text}' is neither on nor off`);
 }
@@ -321,10 +335,10 @@ const serviceRm = buildCommand<RmFlags, string[], CliContext>({
   },
   async func(flags, ...refs) {
     const client = await this.client();
-    const services: Awaited[] = [];
+    const services: AwaitedService[] = [];
     for (const ref of refs) {
       const service = await client("DELETE /v1/services/{ref}", { ref });
-      say(this, `removing ${service.name}`);
+      printResult(this, `removing ${service.name}`);
       services.push(service);
     }
     await waitUnlessDetached(this, services, { ...flags, waitMonitor: false });

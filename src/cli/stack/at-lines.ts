@@ -8,18 +8,18 @@ import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
  * Adds file locations to the details of a deploy error. Returns the error unchanged if no detail refers to an entry in
  * the files.
  */
-export function atLines(error: unknown, stack: string, merged: MapNode): unknown {
+export function withSourceLocations(error: unknown, stack: string, merged: MapNode): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, wayOut } = error;
-  const details = error.details.map((detail) => placed(detail, stack, merged));
+  const details = error.details.map((detail) => withLocation(detail, stack, merged));
   if (details.every(({ at }) => at === undefined)) return error;
-  const [only, ...more] = details;
+  const [firstDetail, ...otherDetails] = details;
   // A single problem has the same hint as the error, so do not print it twice.
-  const shown = only !== undefined && more.length === 0 ? [withoutHint(only)] : details;
+  const shownDetails = firstDetail !== undefined && otherDetails.length === 0 ? [withoutHint(firstDetail)] : details;
   const message = `cannot deploy ${stack}: ${details.length} ${details.length === 1 ? "problem" : "problems"}`;
   return new DavitError(code, message, {
     kind,
-    details: shown,
+    details: shownDetails,
     ...(wayOut === undefined ? {} : { wayOut }),
     cause: error,
   });
@@ -30,24 +30,26 @@ function withoutHint({ wayOut: _wayOut, ...detail }: ErrorDetail): ErrorDetail {
 }
 
 /** Returns the names that the coordinator may use for an entry of a Compose section. */
-function namesOf(section: string, key: string, node: ComposeNode, stack: string): readonly string[] {
+function coordinatorNamesOf(section: string, key: string, node: ComposeNode, stack: string): readonly string[] {
   if (section === "services") return [`${stack}_${key}`];
-  const own = node.kind === "map" ? get(node, "name") : undefined;
-  return [`${stack}_${key}`, key, ...(own?.kind === "scalar" ? [own.text] : [])].map((name) => `${section}.${name}`);
+  const explicitName = node.kind === "map" ? get(node, "name") : undefined;
+  return [`${stack}_${key}`, key, ...(explicitName?.kind === "scalar" ? [explicitName.text] : [])].map(
+    (name) => `${section}.${name}`,
+  );
 }
 
 /**
  * Adds the file location to one detail. Its `where` is a full service name, or a name prefixed with "volumes.",
  * "networks." or "secrets.".
  */
-function placed(detail: ErrorDetail, stack: string, merged: MapNode): ErrorDetail {
+function withLocation(detail: ErrorDetail, stack: string, merged: MapNode): ErrorDetail {
   const { where } = detail;
   if (where === undefined || detail.at !== undefined) return detail;
   for (const section of ["services", "volumes", "networks", "secrets"]) {
     const map = get(merged, section);
     if (map?.kind !== "map") continue;
     for (const [key, { keyAt, node }] of map.entries)
-      if (namesOf(section, key, node, stack).includes(where))
+      if (coordinatorNamesOf(section, key, node, stack).includes(where))
         return { ...detail, at: keyAt, where: `${section}.${key}` };
   }
   return detail;

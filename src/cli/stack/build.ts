@@ -2,17 +2,17 @@
 // or pushes them to their registry. If an image cannot be built or sent, nothing is deployed.
 
 import { spawn } from "node:child_process";
-import { listIfKnown } from "../../client/client.ts";
+import { listIfSupported } from "../../client/client.ts";
 import type { BuildSpec } from "../../compose/spec/build.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { isClusterImage, normalName, shortDigest, splitDigest } from "../../core/model/image.ts";
+import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
-import { type CliContext, note } from "../context.ts";
+import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
 
 type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
 
-type Built = {
+type BuildResult = {
   /** The image reference to use in the services' specifications. */
   readonly image: string;
   /**
@@ -25,7 +25,7 @@ type Built = {
  * Disables BuildKit's default attestations. They contain the build time, so each build of the same sources would get a
  * different digest.
  */
-const REPRODUCIBLE = { BUILDX_NO_DEFAULT_ATTESTATIONS: "1" } as const;
+const REPRODUCIBLE_BUILD_ENV = { BUILDX_NO_DEFAULT_ATTESTATIONS: "1" } as const;
 
 /**
  * Builds the images, and returns the stack with references to exactly those builds. Without --build it builds nothing,
@@ -39,37 +39,37 @@ export async function buildImages(
 ): Promise<StackSpec> {
   if (builds.length === 0) return stack;
   const client = await context.client();
-  const stored = (await listIfKnown(client("GET /v1/images"))).filter(
+  const storedImages = (await listIfSupported(client("GET /v1/images"))).filter(
     (image) => image.isCurrent && (image.stack ?? stack.name) === stack.name,
   );
-  const isStored = (image: string): boolean => stored.some(({ name }) => name === normalName(image));
-  const deployed = await client("GET /v1/services", { stack: stack.name });
+  const isStored = (image: string): boolean => storedImages.some(({ name }) => name === normalizeImageName(image));
+  const deployedServices = await client("GET /v1/services", { stack: stack.name });
   const images = new Map<string, string>();
-  const pushed = new Map<string, string | undefined>();
+  const pushedDigests = new Map<string, string | undefined>();
   for (const spec of builds) {
-    const kept = deployedDigest(deployed, `${stack.name}_${spec.service}`, spec.image);
+    const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
     const { image, digests } = flags.build
       ? await build(context, stack.name, spec, { ...flags, isStored: isStored(spec.image) })
-      : notBuilt(context, spec, isStored(spec.image), kept);
+      : useExistingImage(context, spec, isStored(spec.image), currentDigest);
     images.set(spec.image, image);
-    for (const [name, digest] of digests ?? []) pushed.set(name, digest);
+    for (const [name, digest] of digests ?? []) pushedDigests.set(name, digest);
   }
   // Images stored in the cluster need no digest here, because the coordinator resolves their names.
-  const inRegistries = new Set(
+  const registryImages = new Set(
     builds
       .flatMap(registryNames)
       .filter((name) => !isStored(name))
-      .map(normalName),
+      .map(normalizeImageName),
   );
-  const imageOf = (service: string, image: string): string => {
-    const name = normalName(image);
-    if (!inRegistries.has(name) || splitDigest(image).digest !== undefined) return images.get(image) ?? image;
-    const digest = pushed.has(name) ? pushed.get(name) : deployedDigest(deployed, service, image);
+  const resolveImage = (service: string, image: string): string => {
+    const name = normalizeImageName(image);
+    if (!registryImages.has(name) || splitDigest(image).digest !== undefined) return images.get(image) ?? image;
+    const digest = pushedDigests.has(name) ? pushedDigests.get(name) : deployedDigest(deployedServices, service, image);
     return digest === undefined ? image : `${image}@${digest}`;
   };
   const services = stack.services.map((service) => {
     const { container } = service.template;
-    const image = imageOf(service.name, container.image);
+    const image = resolveImage(service.name, container.image);
     return { ...service, template: { ...service.template, container: { ...container, image } } };
   });
   return { ...stack, services };
@@ -77,35 +77,38 @@ export async function buildImages(
 
 /** The names under which a build is pushed to registries. */
 function registryNames({ image, tags }: BuildSpec): readonly string[] {
-  return [image, ...tags].filter(namesRegistry);
+  return [image, ...tags].filter(isRegistryImage);
 }
 
 /**
  * Returns true if the name refers to a registry. "team/app" is on Docker Hub; a name without a slash cannot be pushed
  * anywhere.
  */
-function namesRegistry(image: string): boolean {
+function isRegistryImage(image: string): boolean {
   return image.includes("/") && !isClusterImage(image);
 }
 
-function notBuilt(
+function useExistingImage(
   context: CliContext,
   { service, image }: BuildSpec,
   isStored: boolean,
-  kept: string | undefined,
-): Built {
-  if (isStored) note(context, `${service}: uses the image that was sent last; use --build to build it again`);
+  currentDigest: string | undefined,
+): BuildResult {
+  if (isStored) printInfo(context, `${service}: uses the image that was sent last; use --build to build it again`);
   else if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
       wayOut: "run the same command with --build",
     });
-  else if (kept !== undefined && namesRegistry(image) && splitDigest(image).digest === undefined)
-    note(
+  else if (currentDigest !== undefined && isRegistryImage(image) && splitDigest(image).digest === undefined)
+    printInfo(
       context,
-      `${service}: keeps the image that is deployed, ${shortDigest(`${image}@${kept}`)}; use --build to build it again`,
+      `${service}: keeps the image that is deployed, ${shortDigest(`${image}@${currentDigest}`)}; use --build to build it again`,
     );
   else
-    note(context, `warning: ${service}: nodes pull ${image} from its registry; use --build to build and push it first`);
+    printInfo(
+      context,
+      `warning: ${service}: nodes pull ${image} from its registry; use --build to build and push it first`,
+    );
   return { image };
 }
 
@@ -114,10 +117,10 @@ async function build(
   stack: string,
   spec: BuildSpec,
   { dryRun, isStored }: { readonly dryRun: boolean; readonly isStored: boolean },
-): Promise<Built> {
+): Promise<BuildResult> {
   const { service } = spec;
-  const hasRegistry = namesRegistry(spec.image);
-  const image = hasRegistry ? spec.image : normalName(spec.image);
+  const hasRegistry = isRegistryImage(spec.image);
+  const image = hasRegistry ? spec.image : normalizeImageName(spec.image);
   if (hasRegistry && isStored)
     throw new DavitError(
       "conflict",
@@ -127,7 +130,7 @@ async function build(
       },
     );
   if (dryRun) {
-    note(
+    printInfo(
       context,
       `${service}: would build ${image} from ${spec.context} and ${hasRegistry ? "push it" : "send it to the cluster"}; a changed image would replace tasks, which the plan does not show`,
     );
@@ -136,23 +139,30 @@ async function build(
   const { clusterPlatforms, describePushed, nodePlatforms, pushLocalImage } = await import("../image/push.ts");
   // Build for the nodes' platform if they all have the same one. On a laptop with another architecture, docker's
   // default would run on no node.
-  const [platform, ...others] = (await (hasRegistry ? nodePlatforms : clusterPlatforms)(context)).keys();
-  const forNodes = platform === undefined || others.length > 0 ? {} : { platform };
-  note(context, `${service}: building ${image}`);
-  await docker(context, "build", service, renderBuildArguments({ ...forNodes, ...spec, image }), spec.dockerfileInline);
+  const [platform, ...otherPlatforms] = (await (hasRegistry ? nodePlatforms : clusterPlatforms)(context)).keys();
+  const platformOption = platform === undefined || otherPlatforms.length > 0 ? {} : { platform };
+  printInfo(context, `${service}: building ${image}`);
+  await runDocker(
+    context,
+    "build",
+    service,
+    renderBuildArguments({ ...platformOption, ...spec, image }),
+    spec.dockerfileInline,
+  );
   const digests = new Map<string, string | undefined>();
-  for (const name of registryNames(spec)) digests.set(normalName(name), await pushToRegistry(context, service, name));
+  for (const name of registryNames(spec))
+    digests.set(normalizeImageName(name), await pushToRegistry(context, service, name));
   const [pushed] = hasRegistry ? [] : await pushLocalImage(context, image, { stack });
-  if (pushed !== undefined) note(context, `${service}: ${describePushed(pushed)}`);
+  if (pushed !== undefined) printInfo(context, `${service}: ${describePushed(pushed)}`);
   return { image: pushed?.reference ?? image, digests };
 }
 
 /** Pushes an image and returns its digest. Other programs installed as `docker` may print no digest. */
 async function pushToRegistry(context: CliContext, service: string, name: string): Promise<string | undefined> {
-  note(context, `${service}: pushing ${name}`);
-  const digest = parsePushedDigest(await docker(context, "push", service, ["push", name]));
+  printInfo(context, `${service}: pushing ${name}`);
+  const digest = parsePushedDigest(await runDocker(context, "push", service, ["push", name]));
   if (digest === undefined)
-    note(
+    printInfo(
       context,
       `warning: ${service}: docker push printed no digest for ${name}, so davit deploys the tag, and nodes may keep running an older image; give each build a new tag`,
     );
@@ -193,20 +203,22 @@ function dockerfilePath(context: string, dockerfile: string | undefined): string
  * Runs docker and sends its output to standard error, because standard output is reserved for the plan. For a push,
  * resolves with docker's standard output. Rejects with `engine_failed` unless docker exits with 0.
  */
-function docker(
+function runDocker(
   context: CliContext,
-  what: "build" | "push",
+  action: "build" | "push",
   service: string,
   argv: readonly string[],
   input?: string,
 ): Promise<string> {
   return new Promise((resolve, reject) => {
     const fail = (reason: string, wayOut: string): void =>
-      reject(new DavitError("engine_failed", `cannot ${what} ${service}: ${reason}; nothing was deployed`, { wayOut }));
+      reject(
+        new DavitError("engine_failed", `cannot ${action} ${service}: ${reason}; nothing was deployed`, { wayOut }),
+      );
     const child = spawn("docker", [...argv], {
       cwd: context.cwd,
-      env: { ...REPRODUCIBLE, ...context.env },
-      stdio: [input === undefined ? "ignore" : "pipe", what === "push" ? "pipe" : 2, 2],
+      env: { ...REPRODUCIBLE_BUILD_ENV, ...context.env },
+      stdio: [input === undefined ? "ignore" : "pipe", action === "push" ? "pipe" : 2, 2],
     });
     let output = "";
     child.stdout?.setEncoding("utf8").on("data", (text: string) => {

@@ -5,11 +5,11 @@ import type { DavitClient } from "../../client/types.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 
 /** The first protocol version in which tasks wait for the ports listed in `expose`. */
-const EXPOSED = 4;
+const EXPOSED_PORTS_PROTOCOL = 4;
 
-export async function asCoordinatorKnows(client: DavitClient, stack: StackSpec): Promise<StackSpec> {
+export async function withoutUnsupportedFields(client: DavitClient, stack: StackSpec): Promise<StackSpec> {
   if (stack.services.every(({ exposed }) => exposed === undefined)) return stack;
   const { protocol } = await client("GET /v1/version");
-  if (protocol >= EXPOSED) return stack;
+  if (protocol >= EXPOSED_PORTS_PROTOCOL) return stack;
   return { ...stack, services: stack.services.map(({ exposed: _exposed, ...service }) => service) };
 }

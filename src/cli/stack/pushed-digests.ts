@@ -2,9 +2,9 @@
 // changes, so without a digest the deployment would replace no task, and each node would keep the image it pulled
 // first. Pure.
 
-import { normalName, splitDigest } from "../../core/model/image.ts";
+import { normalizeImageName, splitDigest } from "../../core/model/image.ts";
 
-type Deployed = { readonly name: string; readonly image: string };
+type DeployedService = { readonly name: string; readonly image: string };
 
 /** Extracts the digest from the output of `docker push`, whose last line is "TAG: digest: sha256:… size: 528". */
 export function parsePushedDigest(output: string): string | undefined {
@@ -15,9 +15,16 @@ export function parsePushedDigest(output: string): string | undefined {
  * Returns the digest that `service` uses when `image` is not rebuilt. A service that already uses this tag keeps its
  * reference, with or without a digest. Any other service gets the digest of one that uses the tag.
  */
-export function deployedDigest(deployed: readonly Deployed[], service: string, image: string): string | undefined {
-  const users = deployed
-    .map((each) => ({ service: each.name, ...splitDigest(each.image) }))
-    .filter(({ name }) => normalName(name) === normalName(image));
-  return (users.find((user) => user.service === service) ?? users.find(({ digest }) => digest !== undefined))?.digest;
+export function deployedDigest(
+  deployed: readonly DeployedService[],
+  service: string,
+  image: string,
+): string | undefined {
+  const servicesWithTag = deployed
+    .map((deployedService) => ({ service: deployedService.name, ...splitDigest(deployedService.image) }))
+    .filter(({ name }) => normalizeImageName(name) === normalizeImageName(image));
+  return (
+    servicesWithTag.find((candidate) => candidate.service === service) ??
+    servicesWithTag.find(({ digest }) => digest !== undefined)
+  )?.digest;
 }

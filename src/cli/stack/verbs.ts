@@ -6,18 +6,18 @@ import type { MapNode } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../compose-files.ts";
-import { type CliContext, type Commands, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { checkKnowsFunctions } from "../function/find.ts";
+import { requireFunctionSupport } from "../function/find.ts";
 import { manyRefs, oneRef, stackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
-import { sayTasks } from "../render/tasks.ts";
+import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
-import { awaitDeletions } from "../volume.ts";
+import { waitForDeletions } from "../volume.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { atLines } from "./at-lines.ts";
+import { withSourceLocations } from "./at-lines.ts";
 import { buildImages } from "./build.ts";
-import { asCoordinatorKnows } from "./older-coordinator.ts";
+import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { readSecrets } from "./secrets.ts";
 
 type DeployFlags = ComposeFlags &
@@ -46,7 +46,7 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
   },
   async func(flags) {
     const {
-      stack: written,
+      stack: loadedStack,
       merged,
       builds,
       secrets,
@@ -56,9 +56,13 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
       return (name, folder, declared) =>
         volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declared));
     });
-    const stack = await buildImages(this, written, builds, flags);
-    const given = await readSecrets(this, secrets);
-    await deployStack(this, { stack: given.length === 0 ? stack : { ...stack, secrets: given }, merged }, flags);
+    const stack = await buildImages(this, loadedStack, builds, flags);
+    const secretValues = await readSecrets(this, secrets);
+    await deployStack(
+      this,
+      { stack: secretValues.length === 0 ? stack : { ...stack, secrets: secretValues }, merged },
+      flags,
+    );
   },
 });
 
@@ -69,20 +73,20 @@ export async function deployStack(
   flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json">,
 ): Promise<void> {
   const client = await context.client();
-  await checkKnowsFunctions(client, stack);
-  const before = await client("GET /v1/services", { stack: stack.name });
-  if (stack.services.length === 0) await checkActive(context, stack, merged, before.length > 0);
-  const body = await asCoordinatorKnows(client, stack);
+  await requireFunctionSupport(client, stack);
+  const servicesBefore = await client("GET /v1/services", { stack: stack.name });
+  if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
+  const body = await withoutUnsupportedFields(client, stack);
   const plan = await client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun: flags.dryRun }).catch(
-    (error: unknown) => Promise.reject(atLines(error, stack.name, merged)),
+    (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
   );
-  if (flags.json) sayJson(context, plan);
-  else say(context, renderPlan(plan));
-  for (const warning of plan.warnings) note(context, `warning: ${warning}`);
+  if (flags.json) printJson(context, plan);
+  else printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
   if (flags.dryRun) return;
   // Also wait for the removal of services that are no longer in the file.
-  const after = await client("GET /v1/services", { stack: stack.name });
-  const services = new Map([...before, ...after].map((service) => [service.id, service]));
+  const servicesAfter = await client("GET /v1/services", { stack: stack.name });
+  const services = new Map([...servicesBefore, ...servicesAfter].map((service) => [service.id, service]));
   await waitUnlessDetached(context, [...services.values()], flags);
 }
 
@@ -90,25 +94,25 @@ export async function deployStack(
  * Handles a stack without active services, where "nothing to change" would look like a success. Throws if no service is
  * deployed; otherwise warns that the deployed services are removed.
  */
-async function checkActive(
+async function reportNoActiveServices(
   context: CliContext,
   { name }: StackSpec,
   merged: MapNode,
   hasServices: boolean,
 ): Promise<void> {
   const { neededProfiles } = await import("../../compose/profiles.ts");
-  const why = `no service is active: ${neededProfiles(merged)}`;
-  if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${why}`);
-  note(context, `warning: ${why}. This removes the stack's services`);
+  const reason = `no service is active: ${neededProfiles(merged)}`;
+  if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
+  printInfo(context, `warning: ${reason}. This removes the stack's services`);
 }
 
-const SIGNS = { create: "+", update: "~", remove: "-", unchanged: "=" } as const;
+const STEP_SYMBOLS = { create: "+", update: "~", remove: "-", unchanged: "=" } as const;
 
 /** Renders the plan of a deployment, one line per step. */
 function renderPlan(plan: DeployView): string {
   const lines = plan.steps.map(
     ({ kind, subject, description }) =>
-      `${SIGNS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${description}`}`,
+      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${description}`}`,
   );
   const changes = plan.steps.filter((step) => step.kind !== "unchanged").length;
   const summary =
@@ -125,9 +129,10 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     const stacks = await client("GET /v1/stacks");
-    if (json) return sayJson(this, stacks);
-    if (stacks.length === 0) return say(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
-    say(
+    if (json) return printJson(this, stacks);
+    if (stacks.length === 0)
+      return printResult(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
+    printResult(
       this,
       renderTable(
         ["NAME", "SERVICES", "HEALTHY", "STATE"],
@@ -148,8 +153,8 @@ const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, 
     const client = await this.client();
     await client("GET /v1/stacks/{name}", { name: stack });
     const tasks = await client("GET /v1/tasks", { stack, all });
-    if (json) sayJson(this, tasks);
-    else sayTasks(this, tasks);
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
   },
 });
 
@@ -175,15 +180,15 @@ const stackRm = buildCommand<RmFlags, string[], CliContext>({
   },
   async func(flags, ...stacks) {
     const client = await this.client();
-    for (const [at, stack] of stacks.entries()) {
-      if (isDetached(this)) return note(this, `not removed: ${stacks.slice(at).join(", ")}`);
+    for (const [index, stack] of stacks.entries()) {
+      if (isDetached(this)) return printInfo(this, `not removed: ${stacks.slice(index).join(", ")}`);
       const services = await client("GET /v1/services", { stack });
       const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
-      say(this, renderPlan(plan));
-      for (const warning of plan.warnings) note(this, warning);
+      printResult(this, renderPlan(plan));
+      for (const warning of plan.warnings) printInfo(this, warning);
       await waitUnlessDetached(this, services, { ...flags, waitMonitor: false });
       if (flags.volumes && !flags.detach && !isDetached(this))
-        await awaitDeletions(this, (deletion) => deletion.stack === stack, flags.timeout);
+        await waitForDeletions(this, (deletion) => deletion.stack === stack, flags.timeout);
     }
   },
 });
@@ -202,7 +207,7 @@ const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
     },
   },
   async func(flags) {
-    if (flags.json) return sayLoaded(this, flags);
+    if (flags.json) return printConfigAsJson(this, flags);
     const { stack, merged } = await readCompose(this, flags);
     const { renderCompose, renderExplained } = await import("../../compose/render.ts");
     const render = flags.explain ? renderExplained : renderCompose;
@@ -211,10 +216,14 @@ const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
 });
 
 /** With --json, problems are part of the result, so that an editor or a pipeline can show them at their lines. */
-async function sayLoaded(context: CliContext, flags: ConfigFlags): Promise<void> {
+async function printConfigAsJson(context: CliContext, flags: ConfigFlags): Promise<void> {
   const { stack, problems, warnings } = await loadCompose(context, flags);
-  const flat = (list: typeof problems) => list.map(({ at, path, message }) => ({ ...at, path, message }));
-  sayJson(context, { ...(stack === undefined ? {} : { stack }), problems: flat(problems), warnings: flat(warnings) });
+  const flatten = (list: typeof problems) => list.map(({ at, path, message }) => ({ ...at, path, message }));
+  printJson(context, {
+    ...(stack === undefined ? {} : { stack }),
+    problems: flatten(problems),
+    warnings: flatten(warnings),
+  });
   if (stack === undefined) context.process.exitCode = EXIT.usage;
 }
 

@@ -9,7 +9,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { UnpackedBackup } from "../../ports/restorer.ts";
 
 /** Error codes of file systems that do not support hard links. */
-const NO_LINKS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
+const NO_HARD_LINK_ERRORS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
 /** Verifies a backup and every file in it, and returns its manifest. Throws `invalid_input` if it is incomplete. */
 export async function readBackup(bytes: Uint8Array): Promise<BackupManifest> {
@@ -28,11 +28,11 @@ export async function unpackBackup(bytes: Uint8Array): Promise<UnpackedBackup> {
   const contents = new Map(
     await Promise.all([...files].map(async ([name, file]) => [name, await file.bytes()] as const)),
   );
-  const found = [...contents].map(([name, content]) => {
+  const checksums = [...contents].map(([name, content]) => {
     const sha256 = createHash("sha256").update(content).digest("hex");
     return [name, { sizeBytes: content.length, sha256 }] as const;
   });
-  const manifest = checkBackup(await files.get(MANIFEST_NAME)?.text(), Object.fromEntries(found));
+  const manifest = checkBackup(await files.get(MANIFEST_NAME)?.text(), Object.fromEntries(checksums));
   return { manifest, files: contents };
 }
 
@@ -40,7 +40,7 @@ export async function unpackBackup(bytes: Uint8Array): Promise<UnpackedBackup> {
  * Throws `already_exists` if the file exists. Called before the backup is created, and again before the file gets its
  * final name.
  */
-export function checkFree(path: string): void {
+export function throwIfExists(path: string): void {
   if (existsSync(path))
     throw new DavitError("already_exists", `cannot write ${path}: the file exists`, {
       wayOut: "choose another name, or replace it with --force",
@@ -49,17 +49,17 @@ export function checkFree(path: string): void {
 
 /** Writes a temporary file in the same directory, and renames it once it is synced to disk. */
 export function saveFile(path: string, bytes: Uint8Array, force: boolean): void {
-  const unfinished = `${path}.${process.pid}.part`;
+  const tempPath = `${path}.${process.pid}.part`;
   try {
-    const file = openSync(unfinished, "wx", 0o600);
-    writeFileSync(file, bytes);
-    fsyncSync(file);
-    closeSync(file);
-    if (force) renameSync(unfinished, path);
-    else nameNew(unfinished, path);
-    const directory = openSync(dirname(path), "r");
-    fsyncSync(directory);
-    closeSync(directory);
+    const fd = openSync(tempPath, "wx", 0o600);
+    writeFileSync(fd, bytes);
+    fsyncSync(fd);
+    closeSync(fd);
+    if (force) renameSync(tempPath, path);
+    else linkWithoutOverwrite(tempPath, path);
+    const directoryFd = openSync(dirname(path), "r");
+    fsyncSync(directoryFd);
+    closeSync(directoryFd);
   } catch (cause) {
     if (cause instanceof DavitError) throw cause;
     throw new DavitError("storage_failed", `cannot write ${path}: ${reasonOf(cause)}`, {
@@ -67,7 +67,7 @@ export function saveFile(path: string, bytes: Uint8Array, force: boolean): void 
       cause,
     });
   } finally {
-    rmSync(unfinished, { force: true });
+    rmSync(tempPath, { force: true });
   }
 }
 
@@ -75,12 +75,12 @@ export function saveFile(path: string, bytes: Uint8Array, force: boolean): void 
  * Gives the file its final name with a hard link, which fails if the name exists. A rename would overwrite a file that
  * another process has just written.
  */
-function nameNew(unfinished: string, path: string): void {
+function linkWithoutOverwrite(tempPath: string, path: string): void {
   try {
-    linkSync(unfinished, path);
+    linkSync(tempPath, path);
   } catch (error) {
-    checkFree(path);
-    if (!NO_LINKS.includes((error as NodeJS.ErrnoException).code)) throw error;
-    renameSync(unfinished, path);
+    throwIfExists(path);
+    if (!NO_HARD_LINK_ERRORS.includes((error as NodeJS.ErrnoException).code)) throw error;
+    renameSync(tempPath, path);
   }
 }

@@ -6,8 +6,8 @@ import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import type { BackupManifest } from "../../core/model/backup.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, JSON_FLAG, note, say, sayJson } from "../context.ts";
-import { checkFree, readBackup, saveFile } from "./backup-file.ts";
+import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { throwIfExists, readBackup, saveFile } from "./backup-file.ts";
 
 type Flags = { readonly force: boolean; readonly json: boolean };
 
@@ -27,23 +27,23 @@ export const backup = buildCommand<Flags, [string], CliContext>({
       json: JSON_FLAG,
     },
   },
-  func: run,
+  func: runBackup,
 });
 
-async function run(this: CliContext, { force, json }: Flags, file: string): Promise<void> {
-  if (file === "-") return await writeOut(this);
+async function runBackup(this: CliContext, { force, json }: Flags, file: string): Promise<void> {
+  if (file === "-") return await writeBackupToStdout(this);
   const path = resolve(this.cwd, file);
-  if (!force) checkFree(path);
+  if (!force) throwIfExists(path);
   const bytes = await (await this.client()).backup();
   const manifest = await readBackup(bytes);
   saveFile(path, bytes, force);
   if ((statSync(path).mode & 0o077) !== 0)
-    note(this, `warning: other users can read ${file}, because its file system does not support permissions`);
-  if (json) sayJson(this, { file: path, sizeBytes: bytes.length, ...manifest });
-  else say(this, `wrote ${file}: ${describe(manifest, bytes.length)}`);
+    printInfo(this, `warning: other users can read ${file}, because its file system does not support permissions`);
+  if (json) printJson(this, { file: path, sizeBytes: bytes.length, ...manifest });
+  else printResult(this, `wrote ${file}: ${describeBackup(manifest, bytes.length)}`);
 }
 
-async function writeOut(context: CliContext): Promise<void> {
+async function writeBackupToStdout(context: CliContext): Promise<void> {
   if (context.pipeOut === undefined)
     throw new DavitError("invalid_input", "cannot write the backup to a terminal", {
       wayOut: "name a file, or redirect the output",
@@ -51,10 +51,10 @@ async function writeOut(context: CliContext): Promise<void> {
   const bytes = await (await context.client()).backup();
   const manifest = await readBackup(bytes);
   await context.pipeOut(bytes);
-  note(context, `wrote ${describe(manifest, bytes.length)}`);
+  printInfo(context, `wrote ${describeBackup(manifest, bytes.length)}`);
 }
 
-function describe({ clusterId, revision, davitVersion }: BackupManifest, sizeBytes: number): string {
+function describeBackup({ clusterId, revision, davitVersion }: BackupManifest, sizeBytes: number): string {
   const size = `${Math.max(1, Math.round(sizeBytes / 1_000))} kB`;
   return `${size}, cluster ${clusterId}, revision ${revision}, davit ${davitVersion}`;
 }

@@ -3,9 +3,9 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, say } from "../context.ts";
+import { type CliContext, printResult } from "../context.ts";
 
-export const COMPLETIONS = {
+export const COMPLETION_SCRIPTS = {
   bash: `_davit() {
   local IFS=$'\\n'
   COMPREPLY=($(compgen -W "$(davit __complete -- "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)" -- "\${COMP_WORDS[COMP_CWORD]}"))
@@ -25,9 +25,9 @@ if [ "$funcstack[1]" = _davit ]; then _davit; else compdef _davit davit; fi`,
 end
 complete -c davit -a '(__davit_complete)'`,
 } as const;
-const SHELLS = Object.keys(COMPLETIONS);
+const SHELLS = Object.keys(COMPLETION_SCRIPTS);
 
-type Shell = keyof typeof COMPLETIONS;
+type Shell = keyof typeof COMPLETION_SCRIPTS;
 
 export const completion = buildCommand<Record<never, never>, [Shell], CliContext>({
   docs: {
@@ -50,7 +50,7 @@ export const completion = buildCommand<Record<never, never>, [Shell], CliContext
     flags: {},
   },
   func(_flags, shell) {
-    say(this, COMPLETIONS[shell]);
+    printResult(this, COMPLETION_SCRIPTS[shell]);
   },
 });
 

@@ -5,55 +5,57 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join, resolve } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Manifest, Note } from "../../kubernetes/manifest.ts";
-import { MARK, printManifest, printNotes } from "../../kubernetes/print.ts";
+import { HEADER_LINE, printManifest, printNotes } from "../../kubernetes/print.ts";
 
-const NOTES = "notes.txt";
+const NOTES_FILE = "notes.txt";
 
 /** Returns the names of files from an earlier export that are no longer needed. Throws `already_exists` before anything is written. */
 export function writeManifests(
   cwd: string,
-  name: string,
+  outputDir: string,
   manifests: readonly Manifest[],
   notes: readonly Note[],
 ): { readonly stale: readonly string[] } {
-  const directory = resolve(cwd, name);
+  const directory = resolve(cwd, outputDir);
   const files = new Map(
     manifests.map((manifest) => [
       `${manifest.kind.toLowerCase()}-${manifest.metadata.name}.yaml`,
-      `${MARK}\n${printManifest(manifest)}`,
+      `${HEADER_LINE}\n${printManifest(manifest)}`,
     ]),
   );
-  files.set(NOTES, `${printNotes(notes).join("\n")}\n`);
+  files.set(NOTES_FILE, `${printNotes(notes).join("\n")}\n`);
   try {
-    const there = existsSync(directory) ? readdirSync(directory) : [];
-    const own = there.filter((file) => (files.has(file) || file.endsWith(".yaml")) && isOurs(join(directory, file)));
-    const others = there.filter((file) => files.has(file) && !own.includes(file));
-    if (others.length > 0) throw occupied(name, others);
+    const existingFiles = existsSync(directory) ? readdirSync(directory) : [];
+    const exportedFiles = existingFiles.filter(
+      (file) => (files.has(file) || file.endsWith(".yaml")) && isExportedFile(join(directory, file)),
+    );
+    const conflictingFiles = existingFiles.filter((file) => files.has(file) && !exportedFiles.includes(file));
+    if (conflictingFiles.length > 0) throw conflictingFilesError(outputDir, conflictingFiles);
     mkdirSync(directory, { recursive: true });
     for (const [file, content] of files) writeFileSync(join(directory, file), content);
-    return { stale: own.filter((file) => !files.has(file)).sort() };
+    return { stale: exportedFiles.filter((file) => !files.has(file)).sort() };
   } catch (error) {
     if (error instanceof DavitError) throw error;
-    throw new DavitError("storage_failed", `cannot write ${name}: ${reasonOf(error)}`, {
+    throw new DavitError("storage_failed", `cannot write ${outputDir}: ${reasonOf(error)}`, {
       wayOut: "choose a directory that you can write to",
       cause: error,
     });
   }
 }
 
-function isOurs(path: string): boolean {
+function isExportedFile(path: string): boolean {
   try {
-    return readFileSync(path, "utf8").startsWith(MARK);
+    return readFileSync(path, "utf8").startsWith(HEADER_LINE);
   } catch {
     // The path is a directory or is unreadable.
     return false;
   }
 }
 
-function occupied(name: string, files: readonly string[]): DavitError {
+function conflictingFilesError(outputDir: string, files: readonly string[]): DavitError {
   return new DavitError(
     "already_exists",
-    `cannot write ${name}: ${files.join(", ")} ${files.length === 1 ? "exists and does" : "exist and do"} not come from an export`,
+    `cannot write ${outputDir}: ${files.join(", ")} ${files.length === 1 ? "exists and does" : "exist and do"} not come from an export`,
     {
       wayOut: "choose another directory, or move these files. Nothing was written",
     },

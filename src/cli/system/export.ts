@@ -6,14 +6,20 @@ import { parsePortRange } from "../../compose/spec/values.ts";
 import { type ComposeNode, get, type MapNode } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
-import type { Exported, ExportedPort, ExportOptions, IngressRoute, Publish } from "../../kubernetes/manifest.ts";
+import type {
+  ExportResult,
+  ExportedPort,
+  ExportOptions,
+  IngressRoute,
+  PublishMode,
+} from "../../kubernetes/manifest.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, readCompose } from "../compose-files.ts";
-import { type CliContext, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 
 type Flags = ComposeFlags & {
   readonly kubernetes: boolean;
   readonly namespace?: string;
-  readonly publish: Publish;
+  readonly publish: PublishMode;
   readonly ingressHost?: readonly IngressRoute[];
   readonly ingressClass?: string;
   readonly ingressTls?: string;
@@ -27,7 +33,7 @@ type Flags = ComposeFlags & {
   readonly json: boolean;
 };
 
-const text = <Brief extends string, Placeholder extends string>(brief: Brief, placeholder: Placeholder) =>
+const stringFlag = <Brief extends string, Placeholder extends string>(brief: Brief, placeholder: Placeholder) =>
   ({ kind: "parsed", parse: String, optional: true, brief, placeholder }) as const;
 
 export const exportStack = buildCommand<Flags, [], CliContext>({
@@ -45,7 +51,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         brief: "export to Kubernetes (required: there is no other format)",
         default: false,
       },
-      namespace: { ...text("namespace of the resources", "NS"), parse: parseLabel },
+      namespace: { ...stringFlag("namespace of the resources", "NS"), parse: parseKubernetesName },
       publish: {
         kind: "enum",
         values: ["load-balancer", "node-port", "cluster-ip"],
@@ -60,8 +66,11 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         brief: "add an Ingress rule from a host name to a service",
         placeholder: "HOST=SERVICE[:PORT]",
       },
-      ingressClass: { ...text("class of the Ingress", "CLASS"), parse: parseLabel },
-      ingressTls: { ...text("Secret with the certificate of the host names", "SECRET"), parse: parseLabel },
+      ingressClass: { ...stringFlag("class of the Ingress", "CLASS"), parse: parseKubernetesName },
+      ingressTls: {
+        ...stringFlag("Secret with the certificate of the host names", "SECRET"),
+        parse: parseKubernetesName,
+      },
       secretEnv: {
         kind: "parsed",
         parse: String,
@@ -77,7 +86,10 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         placeholder: "SIZE",
         default: "1Gi",
       },
-      storageClass: { ...text("storage class of the claims (default: the cluster's)", "CLASS"), parse: parseLabel },
+      storageClass: {
+        ...stringFlag("storage class of the claims (default: the cluster's)", "CLASS"),
+        parse: parseKubernetesName,
+      },
       networkPolicies: {
         kind: "boolean",
         brief: "add NetworkPolicies that isolate services without a common network",
@@ -85,13 +97,13 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
       },
       imagePullSecret: {
         kind: "parsed",
-        parse: parseLabel,
+        parse: parseKubernetesName,
         variadic: true,
         optional: true,
         brief: "Secret with the login of a private registry",
         placeholder: "SECRET",
       },
-      output: text("write one file per manifest to this directory", "DIR"),
+      output: stringFlag("write one file per manifest to this directory", "DIR"),
       strict: { kind: "boolean", brief: "fail if anything cannot be converted", default: false },
       json: { ...JSON_FLAG, brief: "print {manifests, notes} as JSON" },
     },
@@ -102,28 +114,31 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
         wayOut: "run davit export --kubernetes",
       });
     const { stack, merged } = await readCompose(this, flags);
-    const { exportStack: exported } = await import("../../kubernetes/export.ts");
-    const result = exported(stack, optionsOf(flags, stack, merged));
-    if (flags.strict) refuseNotes(stack, result);
-    await show(this, flags, result);
+    const { exportStack: convertStack } = await import("../../kubernetes/export.ts");
+    const result = convertStack(stack, toExportOptions(flags, stack, merged));
+    if (flags.strict) throwIfIncomplete(stack, result);
+    await outputManifests(this, flags, result);
   },
 });
 
-async function show(context: CliContext, flags: Flags, { manifests, notes }: Exported): Promise<void> {
+async function outputManifests(context: CliContext, flags: Flags, { manifests, notes }: ExportResult): Promise<void> {
   const { printManifests, printNote } = await import("../../kubernetes/print.ts");
-  if (flags.json) return sayJson(context, { manifests, notes });
-  for (const one of notes) note(context, `not converted: ${printNote(one)}`);
+  if (flags.json) return printJson(context, { manifests, notes });
+  for (const conversionNote of notes) printInfo(context, `not converted: ${printNote(conversionNote)}`);
   if (flags.output === undefined) context.process.stdout.write(printManifests(manifests, notes));
   else {
     const { writeManifests } = await import("./export-files.ts");
     const { stale } = writeManifests(context.cwd, flags.output, manifests, notes);
     for (const name of stale)
-      note(context, `warning: ${flags.output}/${name} comes from an earlier export and is no longer needed: delete it`);
-    say(context, `wrote ${manifests.length} manifests. Next: kubectl apply -f ${flags.output}`);
+      printInfo(
+        context,
+        `warning: ${flags.output}/${name} comes from an earlier export and is no longer needed: delete it`,
+      );
+    printResult(context, `wrote ${manifests.length} manifests. Next: kubectl apply -f ${flags.output}`);
   }
 }
 
-function refuseNotes(stack: StackSpec, { notes }: Exported): void {
+function throwIfIncomplete(stack: StackSpec, { notes }: ExportResult): void {
   if (notes.length === 0) return;
   const count = `${notes.length} ${notes.length === 1 ? "setting" : "settings"}`;
   throw new DavitError("not_supported", `cannot export ${stack.name} completely: ${count} cannot be converted`, {
@@ -132,7 +147,7 @@ function refuseNotes(stack: StackSpec, { notes }: Exported): void {
   });
 }
 
-function optionsOf(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptions {
+function toExportOptions(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptions {
   const { namespace, publish, ingressClass, ingressTls, volumeSize, storageClass, networkPolicies } = flags;
   return {
     publish,
@@ -141,7 +156,7 @@ function optionsOf(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptio
     volumeSize,
     networkPolicies,
     imagePullSecrets: flags.imagePullSecret ?? [],
-    exposed: ofServices(stack, merged, (service) => exposedOf(get(service, "expose"))),
+    exposed: mapServiceDefinitions(stack, merged, (service) => readExposedPorts(get(service, "expose"))),
     ...(namespace === undefined ? {} : { namespace }),
     ...(ingressClass === undefined ? {} : { ingressClass }),
     ...(ingressTls === undefined ? {} : { ingressTls }),
@@ -150,53 +165,58 @@ function optionsOf(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptio
 }
 
 /** Applies `read` to each service definition in the Compose file. Returns the results by full service name. */
-function ofServices<Value>(
+function mapServiceDefinitions<Value>(
   { name, services }: StackSpec,
   merged: MapNode,
   read: (service: MapNode) => readonly Value[],
 ): Readonly<Record<string, readonly Value[]>> {
-  const written = get(merged, "services");
+  const definitions = get(merged, "services");
   const entries = services.flatMap((service): readonly (readonly [string, readonly Value[]])[] => {
-    const map = written?.kind === "map" ? get(written, service.name.slice(name.length + 1)) : undefined;
-    return map?.kind === "map" ? [[service.name, read(map)]] : [];
+    const definition = definitions?.kind === "map" ? get(definitions, service.name.slice(name.length + 1)) : undefined;
+    return definition?.kind === "map" ? [[service.name, read(definition)]] : [];
   });
   return Object.fromEntries(entries);
 }
 
 /** Reads the ports of `expose` from the Compose file, because a Kubernetes Service needs them. */
-function exposedOf(node: ComposeNode | undefined): readonly ExportedPort[] {
-  return node?.kind === "list" ? node.items.flatMap((item) => (item.kind === "scalar" ? portsOf(item.text) : [])) : [];
+function readExposedPorts(node: ComposeNode | undefined): readonly ExportedPort[] {
+  return node?.kind === "list"
+    ? node.items.flatMap((item) => (item.kind === "scalar" ? parseExposedPorts(item.text) : []))
+    : [];
 }
 
 /** Parses an `expose` entry, such as "3000" or "4000-4002/udp". */
-function portsOf(written: string): readonly ExportedPort[] {
-  const [range = "", protocol = "tcp"] = written.split("/");
+function parseExposedPorts(entry: string): readonly ExportedPort[] {
+  const [range = "", protocol = "tcp"] = entry.split("/");
   const ports = parsePortRange(range);
   if (ports === undefined) return [];
   const length = ports.to - ports.from + 1;
-  return Array.from({ length }, (_, at) => ({ port: ports.from + at, protocol: protocol === "udp" ? "udp" : "tcp" }));
+  return Array.from({ length }, (_, offset) => ({
+    port: ports.from + offset,
+    protocol: protocol === "udp" ? "udp" : "tcp",
+  }));
 }
 
-function parseRoute(word: string): IngressRoute {
-  const match = /^([^=\s]+)=([^=:\s]+)(?::(\d{1,5}))?$/.exec(word);
+function parseRoute(value: string): IngressRoute {
+  const match = /^([^=\s]+)=([^=:\s]+)(?::(\d{1,5}))?$/.exec(value);
   const port = Number(match?.[3] ?? 1);
   if (match === null || port < 1 || port > 65_535)
-    throw new DavitError("invalid_input", `'${word}' is not valid for --ingress-host`, {
+    throw new DavitError("invalid_input", `'${value}' is not valid for --ingress-host`, {
       wayOut: "write HOST=SERVICE or HOST=SERVICE:PORT, such as shop.example.org=web:8080",
     });
   return { host: match[1] ?? "", service: match[2] ?? "", ...(match[3] === undefined ? {} : { port }) };
 }
 
-function parseLabel(word: string): string {
-  if (word.length <= 63 && /^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$/.test(word)) return word;
-  throw new DavitError("invalid_input", `'${word}' is not a valid name in Kubernetes`, {
+function parseKubernetesName(value: string): string {
+  if (value.length <= 63 && /^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$/.test(value)) return value;
+  throw new DavitError("invalid_input", `'${value}' is not a valid name in Kubernetes`, {
     wayOut: "use lower-case letters, digits and -, at most 63 characters",
   });
 }
 
-function parseSize(word: string): string {
-  if (/^[1-9]\d*(\.\d+)?([KMGTPE]i?|k)?$/.test(word) && word !== "") return word;
-  throw new DavitError("invalid_input", `'${word}' is not valid for --volume-size`, {
+function parseSize(value: string): string {
+  if (/^[1-9]\d*(\.\d+)?([KMGTPE]i?|k)?$/.test(value) && value !== "") return value;
+  throw new DavitError("invalid_input", `'${value}' is not valid for --volume-size`, {
     wayOut: "write 1Gi, 500Mi or a number of bytes",
   });
 }

@@ -8,9 +8,9 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { describeRecoveryKey } from "../../core/model/state-copy.ts";
 import { connectTo } from "../connect.ts";
-import { type CliContext, say } from "../context.ts";
-import { placeBinary, removeInstalled } from "./place-binary.ts";
-import { systemctl, textOf, UNIT, waitUntilReady, writeWhole } from "./service.ts";
+import { type CliContext, printResult } from "../context.ts";
+import { installBinary, removeInstalledBinaries } from "./place-binary.ts";
+import { systemctl, readFileOrEmpty, UNIT_PATH, waitUntilReady, writeFileIfChanged } from "./service.ts";
 import {
   DATA_DIR,
   OPTIONS_FILE,
@@ -20,7 +20,7 @@ import {
   renderUnit,
   UNIT_NAME,
   type UpFlags,
-  wordsOf,
+  flagsToArgs,
 } from "./unit.ts";
 
 /** The options of `davit up` that `davit install` accepts, keyed by the name of the parsed flag. */
@@ -59,41 +59,41 @@ export const install = buildCommand<InstallFlags, [], CliContext>({
   },
   parameters: {
     flags: {
-      dataDir: optionOf("dataDir"),
-      listen: optionOf("listen"),
-      addressPool: optionOf("addressPool"),
-      encryption: optionOf("encryption"),
-      meshPort: optionOf("meshPort"),
-      acmeDirectory: optionOf("acmeDirectory"),
-      acmeEmail: optionOf("acmeEmail"),
-      acmeCa: optionOf("acmeCa"),
-      acmeDnsHook: optionOf("acmeDnsHook"),
-      logLevel: optionOf("logLevel"),
+      dataDir: flagDefinition("dataDir"),
+      listen: flagDefinition("listen"),
+      addressPool: flagDefinition("addressPool"),
+      encryption: flagDefinition("encryption"),
+      meshPort: flagDefinition("meshPort"),
+      acmeDirectory: flagDefinition("acmeDirectory"),
+      acmeEmail: flagDefinition("acmeEmail"),
+      acmeCa: flagDefinition("acmeCa"),
+      acmeDnsHook: flagDefinition("acmeDnsHook"),
+      logLevel: flagDefinition("logLevel"),
     },
   },
   func: installUnit,
 });
 
-function optionOf(name: keyof typeof UP_OPTIONS) {
+function flagDefinition(name: keyof typeof UP_OPTIONS) {
   const [, placeholder, brief] = UP_OPTIONS[name];
   return { kind: "parsed", parse: String, optional: true, brief, placeholder } as const;
 }
 
-async function installUnit(this: CliContext, given: InstallFlags): Promise<void> {
-  checkMachine();
-  const unitBefore = textOf(UNIT);
-  const flags = mergeFlags(readOptions(unitBefore, textOf(OPTIONS_FILE)), given, this.cwd);
+async function installUnit(this: CliContext, installFlags: InstallFlags): Promise<void> {
+  checkPrerequisites();
+  const previousUnit = readFileOrEmpty(UNIT_PATH);
+  const flags = mergeFlags(readOptions(previousUnit, readFileOrEmpty(OPTIONS_FILE)), installFlags, this.cwd);
   const options = renderOptions(flags);
   checkFlags(flags);
-  const binary = placeBinary(this);
+  const binary = installBinary(this);
   const dataDir = flags["--data-dir"] ?? DATA_DIR;
   const isNew = !existsSync(`${dataDir}/davit.db`);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
-  writeWhole(this, OPTIONS_FILE, options);
+  writeFileIfChanged(this, OPTIONS_FILE, options);
   // The options file is written before the unit: a unit of version 0.1.0 contains its own options, and stays valid
   // until it is replaced.
-  if (binary !== PACKAGED_BINARY) writeWhole(this, UNIT, renderUnit(binary));
-  else if (unitBefore !== "") rmSync(UNIT);
+  if (binary !== PACKAGED_BINARY) writeFileIfChanged(this, UNIT_PATH, renderUnit(binary));
+  else if (previousUnit !== "") rmSync(UNIT_PATH);
   const socket = `${dataDir}/davit.sock`;
   try {
     systemctl("daemon-reload");
@@ -102,36 +102,36 @@ async function installUnit(this: CliContext, given: InstallFlags): Promise<void>
     systemctl("restart", UNIT_NAME);
     await waitUntilReady(this, dataDir);
   } catch (error) {
-    if (binary === PACKAGED_BINARY && unitBefore !== "") startAsBefore(this, unitBefore);
+    if (binary === PACKAGED_BINARY && previousUnit !== "") restorePreviousUnit(this, previousUnit);
     throw error;
   }
-  if (binary === PACKAGED_BINARY) removeInstalled(this, unitBefore);
-  say(this, "the coordinator is running and starts at boot; its log: journalctl -u davit");
-  say(this, `its socket in ${dataDir} belongs to root, so use sudo: sudo davit node add user@host`);
-  say(this, `from another machine, set DAVIT_HOST=ssh://root@HOST${socket}`);
+  if (binary === PACKAGED_BINARY) removeInstalledBinaries(this, previousUnit);
+  printResult(this, "the coordinator is running and starts at boot; its log: journalctl -u davit");
+  printResult(this, `its socket in ${dataDir} belongs to root, so use sudo: sudo davit node add user@host`);
+  printResult(this, `from another machine, set DAVIT_HOST=ssh://root@HOST${socket}`);
   if (!isNew) return;
   const client = await connectTo({ kind: "socket", path: socket }, this.env);
-  say(this, describeRecoveryKey((await client("GET /v1/recovery")).key));
+  printResult(this, describeRecoveryKey((await client("GET /v1/recovery")).key));
 }
 
 /**
  * Restores the previous unit when the package's binary fails to start the coordinator, for example because it is older.
  */
-function startAsBefore(context: CliContext, unit: string): void {
-  writeWhole(context, UNIT, unit);
+function restorePreviousUnit(context: CliContext, unit: string): void {
+  writeFileIfChanged(context, UNIT_PATH, unit);
   systemctl("daemon-reload");
   systemctl("reenable", UNIT_NAME);
   systemctl("restart", UNIT_NAME);
-  say(context, "the previous coordinator is running again");
+  printResult(context, "the previous coordinator is running again");
 }
 
 /**
  * Merges the new options into the current ones. Paths are made absolute, because the service runs in another directory.
  */
-export function mergeFlags(before: UpFlags, given: InstallFlags, cwd: string): UpFlags {
-  const flags: Record<string, string> = { ...before };
+export function mergeFlags(currentFlags: UpFlags, installFlags: InstallFlags, cwd: string): UpFlags {
+  const flags: Record<string, string> = { ...currentFlags };
   for (const [name, [flag, placeholder]] of Object.entries(UP_OPTIONS)) {
-    const value = given[name as keyof InstallFlags];
+    const value = installFlags[name as keyof InstallFlags];
     if (value === undefined) continue;
     flags[flag] = ["DIR", "FILE", "PROGRAM"].includes(placeholder) ? resolve(cwd, value) : value;
   }
@@ -142,14 +142,14 @@ export function mergeFlags(before: UpFlags, given: InstallFlags, cwd: string): U
  * Validates the options with `davit up --check`. With invalid options, systemd would restart the coordinator in a loop.
  */
 function checkFlags(flags: UpFlags): void {
-  const checked = spawnSync(process.execPath, ["up", ...wordsOf(flags), "--check"], { encoding: "utf8" });
-  if (checked.status === 0) return;
-  const [message = "", hint] = checked.stderr.trim().split("\n  hint: ");
+  const result = spawnSync(process.execPath, ["up", ...flagsToArgs(flags), "--check"], { encoding: "utf8" });
+  if (result.status === 0) return;
+  const [message = "", hint] = result.stderr.trim().split("\n  hint: ");
   const options = hint === undefined ? {} : { wayOut: hint };
   throw new DavitError("invalid_input", message.replace(/^davit: /, ""), options);
 }
 
-function checkMachine(): void {
+function checkPrerequisites(): void {
   if (process.getuid?.() !== 0)
     throw new DavitError("forbidden", "davit install needs root", { wayOut: "run sudo davit install" });
   if (!existsSync("/run/systemd/system"))

@@ -2,7 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { EndpointsView } from "../../contract/services.ts";
-import { type CliContext, JSON_FLAG, say, sayJson } from "../context.ts";
+import { type CliContext, JSON_FLAG, printResult, printJson } from "../context.ts";
 import { oneRef, serviceNames } from "../refs.ts";
 import { type Paint, paintFor, plain } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
@@ -19,26 +19,26 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
   },
   async func({ json }, ref) {
     const client = await this.client();
-    const found = await client("GET /v1/services/{ref}/endpoints", { ref });
-    if (json) sayJson(this, found);
-    else say(this, renderEndpoints(found, paintFor(this.hasColor.stdout)));
+    const view = await client("GET /v1/services/{ref}/endpoints", { ref });
+    if (json) printJson(this, view);
+    else printResult(this, renderEndpoints(view, paintFor(this.hasColor.stdout)));
   },
 });
 
-const TRAFFIC = { in: "yes", waiting: "waiting", out: "no" } as const;
+const TRAFFIC_LABELS = { in: "yes", waiting: "waiting", out: "no" } as const;
 
 export function renderEndpoints({ service, address, ports, endpoints }: EndpointsView, paint: Paint = plain): string {
-  const where =
+  const addressText =
     address === undefined ? "has no address of its own: its name resolves to its tasks" : `has the address ${address}`;
   const published = ports.map((port) => `${port.published}:${port.target}/${port.protocol}`).join(", ");
-  const head = `${service} ${where}${published === "" ? "" : `, published on ${published}`}`;
-  if (endpoints.length === 0) return `${head}; none of its tasks is running`;
-  const rows = endpoints.map(({ task, node, address: own, weight, standing }) => [
+  const heading = `${service} ${addressText}${published === "" ? "" : `, published on ${published}`}`;
+  if (endpoints.length === 0) return `${heading}; none of its tasks is running`;
+  const rows = endpoints.map(({ task, node, address: taskAddress, weight, standing: state }) => [
     task,
     node,
-    own,
+    taskAddress,
     String(weight),
-    paint(standing === "in" ? "good" : "bad", TRAFFIC[standing]),
+    paint(state === "in" ? "good" : "bad", TRAFFIC_LABELS[state]),
   ]);
-  return `${head}\n\n${renderTable(["TASK", "NODE", "ADDRESS", "WEIGHT", "TRAFFIC"], rows)}`;
+  return `${heading}\n\n${renderTable(["TASK", "NODE", "ADDRESS", "WEIGHT", "TRAFFIC"], rows)}`;
 }

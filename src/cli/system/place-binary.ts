@@ -15,18 +15,18 @@ import {
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
-import { type CliContext, say } from "../context.ts";
+import { type CliContext, printResult } from "../context.ts";
 import { PACKAGED_BINARY } from "./unit.ts";
 
-const USUAL = "/usr/local/bin/davit";
+const DEFAULT_PATH = "/usr/local/bin/davit";
 /** Used if the default path is a symlink, which means that another installer, usually npm, owns it. */
-const OTHER = "/usr/local/lib/davit/davit";
-const AGENT = /^davit-linux-(x64|arm64)$/;
+const FALLBACK_PATH = "/usr/local/lib/davit/davit";
+const AGENT_BINARY_PATTERN = /^davit-linux-(x64|arm64)$/;
 
 /** Installs the running binary, and returns the path that the service must start. */
-export function placeBinary(context: CliContext): string {
-  const own = process.execPath;
-  if (own === PACKAGED_BINARY) return own;
+export function installBinary(context: CliContext): string {
+  const runningBinary = process.execPath;
+  if (runningBinary === PACKAGED_BINARY) return runningBinary;
   if (existsSync(PACKAGED_BINARY))
     throw new DavitError(
       "in_use",
@@ -36,16 +36,19 @@ export function placeBinary(context: CliContext): string {
           "install the package of this version with apt. Or remove the package first (apt remove davit): the data stays",
       },
     );
-  const path = lstatSync(USUAL, { throwIfNoEntry: false })?.isSymbolicLink() === true ? OTHER : USUAL;
-  bring(context, own, path);
-  const others = readdirSync(dirname(own)).filter((name) => AGENT.test(name) && name !== basename(own));
-  for (const name of others) bring(context, join(dirname(own), name), join(dirname(path), name));
+  const path =
+    lstatSync(DEFAULT_PATH, { throwIfNoEntry: false })?.isSymbolicLink() === true ? FALLBACK_PATH : DEFAULT_PATH;
+  copyBinary(context, runningBinary, path);
+  const agentBinaries = readdirSync(dirname(runningBinary)).filter(
+    (name) => AGENT_BINARY_PATTERN.test(name) && name !== basename(runningBinary),
+  );
+  for (const name of agentBinaries) copyBinary(context, join(dirname(runningBinary), name), join(dirname(path), name));
   return path;
 }
 
 /** Copies one binary atomically. The previous binary is kept next to it, for `davit upgrade --back`. */
-function bring(context: CliContext, from: string, to: string): void {
-  if (from === to || hasSameContent(from, to)) return say(context, `${to} is up to date`);
+function copyBinary(context: CliContext, from: string, to: string): void {
+  if (from === to || hasSameContent(from, to)) return printResult(context, `${to} is up to date`);
   mkdirSync(dirname(to), { recursive: true });
   if (existsSync(to)) {
     rmSync(`${to}.previous`, { force: true });
@@ -54,21 +57,21 @@ function bring(context: CliContext, from: string, to: string): void {
   copyFileSync(from, `${to}.new`);
   chmodSync(`${to}.new`, 0o755);
   renameSync(`${to}.new`, to);
-  say(context, `installed ${to}`);
+  printResult(context, `installed ${to}`);
 }
 
-function hasSameContent(path: string, other: string): boolean {
-  return existsSync(other) && readFileSync(path).equals(readFileSync(other));
+function hasSameContent(path: string, otherPath: string): boolean {
+  return existsSync(otherPath) && readFileSync(path).equals(readFileSync(otherPath));
 }
 
 /**
  * Removes the binaries of an earlier `davit install`, which would shadow the package's binary in PATH. `unit` is the
  * text of the unit that started them.
  */
-export function removeInstalled(context: CliContext, unit: string): void {
-  const path = [USUAL, OTHER].find((place) => unit.includes(`ExecStart=${place} `));
+export function removeInstalledBinaries(context: CliContext, unit: string): void {
+  const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unit.includes(`ExecStart=${candidate} `));
   if (path === undefined) return;
   const names = readdirSync(dirname(path)).filter((name) => /^davit(-linux-(x64|arm64))?(\.previous)?$/.test(name));
   for (const name of names) rmSync(join(dirname(path), name));
-  say(context, `removed ${path}: the package has /usr/bin/davit`);
+  printResult(context, `removed ${path}: the package has /usr/bin/davit`);
 }

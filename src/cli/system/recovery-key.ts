@@ -3,9 +3,9 @@
 
 import { buildCommand } from "@stricli/core";
 import type { RecoveryView } from "../../contract/system.ts";
-import { type CliContext, JSON_FLAG, note, say, sayJson } from "../context.ts";
+import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { renderTable } from "../render/table.ts";
-import { ago, bytes } from "../render/units.ts";
+import { formatAge, formatBytes } from "../render/units.ts";
 
 export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: {
@@ -16,17 +16,17 @@ export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliConte
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {
     const recovery = await (await this.client())("GET /v1/recovery");
-    if (json) return sayJson(this, recovery);
-    say(this, recovery.key);
-    if (recovery.copies.length > 0) note(this, renderCopies(recovery, this.nowMs()));
+    if (json) return printJson(this, recovery);
+    printResult(this, recovery.key);
+    if (recovery.copies.length > 0) printInfo(this, renderStateBackups(recovery, this.nowMs()));
   },
 });
 
-function renderCopies({ copies }: RecoveryView, nowMs: number): string {
+function renderStateBackups({ copies }: RecoveryView, nowMs: number): string {
   const rows = copies.map(({ node, at, sizeBytes = 0, problem = "" }) =>
     at === undefined
       ? [node, "-", "-", problem || "not sent yet"]
-      : [node, `${ago(at, nowMs)} ago`, bytes(sizeBytes), problem],
+      : [node, `${formatAge(at, nowMs)} ago`, formatBytes(sizeBytes), problem],
   );
   return renderTable(["NODE", "COPY", "SIZE", "PROBLEM"], rows);
 }

@@ -8,7 +8,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { RestorePreview, UnpackedBackup } from "../../ports/restorer.ts";
 import { connectTo, withSshHint } from "../connect.ts";
-import { type CliContext, isConfirmed, note, say } from "../context.ts";
+import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 import { unpackBackup } from "./backup-file.ts";
 import {
@@ -18,9 +18,9 @@ import {
   startService,
   systemctl,
   waitUntilReady,
-  writeWhole,
+  writeFileIfChanged,
 } from "./service.ts";
-import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, wordsOf } from "./unit.ts";
+import { OPTIONS_FILE, renderOptions, restoredOptions, UNIT_NAME, flagsToArgs } from "./unit.ts";
 
 type Flags = {
   readonly from?: string;
@@ -31,12 +31,12 @@ type Flags = {
 };
 
 /** Errors that only mean that an earlier run already restored the data. */
-const DONE_BEFORE: readonly ErrorCode[] = ["already_exists"];
+const ALREADY_RESTORED_CODES: readonly ErrorCode[] = ["already_exists"];
 /**
  * Errors that `davit up --restore-from` ignores: it also starts with the existing data if that is newer than the
  * backup.
  */
-const DONE_FOR_UP: readonly ErrorCode[] = ["already_exists", "out_of_sequence"];
+const IGNORED_CODES_FOR_UP: readonly ErrorCode[] = ["already_exists", "out_of_sequence"];
 
 export const restore = buildCommand<Flags, [string?], CliContext>({
   docs: {
@@ -76,39 +76,41 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
     },
     aliases: { y: "yes" },
   },
-  func: run,
+  func: runRestore,
 });
 
-async function run(this: CliContext, flags: Flags, file?: string): Promise<void> {
+async function runRestore(this: CliContext, flags: Flags, file?: string): Promise<void> {
   if (file !== undefined && flags.from !== undefined)
     throw new DavitError("invalid_input", "name either a file or --from, not both");
-  const archive = flags.from === undefined ? await readInput(this, file) : await readCopy(this, flags.from);
+  const archive = flags.from === undefined ? await readInput(this, file) : await readBackupFromNode(this, flags.from);
   const backup = archive === undefined ? undefined : await unpackBackup(archive);
   const service = flags.dataDir === undefined ? findService() : undefined;
-  const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? ownDataDir(this));
-  const data = { dataDir, force: flags.force, ...(backup === undefined ? {} : { backup }) };
+  const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
+  const request = { dataDir, force: flags.force, ...(backup === undefined ? {} : { backup }) };
   if (service === undefined) {
     // Without a terminal, such as in a container, `davit up` continues unconfirmed. This is safe because it does not
     // replace newer data.
     const yes = flags.yes || (flags.isForUp && !this.canAsk);
-    const isDone = await restoreData(this, data, yes).catch(passIfDone(this, flags.isForUp ? DONE_FOR_UP : []));
-    if (isDone && !flags.isForUp) sayHowToStart(this, dataDir, backup);
-    if (!isDone && flags.isForUp) throw new DavitError("conflict", "the coordinator was not started");
+    const isRestored = await restoreData(this, request, yes).catch(
+      ignoreErrors(this, flags.isForUp ? IGNORED_CODES_FOR_UP : []),
+    );
+    if (isRestored && !flags.isForUp) printStartCommand(this, dataDir, backup);
+    if (!isRestored && flags.isForUp) throw new DavitError("conflict", "the coordinator was not started");
     return;
   }
   const wasActive = isServiceActive();
-  if (wasActive && !flags.force) await refuseRunning(this, service);
+  if (wasActive && !flags.force) await throwIfNodesConnected(this, service);
   if (wasActive) systemctl("stop", UNIT_NAME);
-  let isDone = false;
+  let isRestored = false;
   try {
-    isDone = await restoreData(this, data, flags.yes).catch(passIfDone(this, DONE_BEFORE));
-    if (isDone && backup !== undefined) keepOptions(this, service, backup);
+    isRestored = await restoreData(this, request, flags.yes).catch(ignoreErrors(this, ALREADY_RESTORED_CODES));
+    if (isRestored && backup !== undefined) restoreServiceOptions(this, service, backup);
   } finally {
-    if (wasActive || isDone) startService();
+    if (wasActive || isRestored) startService();
   }
-  if (!isDone) return;
+  if (!isRestored) return;
   await waitUntilReady(this, dataDir);
-  say(this, "the coordinator is running with this state; see its nodes with davit node ls");
+  printResult(this, "the coordinator is running with this state; see its nodes with davit node ls");
 }
 
 /** Shows a preview, asks for confirmation and restores the data. Returns false if the user declines. */
@@ -119,18 +121,18 @@ async function restoreData(
 ): Promise<boolean> {
   const prepared = await (await context.restorer()).prepare(request);
   try {
-    say(context, describe(prepared.preview, request.backup));
-    if (!yes && !(await isAgreed(context))) {
+    printResult(context, renderPreview(prepared.preview, request.backup));
+    if (!yes && !(await confirmRestore(context))) {
       await prepared.discard();
-      note(context, "nothing was changed");
+      printInfo(context, "nothing was changed");
       return false;
     }
   } catch (error) {
     await prepared.discard();
     throw error;
   }
-  const kept = await prepared.finish();
-  if (kept !== undefined) note(context, `the data that was there before is in ${kept}`);
+  const oldDataPath = await prepared.finish();
+  if (oldDataPath !== undefined) printInfo(context, `the data that was there before is in ${oldDataPath}`);
   return true;
 }
 
@@ -138,39 +140,44 @@ async function restoreData(
  * Returns an error handler that treats the given codes as success. An earlier run may have been interrupted just before
  * it started the service.
  */
-function passIfDone(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
+function ignoreErrors(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
   return (error) => {
     if (!(error instanceof DavitError) || !codes.includes(error.code)) throw error;
-    note(context, error.message);
+    printInfo(context, error.message);
     return true;
   };
 }
 
-async function isAgreed(context: CliContext): Promise<boolean> {
-  return await isConfirmed(context, "Use this state?", "run the command again with --yes");
+async function confirmRestore(context: CliContext): Promise<boolean> {
+  return await askConfirmation(context, "Use this state?", "run the command again with --yes");
 }
 
-function describe({ clusterId, revision, nodes, notes }: RestorePreview, backup: UnpackedBackup | undefined): string {
-  const from = backup === undefined ? "present state" : `state of ${backup.manifest.createdAt}`;
+function renderPreview(
+  { clusterId, revision, nodes, notes }: RestorePreview,
+  backup: UnpackedBackup | undefined,
+): string {
+  const source = backup === undefined ? "present state" : `state of ${backup.manifest.createdAt}`;
   const rows = nodes.map(({ name, host, tasks, problem }) => [
     name,
     host,
     tasks === undefined ? `no answer: ${problem}` : tasks === 1 ? "1 task" : `${tasks} tasks`,
   ]);
-  const copies = nodes.filter(({ newerCopy }) => newerCopy !== undefined).map(({ name }) => name);
+  const nodesWithNewerBackup = nodes.filter(({ newerCopy }) => newerCopy !== undefined).map(({ name }) => name);
   return [
-    `${from}, revision ${revision}, cluster ${clusterId}`,
+    `${source}, revision ${revision}, cluster ${clusterId}`,
     ...(rows.length === 0 ? ["it has no nodes"] : [renderTable(["NODE", "ADDRESS", "RUNS"], rows)]),
     ...notes,
-    ...(copies.length === 0
+    ...(nodesWithNewerBackup.length === 0
       ? []
-      : [`newer copies of the state are on ${copies.join(", ")}. To use one, run davit restore --from user@node`]),
+      : [
+          `newer copies of the state are on ${nodesWithNewerBackup.join(", ")}. To use one, run davit restore --from user@node`,
+        ]),
   ].join("\n");
 }
 
 /** Reads the newest state backup from a node, and decrypts it with the recovery key. */
-async function readCopy(context: CliContext, node: string): Promise<Uint8Array> {
-  const [{ openUserRootShell }, { readStateCopy }] = await Promise.all([
+async function readBackupFromNode(context: CliContext, node: string): Promise<Uint8Array> {
+  const [{ openUserRootShell }, { readStateBackup: readStateCopy }] = await Promise.all([
     import("../../ssh/user-shell.ts"),
     import("../../ssh/state-copies.ts"),
   ]);
@@ -178,13 +185,13 @@ async function readCopy(context: CliContext, node: string): Promise<Uint8Array> 
     Promise.reject(withSshHint(error, node)),
   );
   try {
-    const copy = await readStateCopy(shell);
+    const encryptedBackup = await readStateCopy(shell);
     const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.ask("Recovery key: "));
     if (key === undefined)
       throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
         wayOut: "set DAVIT_RECOVERY_KEY",
       });
-    return (await context.restorer()).openCopy(copy, key);
+    return (await context.restorer()).decryptStateBackup(encryptedBackup, key);
   } finally {
     await shell.close();
   }
@@ -207,7 +214,7 @@ async function readInput(context: CliContext, file: string | undefined): Promise
 }
 
 /** Returns the same default data directory as `davit up`. */
-function ownDataDir({ env }: CliContext): string {
+function defaultDataDir({ env }: CliContext): string {
   return env["DAVIT_DATA_DIR"] ?? join(env["XDG_DATA_HOME"] ?? join(env["HOME"] ?? homedir(), ".local/share"), "davit");
 }
 
@@ -215,7 +222,7 @@ function ownDataDir({ env }: CliContext): string {
  * Throws if the running coordinator has connected nodes. One without connected nodes (as after an installation), or one
  * that does not respond, is stopped without asking.
  */
-async function refuseRunning({ env }: CliContext, { dataDir }: InstalledService): Promise<void> {
+async function throwIfNodesConnected({ env }: CliContext, { dataDir }: InstalledService): Promise<void> {
   const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, env);
   const nodes = await client("GET /v1/nodes").catch(() => []);
   // A coordinator that its nodes reject has no ready nodes.
@@ -225,23 +232,29 @@ async function refuseRunning({ env }: CliContext, { dataDir }: InstalledService)
   });
 }
 
-function keepOptions(context: CliContext, { flags: present }: InstalledService, { manifest }: UnpackedBackup): void {
-  const own = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
-  const addresses = new Set(["0.0.0.0", "[::]", ...own]);
+function restoreServiceOptions(
+  context: CliContext,
+  { flags: currentFlags }: InstalledService,
+  { manifest }: UnpackedBackup,
+): void {
+  const localAddresses = Object.values(networkInterfaces()).flatMap((entries = []) =>
+    entries.map(({ address }) => address),
+  );
+  const addresses = new Set(["0.0.0.0", "[::]", ...localAddresses]);
   const machine = { hasAddress: (address: string) => addresses.has(address), hasFile: existsSync };
-  const { flags, left } = restoredOptions(present, manifest.options ?? {}, machine);
-  writeWhole(context, OPTIONS_FILE, renderOptions(flags));
-  if (Object.keys(left).length > 0)
-    note(
+  const { flags, skipped } = restoredOptions(currentFlags, manifest.options ?? {}, machine);
+  writeFileIfChanged(context, OPTIONS_FILE, renderOptions(flags));
+  if (Object.keys(skipped).length > 0)
+    printInfo(
       context,
-      `options of the old machine that do not fit here: ${wordsOf(left).join(" ")}. Set others with davit install`,
+      `options of the old machine that do not fit here: ${flagsToArgs(skipped).join(" ")}. Set others with davit install`,
     );
 }
 
-function sayHowToStart(context: CliContext, dataDir: string, backup: UnpackedBackup | undefined): void {
-  const place = dataDir === ownDataDir(context) ? "" : ` --data-dir ${dataDir}`;
-  const options = wordsOf(restoredOptions({}, backup?.manifest.options ?? {}, ANYWHERE).flags).join(" ");
-  say(context, `start the coordinator: davit up${place}${options === "" ? "" : ` ${options}`}`);
+function printStartCommand(context: CliContext, dataDir: string, backup: UnpackedBackup | undefined): void {
+  const dataDirFlag = dataDir === defaultDataDir(context) ? "" : ` --data-dir ${dataDir}`;
+  const options = flagsToArgs(restoredOptions({}, backup?.manifest.options ?? {}, PERMISSIVE_MACHINE).flags).join(" ");
+  printResult(context, `start the coordinator: davit up${dataDirFlag}${options === "" ? "" : ` ${options}`}`);
 }
 
-const ANYWHERE = { hasAddress: () => true, hasFile: () => true };
+const PERMISSIVE_MACHINE = { hasAddress: () => true, hasFile: () => true };

@@ -6,14 +6,14 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "
 import { dirname } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
-import { type CliContext, say } from "../context.ts";
+import { type CliContext, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
 import { DATA_DIR, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
-export const UNIT = `/etc/systemd/system/${UNIT_NAME}`;
-const PACKAGED_UNIT = `/usr/lib/systemd/system/${UNIT_NAME}`;
+export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;
+const PACKAGED_UNIT_PATH = `/usr/lib/systemd/system/${UNIT_NAME}`;
 /** Even with a large database, a coordinator responds within about two seconds. */
-const READY_WITHIN_MS = 15_000;
+const READY_TIMEOUT_MS = 15_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
 
@@ -23,9 +23,9 @@ export type InstalledService = { readonly dataDir: string; readonly flags: UpFla
  */
 export function findService(): InstalledService | undefined {
   if (process.getuid?.() !== 0) return undefined;
-  const unit = [UNIT, PACKAGED_UNIT].map(textOf).find((text) => text !== "");
+  const unit = [UNIT_PATH, PACKAGED_UNIT_PATH].map(readFileOrEmpty).find((text) => text !== "");
   if (unit === undefined) return undefined;
-  const flags = readOptions(unit, textOf(OPTIONS_FILE));
+  const flags = readOptions(unit, readFileOrEmpty(OPTIONS_FILE));
   return { flags, dataDir: flags["--data-dir"] ?? DATA_DIR };
 }
 
@@ -51,11 +51,11 @@ export function startService(): void {
   }
 }
 
-export function systemctl(...words: string[]): void {
+export function systemctl(...args: string[]): void {
   try {
-    execFileSync("systemctl", words, { stdio: ["ignore", "pipe", "pipe"] });
+    execFileSync("systemctl", args, { stdio: ["ignore", "pipe", "pipe"] });
   } catch (error) {
-    throw new DavitError("internal", `systemctl ${words.join(" ")}: ${reasonOf(error)}`, {
+    throw new DavitError("internal", `systemctl ${args.join(" ")}: ${reasonOf(error)}`, {
       wayOut: "see its log: journalctl -u davit",
       cause: error,
     });
@@ -70,8 +70,8 @@ export async function waitUntilReady(context: CliContext, dataDir: string): Prom
         () => undefined,
         (error: unknown) => ({ error }),
       ),
-    isDone: (failed) => failed === undefined,
-    timeoutMs: READY_WITHIN_MS,
+    isDone: (result) => result === undefined,
+    timeoutMs: READY_TIMEOUT_MS,
   });
   if (failure !== undefined)
     throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(failure.error)}`, {
@@ -81,14 +81,14 @@ export async function waitUntilReady(context: CliContext, dataDir: string): Prom
 }
 
 /** Returns "" if the file does not exist. */
-export function textOf(path: string): string {
+export function readFileOrEmpty(path: string): string {
   return existsSync(path) ? readFileSync(path, "utf8") : "";
 }
 
-export function writeWhole(context: CliContext, path: string, text: string): void {
-  if (textOf(path) === text) return say(context, `${path} is up to date`);
+export function writeFileIfChanged(context: CliContext, path: string, text: string): void {
+  if (readFileOrEmpty(path) === text) return printResult(context, `${path} is up to date`);
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(`${path}.new`, text, { mode: 0o644 });
   renameSync(`${path}.new`, path);
-  say(context, `wrote ${path}`);
+  printResult(context, `wrote ${path}`);
 }

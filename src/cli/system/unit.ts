@@ -13,7 +13,7 @@ export const PACKAGED_BINARY = "/usr/lib/davit/davit";
 export const OPTIONS_FILE = "/etc/default/davit";
 /** The default data directory. */
 export const DATA_DIR = "/var/lib/davit-coordinator";
-const VARIABLE = "DAVIT_OPTIONS";
+const OPTIONS_VARIABLE = "DAVIT_OPTIONS";
 
 /**
  * `binary` is the path of davit. Older versions accept the options in the same way. The coordinator starts before an
@@ -30,7 +30,7 @@ Wants=network-online.target
 [Service]
 Environment=DAVIT_DATA_DIR=${DATA_DIR}
 EnvironmentFile=-${OPTIONS_FILE}
-ExecStart=${binary} up $${VARIABLE}
+ExecStart=${binary} up $${OPTIONS_VARIABLE}
 Restart=always
 RestartSec=1
 TimeoutStopSec=20
@@ -43,14 +43,14 @@ WantedBy=multi-user.target
 
 /** Renders the options file. Throws `invalid_input` for values that systemd would split or change. */
 export function renderOptions(flags: UpFlags): string {
-  const words = wordsOf(flags);
-  const odd = words.find((word) => /[\s\p{Cc}"'`\\$]/u.test(word));
-  if (odd !== undefined)
-    throw new DavitError("invalid_input", `${JSON.stringify(odd)} cannot be written to ${OPTIONS_FILE}`, {
+  const args = flagsToArgs(flags);
+  const unsafeArg = args.find((arg) => /[\s\p{Cc}"'`\\$]/u.test(arg));
+  if (unsafeArg !== undefined)
+    throw new DavitError("invalid_input", `${JSON.stringify(unsafeArg)} cannot be written to ${OPTIONS_FILE}`, {
       wayOut: "use a value without spaces, quotes, backslashes and dollar signs",
     });
   return `# Options of the coordinator, as in davit up --help. After a change: systemctl restart davit
-${VARIABLE}="${words.join(" ")}"
+${OPTIONS_VARIABLE}="${args.join(" ")}"
 `;
 }
 
@@ -59,16 +59,16 @@ ${VARIABLE}="${words.join(" ")}"
  * 0.1.0.
  */
 export function readOptions(unit: string, file: string): UpFlags {
-  const own = /^ExecStart=\S+ up (--.*)$/m.exec(unit)?.[1];
-  const line = own ?? new RegExp(`^${VARIABLE}=(.*)$`, "m").exec(file)?.[1] ?? "";
+  const inlineOptions = /^ExecStart=\S+ up (--.*)$/m.exec(unit)?.[1];
+  const line = inlineOptions ?? new RegExp(`^${OPTIONS_VARIABLE}=(.*)$`, "m").exec(file)?.[1] ?? "";
   const flags = line.matchAll(/(--[\w-]+)(?:[ =]+(?!--)([^\s"']+))?/g);
   return Object.fromEntries([...flags].map(([, flag = "", value = ""]) => [flag, value]));
 }
 
 /** Options that are stored in the cluster's state, so later starts do not need them. */
-const SETTLED: readonly string[] = ["--address-pool", "--encryption", "--mesh-port"];
+const STORED_OPTIONS: readonly string[] = ["--address-pool", "--encryption", "--mesh-port"];
 /** Options whose values are files on the coordinator's machine. */
-const FILES: readonly string[] = ["--acme-ca", "--acme-dns-hook"];
+const FILE_OPTIONS: readonly string[] = ["--acme-ca", "--acme-dns-hook"];
 
 export type Machine = {
   readonly hasAddress: (address: string) => boolean;
@@ -80,25 +80,30 @@ export type Machine = {
  * valid here. `skipped` lists the old options that are not valid here.
  */
 export function restoredOptions(
-  present: UpFlags,
-  old: UpFlags,
+  currentFlags: UpFlags,
+  oldFlags: UpFlags,
   { hasAddress, hasFile }: Machine,
-): { readonly flags: UpFlags; readonly left: UpFlags } {
-  const isFit = ([flag, value]: readonly [string, string]): boolean => {
-    if (FILES.includes(flag)) return hasFile(value);
+): { readonly flags: UpFlags; readonly skipped: UpFlags } {
+  const isValidHere = ([flag, value]: readonly [string, string]): boolean => {
+    if (FILE_OPTIONS.includes(flag)) return hasFile(value);
     return flag !== "--listen" || value === "off" || hasAddress(value.replace(/:\d+$/, ""));
   };
-  const isOpen = ([flag]: readonly [string, string]): boolean => !SETTLED.includes(flag);
-  const wanted = Object.entries(old).filter((option) => isOpen(option) && present[option[0]] === undefined);
+  const isNeededAtStart = ([flag]: readonly [string, string]): boolean => !STORED_OPTIONS.includes(flag);
+  const candidates = Object.entries(oldFlags).filter(
+    (option) => isNeededAtStart(option) && currentFlags[option[0]] === undefined,
+  );
   return {
-    flags: Object.fromEntries([...Object.entries(present).filter(isOpen), ...wanted.filter(isFit)]),
-    left: Object.fromEntries(wanted.filter((option) => !isFit(option))),
+    flags: Object.fromEntries([
+      ...Object.entries(currentFlags).filter(isNeededAtStart),
+      ...candidates.filter(isValidHere),
+    ]),
+    skipped: Object.fromEntries(candidates.filter((option) => !isValidHere(option))),
   };
 }
 
 /** Converts the options to command line arguments. */
-export function wordsOf(flags: UpFlags): readonly string[] {
+export function flagsToArgs(flags: UpFlags): readonly string[] {
   return Object.entries(flags)
     .flat()
-    .filter((word) => word !== "");
+    .filter((arg) => arg !== "");
 }

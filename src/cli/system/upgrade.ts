@@ -9,40 +9,40 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { unknownToAgent } from "../../core/protocol/unknown-to-agent.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import { type CliContext, isConfirmed, note, say } from "../context.ts";
+import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
 import { renderTable } from "../render/table.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
   type CoordinatorFacts,
   type CoordinatorHost,
-  formatsOf,
-  lookAtCoordinator,
+  readSupportedFormats,
+  inspectCoordinator,
   restartCoordinator,
   startCoordinator,
-  takeCoordinatorBack,
+  downgradeCoordinator,
 } from "../upgrade/coordinator-host.ts";
-import { type LoginFlags, NodeUpgrades } from "../upgrade/nodes.ts";
+import { type LoginFlags, NodeUpgrader } from "../upgrade/nodes.ts";
 import {
   type CoordinatorStep,
-  faultsOfNodes,
+  findNodeProblems,
   type NodeStep,
   planCoordinator,
   planNodes,
-  refuseIf,
-  type Target,
+  throwIfProblems,
+  type TargetBinary,
 } from "../upgrade/plan.ts";
 
 /** How long to wait for the coordinator to respond after its restart. */
-const ANSWER_MS = 15_000;
+const COORDINATOR_TIMEOUT_MS = 15_000;
 /** How long to wait for nodes to reconnect after a restart of the coordinator. They normally connect within seconds. */
-const NODES_BACK_MS = 60_000;
+const NODE_RECONNECT_TIMEOUT_MS = 60_000;
 /**
  * A node that stays silent longer than this without being marked as lost is probably disconnected together with other
  * nodes.
  */
-const SILENT_MS = 15_000;
-const CONTINUE = "then run the same command again to continue. davit upgrade --back returns to the previous version";
+const SILENT_NODE_TIMEOUT_MS = 15_000;
+const RESUME_HINT = "then run the same command again to continue. davit upgrade --back returns to the previous version";
 
 type Flags = LoginFlags & {
   readonly binary?: string;
@@ -52,7 +52,7 @@ type Flags = LoginFlags & {
   readonly sudoPasswordStdin: boolean;
 };
 
-const text = { kind: "parsed", parse: String, optional: true } as const;
+const STRING_FLAG = { kind: "parsed", parse: String, optional: true } as const;
 
 export const upgrade = buildCommand<Flags, [], CliContext>({
   docs: {
@@ -65,74 +65,74 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
       back: { kind: "boolean", brief: "return to the version before the last upgrade", default: false },
       dryRun: { kind: "boolean", brief: "check and show the plan, change nothing", default: false },
       yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
-      binary: { ...text, brief: "new davit (default: the one that runs this command)", placeholder: "FILE" },
+      binary: { ...STRING_FLAG, brief: "new davit (default: the one that runs this command)", placeholder: "FILE" },
       user: {
-        ...text,
+        ...STRING_FLAG,
         brief: "SSH user for the nodes (default: the one given to davit node add)",
         placeholder: "NAME",
       },
       identity: {
-        ...text,
+        ...STRING_FLAG,
         variadic: true,
         brief: "private key file for the nodes; no other key is used",
         placeholder: "FILE",
       },
-      sshConfig: { ...text, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
+      sshConfig: { ...STRING_FLAG, brief: "use this file instead of ~/.ssh/config", placeholder: "FILE" },
       sudoPasswordStdin: { kind: "boolean", brief: "read the sudo password from standard input", default: false },
     },
     aliases: { y: "yes", i: "identity" },
   },
-  func: run,
+  func: runUpgrade,
 });
 
-async function run(this: CliContext, flags: Flags): Promise<void> {
+async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
   const sudoPassword = flags.sudoPasswordStdin ? (await this.readStdin()).replace(/\r?\n$/, "") : undefined;
   const host = await this.coordinatorHost(sudoPassword);
-  const upgrades = new NodeUpgrades(this, flags, sudoPassword);
+  const upgrader = new NodeUpgrader(this, flags, sudoPassword);
   if (host === undefined) {
-    await checkVersion(this);
-    const steps = planNodes(await settledNodes(this));
-    if (await isAgreed(this, flags, renderPlan("none", steps), await areCurrent(this, steps)))
-      await upgradeNodes(this, upgrades, steps, false);
+    await requireSameVersion(this);
+    const steps = planNodes(await waitForSettledNodes(this));
+    if (await confirmPlan(this, flags, renderPlan("none", steps), await areNodesUpToDate(this, steps)))
+      await upgradeNodes(this, upgrader, steps, false);
     return;
   }
-  const facts = await lookAtCoordinator(host);
+  const facts = await inspectCoordinator(host);
   // An interrupted upgrade may have left the coordinator stopped.
-  if (facts.unit !== "" && facts.running === "") await startCoordinator(host.shell, facts);
-  if (flags.back) return await goBack(this, flags, host, facts, upgrades);
-  await goForward(this, flags, host, facts, upgrades);
+  if (facts.unit !== "" && facts.runningHash === "") await startCoordinator(host.shell, facts);
+  if (flags.back) return await downgradeCluster(this, flags, host, facts, upgrader);
+  await upgradeCluster(this, flags, host, facts, upgrader);
 }
 
-async function goForward(
+async function upgradeCluster(
   context: CliContext,
   flags: Flags,
   host: CoordinatorHost,
   facts: CoordinatorFacts,
-  upgrades: NodeUpgrades,
+  upgrader: NodeUpgrader,
 ): Promise<void> {
-  const nodes = await nodesNow(context, facts);
+  const nodes = await listNodesIfReachable(context, facts);
   const steps = planNodes(nodes);
-  const own = architectureOf(facts.machine);
+  const coordinatorArch = architectureOf(facts.machine);
   const targets = await findTargets(context, flags.binary, [
-    own,
+    coordinatorArch,
     ...steps.map(({ node }) => architectureOf(node.platform.arch)),
   ]);
-  const target = targets.get(own);
+  const target = targets.get(coordinatorArch);
   if (target === undefined)
     throw new DavitError("invalid_input", `cannot upgrade: there is no davit for ${facts.machine} on this machine`, {
-      wayOut: `put davit-linux-${own ?? facts.machine} next to this program, or name it with --binary`,
+      wayOut: `put davit-linux-${coordinatorArch ?? facts.machine} next to this program, or name it with --binary`,
     });
-  const step = planCoordinator(facts, target, await formatsOf(target.path));
-  const faults = [...faultsOfNodes(steps, targets), ...(await upgrades.faults(steps))];
-  if (typeof step === "object") return refuseIf([step, ...faults]);
-  refuseIf(faults);
-  const isDone = step === "none" && (await areCurrent(context, steps));
-  if (!(await isAgreed(context, flags, renderPlan(step, steps), isDone))) return;
-  await bringOthers(host, facts, targets, own);
+  const step = planCoordinator(facts, target, await readSupportedFormats(target.path));
+  const problems = [...findNodeProblems(steps, targets), ...(await upgrader.findLoginProblems(steps))];
+  if (typeof step === "object") return throwIfProblems([step, ...problems]);
+  throwIfProblems(problems);
+  const isUpToDate = step === "none" && (await areNodesUpToDate(context, steps));
+  if (!(await confirmPlan(context, flags, renderPlan(step, steps), isUpToDate))) return;
+  await uploadOtherArchitectures(host, facts, targets, coordinatorArch);
   await upgradeCoordinator(context, host, facts, step, target);
-  if (step !== "none") await untilBack(context, nodes);
+  if (step !== "none") await waitForReconnect(context, nodes);
   // Plan again, because the previous coordinator could not report on some agents.
-  await upgradeNodes(context, upgrades, planNodes(await settledNodes(context)), false);
+  await upgradeNodes(context, upgrader, planNodes(await waitForSettledNodes(context)), false);
 }
 
 async function upgradeCoordinator(
@@ -140,47 +140,47 @@ async function upgradeCoordinator(
   { shell }: CoordinatorHost,
   facts: CoordinatorFacts,
   step: CoordinatorStep,
-  { path }: Target,
+  { path }: TargetBinary,
 ): Promise<void> {
   if (step === "replace") {
-    note(context, `coordinator  upload: copying the new davit to ${shell.target} …`);
+    printInfo(context, `coordinator  upload: copying the new davit to ${shell.target} …`);
     const { packBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
     await uploadBinary(shell, facts.binary, await packBinary(path));
   }
-  if (step === "none") return note(context, "coordinator  nothing to do: it has this version");
-  note(context, "coordinator  restart: containers and nodes keep running …");
+  if (step === "none") return printInfo(context, "coordinator  nothing to do: it has this version");
+  printInfo(context, "coordinator  restart: containers and nodes keep running …");
   await restartCoordinator(shell, facts);
 }
 
 /** Uploads the binaries for nodes with other CPU architectures, next to the coordinator's binary. */
-async function bringOthers(
+async function uploadOtherArchitectures(
   { shell }: CoordinatorHost,
-  { binary, package: owner }: CoordinatorFacts,
-  targets: ReadonlyMap<Architecture | undefined, Target>,
-  own: Architecture | undefined,
+  { binary, package: packageName }: CoordinatorFacts,
+  targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
+  coordinatorArch: Architecture | undefined,
 ): Promise<void> {
   // A package already contains these binaries.
-  if (binary === "" || owner !== "") return;
+  if (binary === "" || packageName !== "") return;
   for (const [architecture, { path, sha256 }] of targets) {
-    if (architecture === own || architecture === undefined) continue;
-    const place = `${binary.slice(0, binary.lastIndexOf("/"))}/davit-linux-${architecture}`;
-    const { stdout } = await shell.exec(["sha256sum", place], { root: true });
+    if (architecture === coordinatorArch || architecture === undefined) continue;
+    const remotePath = `${binary.slice(0, binary.lastIndexOf("/"))}/davit-linux-${architecture}`;
+    const { stdout } = await shell.exec(["sha256sum", remotePath], { root: true });
     if (stdout.startsWith(sha256)) continue;
     const { packBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
-    await uploadBinary(shell, place, await packBinary(path), { isForHost: false });
+    await uploadBinary(shell, remotePath, await packBinary(path), { isForHost: false });
   }
 }
 
-async function goBack(
+async function downgradeCluster(
   context: CliContext,
   flags: Flags,
   host: CoordinatorHost,
   facts: CoordinatorFacts,
-  upgrades: NodeUpgrades,
+  upgrader: NodeUpgrader,
 ): Promise<void> {
   if (facts.unit === "" || !facts.hasPrevious) {
-    if (facts.unit !== "" && (await hasOther(context, flags, facts)))
-      return say(context, "nothing to do: the coordinator does not run this version of davit");
+    if (facts.unit !== "" && (await hasDifferentBinary(context, flags, facts)))
+      return printResult(context, "nothing to do: the coordinator does not run this version of davit");
     throw new DavitError("not_found", "cannot return to the previous version: it is not on the coordinator's machine", {
       wayOut:
         facts.unit === ""
@@ -189,52 +189,56 @@ async function goBack(
     });
   }
   const formats = facts.previousFormats;
-  const nodes = await nodesNow(context, facts);
-  await checkServices(context, nodes, formats.protocol);
+  const nodes = await listNodesIfReachable(context, facts);
+  await checkServicesSupported(context, nodes, formats.protocol);
   // Agents that report no protocol already have the previous version.
   const steps = planNodes(nodes).filter(
-    ({ way, node }) => way === "agent" || (way === "away" && node.protocol !== undefined),
+    ({ method, node }) => method === "agent" || (method === "away" && node.protocol !== undefined),
   );
   const isPackaged = facts.package !== "";
-  if (!(await isAgreed(context, flags, renderPlan(isPackaged ? "package" : "replace", steps)))) return;
-  await upgradeNodes(context, upgrades, steps, true);
+  if (!(await confirmPlan(context, flags, renderPlan(isPackaged ? "package" : "replace", steps)))) return;
+  await upgradeNodes(context, upgrader, steps, true);
   if (isPackaged)
-    return say(
+    return printResult(
       context,
       `the nodes have the previous version. Now install that version of the package ${facts.package} with apt`,
     );
-  note(context, "coordinator  restart: returning to the previous version with the current data …");
-  await takeCoordinatorBack(host.shell, facts, formats.schema);
-  await untilBack(context, nodes);
-  say(context, "the previous version is running again");
+  printInfo(context, "coordinator  restart: returning to the previous version with the current data …");
+  await downgradeCoordinator(host.shell, facts, formats.schema);
+  await waitForReconnect(context, nodes);
+  printResult(context, "the previous version is running again");
 }
 
 /**
  * Returns true if the coordinator's installed binary differs from this version, as after an interrupted `upgrade
  * --back`.
  */
-async function hasOther(
+async function hasDifferentBinary(
   context: CliContext,
   { binary }: Flags,
-  { machine, installed }: CoordinatorFacts,
+  { machine, installedHash }: CoordinatorFacts,
 ): Promise<boolean> {
-  const own = architectureOf(machine);
-  const target = (await findTargets(context, binary, [own])).get(own);
-  return target !== undefined && target.sha256 !== installed;
+  const coordinatorArch = architectureOf(machine);
+  const target = (await findTargets(context, binary, [coordinatorArch])).get(coordinatorArch);
+  return target !== undefined && target.sha256 !== installedHash;
 }
 
 /** Refuses the downgrade if a service uses a feature that the older version does not support. */
-async function checkServices(context: CliContext, nodes: readonly NodeView[], protocol: number): Promise<void> {
+async function checkServicesSupported(
+  context: CliContext,
+  nodes: readonly NodeView[],
+  protocol: number,
+): Promise<void> {
   if (nodes.length === 0) return;
   const client = await context.client();
   const services = await Promise.all(
     (await client("GET /v1/services")).map(({ id }) => client("GET /v1/services/{ref}", { ref: id })),
   );
-  refuseIf(
+  throwIfProblems(
     services.flatMap(({ name, spec }) => {
-      const unknown = unknownToAgent(protocol, spec.template);
-      if (unknown === undefined) return [];
-      const message = `the previous version does not know ${unknown}`;
+      const unsupportedFeature = unknownToAgent(protocol, spec.template);
+      if (unsupportedFeature === undefined) return [];
+      const message = `the previous version does not know ${unsupportedFeature}`;
       return [{ where: name, message, wayOut: "change or remove the service first" }];
     }),
   );
@@ -242,33 +246,36 @@ async function checkServices(context: CliContext, nodes: readonly NodeView[], pr
 
 async function upgradeNodes(
   context: CliContext,
-  upgrades: NodeUpgrades,
+  upgrader: NodeUpgrader,
   steps: readonly NodeStep[],
-  previous: boolean,
+  isDowngrade: boolean,
 ): Promise<void> {
-  for (const step of steps.filter(({ way }) => way !== "away")) {
+  for (const step of steps.filter(({ method }) => method !== "away")) {
     try {
-      await upgrades.upgrade(step, previous);
+      await upgrader.upgrade(step, isDowngrade);
     } catch (error) {
       if (!(error instanceof DavitError)) throw error;
       throw new DavitError(error.code, error.message, {
-        wayOut: error.wayOut === undefined ? CONTINUE : `${error.wayOut}; ${CONTINUE}`,
+        wayOut: error.wayOut === undefined ? RESUME_HINT : `${error.wayOut}; ${RESUME_HINT}`,
         details: error.details,
         cause: error,
       });
     }
   }
-  const away = steps.filter(({ way }) => way === "away").map(({ node }) => node.name);
-  if (away.length > 0)
-    note(context, `not connected, so not changed: ${away.join(", ")}. Run the same command again when they are back`);
-  else if (!previous) say(context, "the coordinator and all nodes run this version");
+  const disconnectedNodes = steps.filter(({ method }) => method === "away").map(({ node }) => node.name);
+  if (disconnectedNodes.length > 0)
+    printInfo(
+      context,
+      `not connected, so not changed: ${disconnectedNodes.join(", ")}. Run the same command again when they are back`,
+    );
+  else if (!isDowngrade) printResult(context, "the coordinator and all nodes run this version");
 }
 
 /**
  * Throws unless the coordinator already runs this version. Without root on the coordinator's machine, only nodes can be
  * upgraded, and only to the coordinator's version.
  */
-async function checkVersion(context: CliContext): Promise<void> {
+async function requireSameVersion(context: CliContext): Promise<void> {
   const client = await context.client();
   const { version, protocol } = await client("GET /v1/version");
   if (version === packageJson.version && protocol === PROTOCOL_VERSION) return;
@@ -283,13 +290,13 @@ async function checkVersion(context: CliContext): Promise<void> {
 
 async function findTargets(
   context: CliContext,
-  named: string | undefined,
+  binaryFlag: string | undefined,
   architectures: readonly (Architecture | undefined)[],
-): Promise<ReadonlyMap<Architecture | undefined, Target>> {
+): Promise<ReadonlyMap<Architecture | undefined, TargetBinary>> {
   const { hashOfFile } = await import("../../ssh/bootstrap/binary.ts");
-  const targets = new Map<Architecture | undefined, Target>();
+  const targets = new Map<Architecture | undefined, TargetBinary>();
   for (const architecture of new Set(architectures)) {
-    const path = architecture === undefined ? undefined : findBinary(architecture, named, context.cwd);
+    const path = architecture === undefined ? undefined : findBinary(architecture, binaryFlag, context.cwd);
     if (path !== undefined)
       targets.set(architecture, { path, sha256: await hashOfFile(path), bytes: statSync(path).size });
   }
@@ -300,12 +307,12 @@ async function findTargets(
  * Returns the nodes once each is either ready or lost. After the coordinator or an agent starts, a node can briefly be
  * neither.
  */
-async function settledNodes(context: CliContext): Promise<readonly NodeView[]> {
+async function waitForSettledNodes(context: CliContext): Promise<readonly NodeView[]> {
   const client = await context.client();
   return await poll(context, {
     read: () => client("GET /v1/nodes"),
     isDone: (nodes) => nodes.every(({ presence }) => presence !== "silent"),
-    timeoutMs: SILENT_MS,
+    timeoutMs: SILENT_NODE_TIMEOUT_MS,
   });
 }
 
@@ -313,30 +320,30 @@ async function settledNodes(context: CliContext): Promise<readonly NodeView[]> {
  * Lists the nodes. Returns an empty list if the coordinator is a systemd service and does not respond, because changing
  * its version may fix it.
  */
-async function nodesNow(context: CliContext, { unit }: CoordinatorFacts): Promise<readonly NodeView[]> {
-  if (unit === "") return await settledNodes(context);
+async function listNodesIfReachable(context: CliContext, { unit }: CoordinatorFacts): Promise<readonly NodeView[]> {
+  if (unit === "") return await waitForSettledNodes(context);
   const nodesOrReason = await poll(context, {
-    read: () => settledNodes(context).catch(reasonOf),
-    isDone: (answer) => typeof answer !== "string",
-    timeoutMs: ANSWER_MS,
+    read: () => waitForSettledNodes(context).catch(reasonOf),
+    isDone: (result) => typeof result !== "string",
+    timeoutMs: COORDINATOR_TIMEOUT_MS,
   });
   if (typeof nodesOrReason !== "string") return nodesOrReason;
-  note(context, `the coordinator does not answer (${nodesOrReason}); davit replaces it anyway`);
+  printInfo(context, `the coordinator does not answer (${nodesOrReason}); davit replaces it anyway`);
   return [];
 }
 
 /** Waits until the coordinator responds, and all nodes that were ready before are ready again. */
-async function untilBack(context: CliContext, before: readonly NodeView[]): Promise<void> {
+async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeView[]): Promise<void> {
   const client = await context.client();
-  const wanted = before.filter(({ presence }) => presence === "ready").map(({ name }) => name);
+  const expectedNames = nodesBefore.filter(({ presence }) => presence === "ready").map(({ name }) => name);
   const missing = await poll(context, {
     read: () =>
       client("GET /v1/nodes").then(
-        (nodes) => nodes.filter(({ name, presence }) => wanted.includes(name) && presence !== "ready"),
+        (nodes) => nodes.filter(({ name, presence }) => expectedNames.includes(name) && presence !== "ready"),
         reasonOf,
       ),
     isDone: ({ length }) => length === 0,
-    timeoutMs: NODES_BACK_MS,
+    timeoutMs: NODE_RECONNECT_TIMEOUT_MS,
   });
   if (missing.length === 0) return;
   throw new DavitError(
@@ -344,25 +351,28 @@ async function untilBack(context: CliContext, before: readonly NodeView[]): Prom
     typeof missing === "string"
       ? `the coordinator does not answer after the upgrade: ${missing}`
       : `nodes that are not ready after the upgrade: ${missing.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
-    { wayOut: `see journalctl -u davit on the coordinator's machine; ${CONTINUE}` },
+    { wayOut: `see journalctl -u davit on the coordinator's machine; ${RESUME_HINT}` },
   );
 }
 
-const COORDINATOR_WORDS: Readonly<Record<CoordinatorStep | "package", string>> = {
+const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", string>> = {
   package: "install the previous version of its package yourself, afterwards",
   none: "nothing to do: it already has this version",
   restart: "restart: the version is already installed",
   replace: "replace and restart",
 };
-const NODE_WORDS: Readonly<Record<NodeStep["way"], string>> = {
+const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
   agent: "replace and restart the agent, unless it already has this version",
   login: "the same, over SSH with your keys",
   away: "not connected: skip",
 };
 
-function renderPlan(step: keyof typeof COORDINATOR_WORDS, steps: readonly NodeStep[]): string {
-  const rows = steps.map(({ node, way }) => [node.name, node.agentVersion, NODE_WORDS[way]]);
-  const table = renderTable(["WHERE", "VERSION", "WHAT"], [["coordinator", "", COORDINATOR_WORDS[step]], ...rows]);
+function renderPlan(step: keyof typeof COORDINATOR_STEP_LABELS, steps: readonly NodeStep[]): string {
+  const rows = steps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
+  const table = renderTable(
+    ["WHERE", "VERSION", "WHAT"],
+    [["coordinator", "", COORDINATOR_STEP_LABELS[step]], ...rows],
+  );
   return `${table}\nNodes are changed one after the other. No container restarts. Only functions are updated, if their runtime changes.`;
 }
 
@@ -370,22 +380,24 @@ function renderPlan(step: keyof typeof COORDINATOR_WORDS, steps: readonly NodeSt
  * Returns true if all connected nodes report the coordinator's version. The upgrade is still requested for each node,
  * because only the coordinator can distinguish two builds of the same version.
  */
-async function areCurrent(context: CliContext, steps: readonly NodeStep[]): Promise<boolean> {
+async function areNodesUpToDate(context: CliContext, steps: readonly NodeStep[]): Promise<boolean> {
   const { version, protocol } = await (await context.client())("GET /v1/version");
   return steps.every(
-    ({ node, way }) => way === "away" || (node.agentVersion === version && node.protocol === protocol),
+    ({ node, method }) => method === "away" || (node.agentVersion === version && node.protocol === protocol),
   );
 }
 
 /**
  * Prints the plan and returns whether to proceed. Does not ask with --dry-run or --yes, or if everything is up to date.
  */
-async function isAgreed(context: CliContext, flags: Flags, plan: string, isDone = false): Promise<boolean> {
-  say(context, plan);
+async function confirmPlan(context: CliContext, flags: Flags, plan: string, isUpToDate = false): Promise<boolean> {
+  printResult(context, plan);
   if (flags.dryRun) return false;
-  if (flags.yes || isDone) return true;
-  if (await isConfirmed(context, "Continue?", "review the plan with --dry-run, then run the command again with --yes"))
+  if (flags.yes || isUpToDate) return true;
+  if (
+    await askConfirmation(context, "Continue?", "review the plan with --dry-run, then run the command again with --yes")
+  )
     return true;
-  note(context, "nothing was changed");
+  printInfo(context, "nothing was changed");
   return false;
 }

@@ -5,10 +5,10 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { EventView, VersionView } from "../../contract/system.ts";
 import type { RebalanceView } from "../../contract/tasks.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { type CliContext, isConfirmed, JSON_FLAG, note, say, sayJson } from "../context.ts";
-import { jsonText, onOneLine } from "../render/clean.ts";
+import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { toSafeJson, toSingleLine } from "../render/clean.ts";
 import { renderTable } from "../render/table.ts";
-import { sayTasks } from "../render/tasks.ts";
+import { printTasks } from "../render/tasks.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 
 /** davit up: defined here only for the help. The binary starts the coordinator before the command line is parsed. */
@@ -46,8 +46,8 @@ export const ps = buildCommand<PsFlags, [], CliContext>({
   async func({ all, node, json }) {
     const client = await this.client();
     const tasks = await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) });
-    if (json) sayJson(this, tasks);
-    else sayTasks(this, tasks);
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
   },
 });
 
@@ -80,32 +80,32 @@ export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
 async function runRebalance(this: CliContext, flags: RebalanceFlags): Promise<void> {
   const client = await this.client();
   const plan = await client("POST /v1/rebalance", { dryRun: true, body: {} });
-  if (flags.dryRun && flags.json) return sayJson(this, plan);
-  if (!flags.json) say(this, renderPlan(plan));
-  if (flags.dryRun || plan.moves.length === 0) return flags.json ? sayJson(this, plan) : undefined;
-  if (!flags.yes && !(await isAgreed(this))) return note(this, "nothing was moved");
-  const done = await client("POST /v1/rebalance", {
+  if (flags.dryRun && flags.json) return printJson(this, plan);
+  if (!flags.json) printResult(this, renderPlan(plan));
+  if (flags.dryRun || plan.moves.length === 0) return flags.json ? printJson(this, plan) : undefined;
+  if (!flags.yes && !(await confirmMoves(this))) return printInfo(this, "nothing was moved");
+  const result = await client("POST /v1/rebalance", {
     body: { moves: plan.moves.map(({ taskId, nodeId }) => ({ taskId, nodeId })) },
   });
-  if (flags.json) sayJson(this, done);
-  const services = new Map(done.moves.map((move) => [move.serviceId, { id: move.serviceId, name: move.service }]));
+  if (flags.json) printJson(this, result);
+  const services = new Map(result.moves.map((move) => [move.serviceId, { id: move.serviceId, name: move.service }]));
   await waitUnlessDetached(this, [...services.values()], { ...flags, waitMonitor: false });
 }
 
-async function isAgreed(context: CliContext): Promise<boolean> {
-  return await isConfirmed(
+async function confirmMoves(context: CliContext): Promise<boolean> {
+  return await askConfirmation(
     context,
     "Move them?",
     "review the plan with --dry-run, then run the command again with --yes",
   );
 }
 
-function renderPlan({ moves, stays }: RebalanceView): string {
-  const rows = moves.map(({ task, from, to, why }) => [task, from, to, why]);
+function renderPlan({ moves, stays: unmovedServices }: RebalanceView): string {
+  const rows = moves.map(({ task, from, to, why: reason }) => [task, from, to, reason]);
   const lines =
     moves.length === 0 ? ["nothing to move: the tasks are already where the scheduler would place them"] : [];
   if (moves.length > 0) lines.push(renderTable(["TASK", "FROM", "TO", "WHY"], rows));
-  return [...lines, ...stays.map(({ service, reason }) => `${service} stays: ${reason}`)].join("\n");
+  return [...lines, ...unmovedServices.map(({ service, reason }) => `${service} stays: ${reason}`)].join("\n");
 }
 
 type EventFlags = { readonly follow: boolean; readonly since?: number; readonly type?: string; readonly json: boolean };
@@ -140,7 +140,7 @@ export const events = buildCommand<EventFlags, [], CliContext>({
 async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
   const client = await this.client();
   const abort = new AbortController();
-  const release = this.onInterrupt(() => abort.abort());
+  const removeInterruptListener = this.onInterrupt(() => abort.abort());
   const options = {
     ...(flags.follow ? { reconnect: true } : { past: true as const }),
     ...(flags.since === undefined ? {} : { since: flags.since }),
@@ -148,16 +148,16 @@ async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
   };
   try {
     for await (const event of client.events(options, abort.signal))
-      say(this, flags.json ? jsonText(event) : renderEvent(event));
+      printResult(this, flags.json ? toSafeJson(event) : renderEvent(event));
   } catch (error) {
     if (!abort.signal.aborted) throw error;
   } finally {
-    release();
+    removeInterruptListener();
   }
 }
 
 function renderEvent({ seq, at, type, message }: EventView): string {
-  return `${seq}  ${at}  ${type}  ${onOneLine(message)}`;
+  return `${seq}  ${at}  ${type}  ${toSingleLine(message)}`;
 }
 
 function parseSequence(text: string): number {
@@ -175,17 +175,17 @@ export const version = buildCommand<{ readonly json: boolean }, [], CliContext>(
       .then((client) => client("GET /v1/version"))
       .catch(reasonOf);
     if (json) {
-      return sayJson(this, {
+      return printJson(this, {
         client: packageJson.version,
         ...(typeof coordinator === "string" ? { problem: coordinator } : { coordinator }),
       });
     }
-    say(this, `davit ${packageJson.version}`);
-    if (typeof coordinator === "string") note(this, `coordinator: ${coordinator}`);
-    else say(this, renderCoordinator(coordinator));
+    printResult(this, `davit ${packageJson.version}`);
+    if (typeof coordinator === "string") printInfo(this, `coordinator: ${coordinator}`);
+    else printResult(this, renderCoordinator(coordinator));
   },
 });
 
-function renderCoordinator({ version: own, clusterId, addressPool }: VersionView): string {
-  return `coordinator ${own}, cluster ${clusterId}, containers have addresses in ${addressPool}`;
+function renderCoordinator({ version: coordinatorVersion, clusterId, addressPool }: VersionView): string {
+  return `coordinator ${coordinatorVersion}, cluster ${clusterId}, containers have addresses in ${addressPool}`;
 }

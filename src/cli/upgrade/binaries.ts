@@ -7,21 +7,25 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
 
 /** Returns the path of the Linux binary for an architecture, if there is one. `binaryFlag` is the value of --binary. */
-export function findBinary(architecture: Architecture, named: string | undefined, cwd: string): string | undefined {
-  const given = resolve(cwd, named ?? process.execPath);
-  if (named !== undefined && !existsSync(given))
-    throw new DavitError("invalid_input", `cannot upgrade: there is no file ${given}`);
-  const isFor = machineOf(given) === architecture;
-  const beside = join(dirname(given), `davit-linux-${architecture}`);
-  return isFor ? given : existsSync(beside) ? beside : undefined;
+export function findBinary(
+  architecture: Architecture,
+  binaryFlag: string | undefined,
+  cwd: string,
+): string | undefined {
+  const mainBinary = resolve(cwd, binaryFlag ?? process.execPath);
+  if (binaryFlag !== undefined && !existsSync(mainBinary))
+    throw new DavitError("invalid_input", `cannot upgrade: there is no file ${mainBinary}`);
+  const hasArchitecture = readElfArchitecture(mainBinary) === architecture;
+  const siblingBinary = join(dirname(mainBinary), `davit-linux-${architecture}`);
+  return hasArchitecture ? mainBinary : existsSync(siblingBinary) ? siblingBinary : undefined;
 }
 
 /** Reads the architecture from the ELF header of a Linux program (see elf(5)). Returns undefined for other files. */
-function machineOf(path: string): Architecture | undefined {
+function readElfArchitecture(path: string): Architecture | undefined {
   const header = Buffer.alloc(20);
-  const file = openSync(path, "r");
-  readSync(file, header);
-  closeSync(file);
+  const fd = openSync(path, "r");
+  readSync(fd, header);
+  closeSync(fd);
   if (header.toString("latin1", 1, 4) !== "ELF") return undefined;
   return { 62: "x64", 183: "arm64" }[header.readUInt16LE(18)] as Architecture | undefined;
 }

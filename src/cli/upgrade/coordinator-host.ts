@@ -5,7 +5,7 @@
 import { execFile } from "node:child_process";
 import { DavitError } from "../../core/model/errors.ts";
 import type { ExecResult, HostCommands } from "../../ports/host-shell.ts";
-import type { Where } from "../connect.ts";
+import type { CoordinatorAddress } from "../connect.ts";
 import { DATA_DIR, OPTIONS_FILE } from "../system/unit.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -21,29 +21,29 @@ export type CoordinatorHost = {
  * access is not possible.
  */
 export async function openCoordinatorHost(
-  where: Where,
+  address: CoordinatorAddress,
   env: Environment,
   sudoPassword: string | undefined,
 ): Promise<CoordinatorHost | undefined> {
-  switch (where.kind) {
+  switch (address.kind) {
     case "url":
       return undefined;
     case "ssh": {
       const { openUserRootShell } = await import("../../ssh/user-shell.ts");
-      return { shell: await openUserRootShell(where.target, env, sudoPassword), socketPath: where.path };
+      return { shell: await openUserRootShell(address.target, env, sudoPassword), socketPath: address.path };
     }
     case "socket":
       if (process.getuid?.() !== 0)
         throw new DavitError("forbidden", "davit upgrade needs root on the coordinator's machine", {
           wayOut: "run sudo davit upgrade",
         });
-      return { shell: { target: "this machine", exec: runHere }, socketPath: where.path };
+      return { shell: { target: "this machine", exec: execLocally }, socketPath: address.path };
   }
 }
 
-const runHere: HostCommands["exec"] = ([program = "", ...words], { stdin = "", timeoutMs = 60_000 } = {}) =>
+const execLocally: HostCommands["exec"] = ([program = "", ...args], { stdin = "", timeoutMs = 60_000 } = {}) =>
   new Promise<ExecResult>((resolve) => {
-    const child = execFile(program, words, { timeout: timeoutMs, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
+    const child = execFile(program, args, { timeout: timeoutMs, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
       const code = error === null ? 0 : error.code;
       if (typeof code === "number") resolve({ exitCode: code, stdout, stderr });
       else resolve({ exitCode: error?.killed === true ? 124 : 127, stdout, stderr: stderr || (error?.message ?? "") });
@@ -63,10 +63,10 @@ export type CoordinatorFacts = {
   readonly command: string;
   readonly dataDir: string;
   /** The hash of the running binary. */
-  readonly running: string;
+  readonly runningHash: string;
   /** The path that the unit starts. `installedHash` is the hash of the file at that path. */
   readonly binary: string;
-  readonly installed: string;
+  readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
   readonly hasPrevious: boolean;
   /** The formats that the installed and the previous binary support. */
@@ -80,13 +80,13 @@ export type CoordinatorFacts = {
 };
 
 /** The script hashes binaries of 120 MB, which is slow on a busy host. */
-const LOOK_TIMEOUT_MS = 180_000;
+const INSPECT_TIMEOUT_MS = 180_000;
 
 /**
  * Prints facts about the coordinator. "$1" is the path of its socket, or empty. The coordinator is the process that
  * holds the lock of the data directory.
  */
-const LOOK_SCRIPT = `set -u
+const INSPECT_SCRIPT = `set -u
 export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 hash() { [ -e "$1" ] && sha256sum "$1" | cut -c1-64; }
 unit= exe=
@@ -125,41 +125,41 @@ echo "running \${running:-$(hash "$exe")}"
 echo "dataDir $dir"
 echo "machine $(uname -m)"`;
 
-export async function lookAtCoordinator({ shell, socketPath }: CoordinatorHost): Promise<CoordinatorFacts> {
-  const argv = ["sh", "-c", LOOK_SCRIPT, "davit-look", socketPath];
-  const result = await shell.exec(argv, { root: true, timeoutMs: LOOK_TIMEOUT_MS });
+export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost): Promise<CoordinatorFacts> {
+  const argv = ["sh", "-c", INSPECT_SCRIPT, "davit-look", socketPath];
+  const result = await shell.exec(argv, { root: true, timeoutMs: INSPECT_TIMEOUT_MS });
   const lines = result.stdout.split("\n").map((line) => {
     const [name = "", ...rest] = line.split(" ");
     return [name, rest.join(" ").trim()] as const;
   });
   const facts = new Map(lines);
-  const text = (name: string): string => facts.get(name) ?? "";
-  if (text("machine") === "")
+  const fact = (name: string): string => facts.get(name) ?? "";
+  if (fact("machine") === "")
     throw new DavitError("unavailable", `cannot inspect the coordinator on ${shell.target}: ${result.stderr.trim()}`);
   return {
-    unit: text("unit"),
-    command: text("command"),
-    dataDir: text("dataDir"),
-    running: text("running"),
-    binary: text("binary"),
-    installed: text("installed"),
-    hasPrevious: text("previous") !== "",
-    installedFormats: parseFormats(text("installedFormats")),
-    previousFormats: parseFormats(text("previousFormats")),
-    package: text("package"),
-    freeBytes: Number(text("free")) * 1024,
-    machine: text("machine"),
+    unit: fact("unit"),
+    command: fact("command"),
+    dataDir: fact("dataDir"),
+    runningHash: fact("running"),
+    binary: fact("binary"),
+    installedHash: fact("installed"),
+    hasPrevious: fact("previous") !== "",
+    installedFormats: parseFormats(fact("installedFormats")),
+    previousFormats: parseFormats(fact("previousFormats")),
+    package: fact("package"),
+    freeBytes: Number(fact("free")) * 1024,
+    machine: fact("machine"),
   };
 }
 
 /** Starts or restarts the unit, so that it runs the new binary. */
 export async function restartCoordinator(shell: HostCommands, { unit }: CoordinatorFacts): Promise<void> {
-  await must(shell, `start ${unit}`, ["systemctl", "restart", unit]);
+  await execOrThrow(shell, `start ${unit}`, ["systemctl", "restart", unit]);
 }
 
 /** Starts the unit if it is not running. */
 export async function startCoordinator(shell: HostCommands, { unit }: CoordinatorFacts): Promise<void> {
-  await must(shell, `start ${unit}`, ["systemctl", "start", unit]);
+  await execOrThrow(shell, `start ${unit}`, ["systemctl", "start", unit]);
 }
 
 /** Parses the output of `davit up --print-formats`. Version 0.1.0 does not have that option and prints nothing. */
@@ -169,8 +169,8 @@ function parseFormats(text: string): Formats {
 }
 
 /** Returns the formats that a davit binary supports, or undefined if it cannot run on this machine. */
-export async function formatsOf(path: string): Promise<Formats | undefined> {
-  const { exitCode, stdout } = await runHere([path, "up", "--print-formats"]);
+export async function readSupportedFormats(path: string): Promise<Formats | undefined> {
+  const { exitCode, stdout } = await execLocally([path, "up", "--print-formats"]);
   return exitCode === 126 || exitCode === 127 ? undefined : parseFormats(stdout.trim());
 }
 
@@ -178,7 +178,7 @@ export async function formatsOf(path: string): Promise<Formats | undefined> {
  * Restores the previous binary. "$1" is the binary, "$2" the unit, "$3" the data directory and "$4" the schema version.
  * The script can be run again after any interruption: until the rename, the newer davit still starts.
  */
-const BACK_SCRIPT = `set -eu
+const DOWNGRADE_SCRIPT = `set -eu
 systemctl stop "$2"
 owner=$(stat -c %U "$3")
 if [ "$owner" = root ]; then set -- "$@" env; else set -- "$@" runuser -u "$owner" --; fi
@@ -190,21 +190,26 @@ mv -f "$binary.previous" "$binary"
 systemctl start "$unit"`;
 
 /** Starts the previous version with the current data. */
-export async function takeCoordinatorBack(
+export async function downgradeCoordinator(
   shell: HostCommands,
   { binary, unit, dataDir }: CoordinatorFacts,
   schema: number,
 ): Promise<void> {
-  const argv = ["sh", "-c", BACK_SCRIPT, "davit-back", binary, unit, dataDir, String(schema)];
-  await must(shell, "return to the previous version", argv, 120_000);
+  const argv = ["sh", "-c", DOWNGRADE_SCRIPT, "davit-back", binary, unit, dataDir, String(schema)];
+  await execOrThrow(shell, "return to the previous version", argv, 120_000);
 }
 
-async function must(shell: HostCommands, what: string, argv: readonly string[], timeoutMs = 60_000): Promise<void> {
+async function execOrThrow(
+  shell: HostCommands,
+  action: string,
+  argv: readonly string[],
+  timeoutMs = 60_000,
+): Promise<void> {
   const result = await shell.exec(argv, { root: true, timeoutMs });
   if (result.exitCode === 0) return;
   throw new DavitError(
     "internal",
-    `cannot ${what} on ${shell.target}: ${result.stderr.trim() || `exit code ${result.exitCode}`}`,
+    `cannot ${action} on ${shell.target}: ${result.stderr.trim() || `exit code ${result.exitCode}`}`,
     {
       wayOut: "see the coordinator's log on that machine (journalctl -u davit), then run the same command again",
     },

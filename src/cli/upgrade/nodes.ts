@@ -4,8 +4,8 @@ import type { DavitClient } from "../../client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "../../contract/nodes.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
 import type { CliContext } from "../context.ts";
-import { JoinBoard } from "../node/join-board.ts";
-import { JoinQuestions } from "../node/join-questions.ts";
+import { JoinProgressPrinter } from "../node/join-board.ts";
+import { JoinPrompts } from "../node/join-questions.ts";
 import type { NodeStep } from "./plan.ts";
 
 export type LoginFlags = {
@@ -14,70 +14,71 @@ export type LoginFlags = {
   readonly sshConfig?: string;
 };
 
-export class NodeUpgrades {
+export class NodeUpgrader {
   readonly #context: CliContext;
   readonly #flags: LoginFlags;
   readonly #sudoPassword: string | undefined;
-  readonly #board: JoinBoard;
-  readonly #questions: JoinQuestions;
-  #users: Promise<ReadonlyMap<string, string>> | undefined;
+  readonly #printer: JoinProgressPrinter;
+  readonly #prompts: JoinPrompts;
+  #joinUsers: Promise<ReadonlyMap<string, string>> | undefined;
 
   constructor(context: CliContext, flags: LoginFlags, sudoPassword: string | undefined) {
     this.#context = context;
     this.#flags = flags;
     this.#sudoPassword = sudoPassword;
-    this.#board = new JoinBoard(context);
-    this.#questions = new JoinQuestions(context, this.#board);
+    this.#printer = new JoinProgressPrinter(context);
+    this.#prompts = new JoinPrompts(context, this.#printer);
   }
 
   /**
    * Returns a problem for each node that needs an SSH login but has no key available. Whether a key is accepted only
    * shows at login.
    */
-  async faults(steps: readonly NodeStep[]): Promise<readonly ErrorDetail[]> {
-    const faults: ErrorDetail[] = [];
-    for (const { node, way } of steps) {
-      if (way !== "login") continue;
-      const { request, lockedKeys } = await this.#resolve(await this.#context.client(), node);
+  async findLoginProblems(steps: readonly NodeStep[]): Promise<readonly ErrorDetail[]> {
+    const problems: ErrorDetail[] = [];
+    for (const { node, method } of steps) {
+      if (method !== "login") continue;
+      const { request, lockedKeys } = await this.#resolveLogin(await this.#context.client(), node);
       if (request.identities.length + lockedKeys.length > 0 || request.agentSocket !== undefined) continue;
-      faults.push({
+      problems.push({
         where: node.name,
         message: `its agent is upgraded over SSH, but there is no key to log in as ${request.user}`,
         wayOut: "name a key with --identity FILE. With sudo, davit does not find the keys of your own user",
       });
     }
-    return faults;
+    return problems;
   }
 
   /** Resolves when the node is ready with the new agent. Rejects with the coordinator's error. */
-  async upgrade({ node, way }: NodeStep, previous: boolean): Promise<void> {
+  async upgrade({ node, method }: NodeStep, previous: boolean): Promise<void> {
     const client = await this.#context.client();
-    const told = previous ? { previous } : {};
-    const step = (progress: Parameters<JoinBoard["step"]>[1]): void => this.#board.step(node.name, progress);
+    const versionOption = previous ? { previous } : {};
+    const onProgress = (progress: Parameters<JoinProgressPrinter["step"]>[1]): void =>
+      this.#printer.step(node.name, progress);
     try {
-      if (way === "agent") return void (await client.upgradeNode(node.name, told, step));
-      let { request, lockedKeys } = await this.#resolve(client, node);
+      if (method === "agent") return void (await client.upgradeNode(node.name, versionOption, onProgress));
+      let { request, lockedKeys } = await this.#resolveLogin(client, node);
       for (;;) {
         try {
-          return void (await client.upgradeNode(node.name, { ...told, login: loginOf(request) }, step));
+          return void (await client.upgradeNode(node.name, { ...versionOption, login: loginOf(request) }, onProgress));
         } catch (error) {
-          const next = await this.#questions.mend(request, lockedKeys, error);
-          if (next === undefined) throw error;
-          request = next;
+          const retryRequest = await this.#prompts.promptForRetry(request, lockedKeys, error);
+          if (retryRequest === undefined) throw error;
+          request = retryRequest;
         }
       }
     } finally {
-      this.#board.ended(node.name);
-      this.#board.close();
+      this.#printer.endHost(node.name);
+      this.#printer.close();
     }
   }
 
   /** Resolves the SSH user and keys for a node: from the flags, from the node's join, or from ~/.ssh/config. */
-  async #resolve(client: DavitClient, { name, address }: NodeView) {
+  async #resolveLogin(client: DavitClient, { name, address }: NodeView) {
     const { resolveTarget } = await import("../../ssh/config/resolve.ts");
-    const { user: named, identity, sshConfig } = this.#flags;
-    this.#users ??= joinedAs(client);
-    const user = named ?? (await this.#users).get(name);
+    const { user: userFlag, identity, sshConfig } = this.#flags;
+    this.#joinUsers ??= readJoinUsers(client);
+    const user = userFlag ?? (await this.#joinUsers).get(name);
     const {
       skippedKeys: _skipped,
       lockedKeys,
@@ -109,7 +110,7 @@ function loginOf({ user, identities, agentSocket, identitiesOnly, sudoPassword }
 }
 
 /** Reads from the audit log which SSH user each node was joined with. */
-async function joinedAs(client: DavitClient): Promise<ReadonlyMap<string, string>> {
+async function readJoinUsers(client: DavitClient): Promise<ReadonlyMap<string, string>> {
   const users = new Map<string, string>();
   for (let since = 0; ;) {
     const page = await client("GET /v1/audit", { since });

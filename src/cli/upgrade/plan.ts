@@ -6,10 +6,10 @@ import { type Architecture, architectureOf } from "../../ssh/bootstrap/architect
 import type { CoordinatorFacts, Formats } from "./coordinator-host.ts";
 
 /** Free disk space that must remain after the binary is copied. */
-const SPARE_BYTES = 64 * 1024 * 1024;
+const RESERVED_DISK_BYTES = 64 * 1024 * 1024;
 
 /** A binary to install. */
-export type Target = { readonly path: string; readonly sha256: string; readonly bytes: number };
+export type TargetBinary = { readonly path: string; readonly sha256: string; readonly bytes: number };
 
 /** `restart`: the new binary is installed already, but the old one is still running. */
 export type CoordinatorStep = "none" | "restart" | "replace";
@@ -18,22 +18,22 @@ export type CoordinatorStep = "none" | "restart" | "replace";
  * `agent`: upgrade through the agent, with the cluster's key. `login`: upgrade over SSH as a user, because the agent is
  * too old. `away`: skip the node, because it is disconnected.
  */
-export type NodeStep = { readonly node: NodeView; readonly way: "agent" | "login" | "away" };
+export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "login" | "away" };
 
 /** Decides what to do with the coordinator, or returns why it cannot be upgraded. */
 export function planCoordinator(
   facts: CoordinatorFacts,
-  target: Target,
+  target: TargetBinary,
   formats: Formats | undefined,
 ): CoordinatorStep | ErrorDetail {
-  if (facts.running === target.sha256) return "none";
+  if (facts.runningHash === target.sha256) return "none";
   if (facts.unit === "")
     return {
       where: "coordinator",
       message: `it is not a systemd service, but was started with \`${facts.command}\``,
       wayOut: `stop it, and start the new davit with the same options (${target.path} up …). Then run davit upgrade again for the nodes. \`davit install\` makes the coordinator a service`,
     };
-  if (facts.installed === target.sha256) return "restart";
+  if (facts.installedHash === target.sha256) return "restart";
   const { schema, protocol } = facts.installedFormats;
   if (formats !== undefined && (formats.schema < schema || formats.protocol < protocol))
     return {
@@ -47,8 +47,8 @@ export function planCoordinator(
       message: `${facts.binary} belongs to the Debian package ${facts.package}`,
       wayOut: "install the package of the new version with apt. Then run davit upgrade again for the nodes",
     };
-  if (facts.freeBytes < target.bytes + SPARE_BYTES)
-    return { where: "coordinator", ...noRoom(facts.binary, facts.freeBytes, target.bytes) };
+  if (facts.freeBytes < target.bytes + RESERVED_DISK_BYTES)
+    return { where: "coordinator", ...diskSpaceProblem(facts.binary, facts.freeBytes, target.bytes) };
   return "replace";
 }
 
@@ -56,23 +56,23 @@ export function planCoordinator(
 export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
   const steps = nodes.map((node): NodeStep => {
     // An agent that is incompatible with the coordinator can still be replaced over SSH.
-    if (node.presence !== "ready") return { node, way: node.needsUpgrade === true ? "login" : "away" };
-    return { node, way: (node.protocol ?? 1) > 1 ? "agent" : "login" };
+    if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "login" : "away" };
+    return { node, method: (node.protocol ?? 1) > 1 ? "agent" : "login" };
   });
   return steps.toSorted((a, b) => rank(a) - rank(b) || (a.node.name < b.node.name ? -1 : 1));
 }
 
-function rank({ way }: NodeStep): number {
-  return way === "away" ? 1 : 0;
+function rank({ method }: NodeStep): number {
+  return method === "away" ? 1 : 0;
 }
 
 /** Returns the problems on nodes: no binary for the architecture, or too little disk space. */
-export function faultsOfNodes(
+export function findNodeProblems(
   steps: readonly NodeStep[],
-  targets: ReadonlyMap<Architecture | undefined, Target>,
+  targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
 ): readonly ErrorDetail[] {
-  return steps.flatMap(({ node, way }): readonly ErrorDetail[] => {
-    if (way === "away") return [];
+  return steps.flatMap(({ node, method }): readonly ErrorDetail[] => {
+    if (method === "away") return [];
     const architecture = architectureOf(node.platform.arch);
     const target = targets.get(architecture);
     if (target === undefined)
@@ -84,29 +84,29 @@ export function faultsOfNodes(
         },
       ];
     const freeBytes = node.measured?.diskFreeBytes ?? Infinity;
-    return freeBytes < target.bytes + SPARE_BYTES
-      ? [{ where: node.name, ...noRoom("its disk", freeBytes, target.bytes) }]
+    return freeBytes < target.bytes + RESERVED_DISK_BYTES
+      ? [{ where: node.name, ...diskSpaceProblem("its disk", freeBytes, target.bytes) }]
       : [];
   });
 }
 
-function noRoom(where: string, freeBytes: number, neededBytes: number): ErrorDetail {
+function diskSpaceProblem(location: string, freeBytes: number, neededBytes: number): ErrorDetail {
   const mib = (bytes: number): string => `${Math.ceil(bytes / 1024 / 1024)} MiB`;
   return {
-    message: `${where} has ${mib(freeBytes)} free, and the upgrade needs ${mib(neededBytes + SPARE_BYTES)}`,
+    message: `${location} has ${mib(freeBytes)} free, and the upgrade needs ${mib(neededBytes + RESERVED_DISK_BYTES)}`,
     wayOut: "free some space",
   };
 }
 
 /** Throws one error with all problems, if there are any. */
-export function refuseIf(faults: readonly ErrorDetail[]): void {
-  const [first] = faults;
+export function throwIfProblems(problems: readonly ErrorDetail[]): void {
+  const [first] = problems;
   if (first === undefined) return;
   throw new DavitError(
     "preflight_failed",
-    `cannot upgrade, nothing was changed: ${faults.length === 1 ? `${first.where}: ${first.message}` : `${faults.length} problems`}`,
-    faults.length === 1
+    `cannot upgrade, nothing was changed: ${problems.length === 1 ? `${first.where}: ${first.message}` : `${problems.length} problems`}`,
+    problems.length === 1
       ? { wayOut: first.wayOut ?? "" }
-      : { wayOut: "solve these problems, then run the same command again", details: faults },
+      : { wayOut: "solve these problems, then run the same command again", details: problems },
   );
 }

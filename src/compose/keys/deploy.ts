@@ -1,45 +1,49 @@
 // Defines how davit supports each key in the `deploy` section of a service. Pure data.
 
-import { type KeyTable, under, v } from "./row.ts";
+import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
 
-const davit = v("davit");
-const D = "services.*.deploy";
-const POLICY = "parallelism delay order failure_action monitor max_failure_ratio";
+const davit = keyRow("davit");
+const DEPLOY = "services.*.deploy";
+const UPDATE_POLICY_KEYS = "parallelism delay order failure_action monitor max_failure_ratio";
 
 export const DEPLOY_KEYS: KeyTable = {
-  [`${D}.endpoint_mode`]: v(
+  [`${DEPLOY}.endpoint_mode`]: keyRow(
     "davit",
     "vip (default): one virtual IP address for the service; dnsrr: its name resolves to the addresses of the tasks",
   ),
-  [`${D}.labels`]: v("davit", "labels of the service", { merge: "named" }),
-  [`${D}.mode`]: v("davit", "replicated, global, replicated-job, global-job"),
-  [`${D}.placement`]: davit,
-  [`${D}.placement.constraints`]: v(
+  [`${DEPLOY}.labels`]: keyRow("davit", "labels of the service", { merge: "named" }),
+  [`${DEPLOY}.mode`]: keyRow("davit", "replicated, global, replicated-job, global-job"),
+  [`${DEPLOY}.placement`]: davit,
+  [`${DEPLOY}.placement.constraints`]: keyRow(
     "davit",
     "== != in notin exists !exists < <= > >= on node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.…, engine.labels.…; * and ? in values",
     { merge: "texts" },
   ),
-  [`${D}.placement.preferences`]: v("davit", "", { merge: "unique" }),
-  [`${D}.placement.preferences.spread`]: davit,
-  [`${D}.placement.max_replicas_per_node`]: davit,
-  [`${D}.replicas`]: v("davit", "default: 1"),
-  [`${D}.resources`]: davit,
-  [`${D}.resources.limits`]: davit,
-  ...under(`${D}.resources.limits`, v("engine"), "cpus memory pids"),
-  [`${D}.resources.reservations`]: v("davit", "what the scheduler reserves on the node"),
-  ...under(`${D}.resources.reservations`, davit, "cpus memory"),
-  [`${D}.resources.reservations.generic_resources`]: v("davit", "", { merge: "unique" }),
-  [`${D}.resources.reservations.generic_resources.discrete_resource_spec`]: davit,
-  ...under(`${D}.resources.reservations.generic_resources.discrete_resource_spec`, davit, "kind value"),
-  [`${D}.resources.reservations.devices`]: v(
+  [`${DEPLOY}.placement.preferences`]: keyRow("davit", "", { merge: "unique" }),
+  [`${DEPLOY}.placement.preferences.spread`]: davit,
+  [`${DEPLOY}.placement.max_replicas_per_node`]: davit,
+  [`${DEPLOY}.replicas`]: keyRow("davit", "default: 1"),
+  [`${DEPLOY}.resources`]: davit,
+  [`${DEPLOY}.resources.limits`]: davit,
+  ...rowsUnder(`${DEPLOY}.resources.limits`, keyRow("engine"), "cpus memory pids"),
+  [`${DEPLOY}.resources.reservations`]: keyRow("davit", "what the scheduler reserves on the node"),
+  ...rowsUnder(`${DEPLOY}.resources.reservations`, davit, "cpus memory"),
+  [`${DEPLOY}.resources.reservations.generic_resources`]: keyRow("davit", "", { merge: "unique" }),
+  [`${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`]: davit,
+  ...rowsUnder(`${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`, davit, "kind value"),
+  [`${DEPLOY}.resources.reservations.devices`]: keyRow(
     "engine",
     "a device request; add generic_resources so that the scheduler counts the devices",
   ),
-  ...under(`${D}.resources.reservations.devices`, v("engine"), "capabilities count device_ids driver options"),
-  [`${D}.restart_policy`]: davit,
-  ...under(`${D}.restart_policy`, davit, "condition delay max_attempts window"),
-  [`${D}.rollback_config`]: davit,
-  ...under(`${D}.rollback_config`, davit, POLICY),
-  [`${D}.update_config`]: davit,
-  ...under(`${D}.update_config`, davit, POLICY),
+  ...rowsUnder(
+    `${DEPLOY}.resources.reservations.devices`,
+    keyRow("engine"),
+    "capabilities count device_ids driver options",
+  ),
+  [`${DEPLOY}.restart_policy`]: davit,
+  ...rowsUnder(`${DEPLOY}.restart_policy`, davit, "condition delay max_attempts window"),
+  [`${DEPLOY}.rollback_config`]: davit,
+  ...rowsUnder(`${DEPLOY}.rollback_config`, davit, UPDATE_POLICY_KEYS),
+  [`${DEPLOY}.update_config`]: davit,
+  ...rowsUnder(`${DEPLOY}.update_config`, davit, UPDATE_POLICY_KEYS),
 };

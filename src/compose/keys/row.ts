@@ -4,7 +4,7 @@
 import type {
   ContainerSpec,
   PlacementSpec,
-  ReachSpec,
+  EndpointSpec,
   RuntimeOptions,
   ServiceSpec,
   TaskTemplate,
@@ -12,37 +12,37 @@ import type {
 import type { Reader } from "../spec/reader.ts";
 import type { MergeRule } from "../tree/merge.ts";
 import type { ComposeNode } from "../tree/node.ts";
-import type { KeyVerdict, Rows, Verdict } from "./verdict.ts";
+import type { KeySupport, Rows, Support } from "./verdict.ts";
 
 /** Reads the value of a key. If it returns undefined, the field is omitted. */
-export type Read<Value> = (reader: Reader, node: ComposeNode, path: string) => Value | undefined;
+export type FieldReader<Value> = (reader: Reader, node: ComposeNode, path: string) => Value | undefined;
 
 /** The name of a spec field and the function that reads its value. */
-type FieldOf<Spec> = { readonly [Name in keyof Spec]-?: readonly [Name, Read<Spec[Name]>] }[keyof Spec];
+type FieldOf<Spec> = { readonly [Name in keyof Spec]-?: readonly [Name, FieldReader<Spec[Name]>] }[keyof Spec];
 
 /** The field that a key maps to. The property name says which part of the service spec contains it. */
-type Fields = {
+type FieldMappings = {
   readonly runtime?: FieldOf<RuntimeOptions>;
   readonly container?: FieldOf<ContainerSpec>;
   readonly template?: FieldOf<TaskTemplate>;
   readonly placement?: FieldOf<PlacementSpec>;
-  readonly reach?: FieldOf<ReachSpec>;
+  readonly reach?: FieldOf<EndpointSpec>;
   readonly spec?: FieldOf<ServiceSpec>;
 };
-export type Part = keyof Fields;
+export type SpecPart = keyof FieldMappings;
 
 /** Without a `merge` rule, mappings are merged, lists are appended, and the later scalar wins. */
-type Extras = Fields & { readonly merge?: MergeRule };
+type RowOptions = FieldMappings & { readonly merge?: MergeRule };
 
-export type KeyRow = KeyVerdict & Extras;
+export type KeyRow = KeySupport & RowOptions;
 export type KeyTable = Rows<KeyRow>;
 
 /** Builds a row of the key table. */
-export function v(verdict: Verdict, note = "", extras: Extras = {}): KeyRow {
-  return { verdict, note, ...extras };
+export function keyRow(support: Support, note = "", options: RowOptions = {}): KeyRow {
+  return { support, note, ...options };
 }
 
 /** Gives several keys of one parent the same row: `rowsUnder("services.*.healthcheck", davit, "interval timeout")`. */
-export function under(parent: string, row: KeyRow, names: string): KeyTable {
+export function rowsUnder(parent: string, row: KeyRow, names: string): KeyTable {
   return Object.fromEntries(names.split(" ").map((name) => [`${parent}.${name}`, row]));
 }

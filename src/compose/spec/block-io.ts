@@ -27,12 +27,12 @@ export function readBlockIo(reader: Reader, node: ComposeNode | undefined, path:
 function readWeights(reader: Reader, map: MapNode, path: string): BlockIoLimits["weightDevices"] | undefined {
   const node = get(map, "weight_device");
   if (written(node) === undefined) return undefined;
-  return reader.list(node, `${path}.weight_device`).flatMap((item, at) => {
-    const where = `${path}.weight_device[${at}]`;
-    const entry = reader.section(item, where, `${PATTERN}.weight_device`);
-    const device = readDevicePath(reader, item, entry, where);
-    const weight = reader.number(get(entry, "weight"), `${where}.weight`, WEIGHT);
-    if (weight === undefined && get(entry, "weight") === undefined) reader.problem(item.at, where, "needs weight");
+  return reader.list(node, `${path}.weight_device`).flatMap((item, index) => {
+    const keyPath = `${path}.weight_device[${index}]`;
+    const entry = reader.section(item, keyPath, `${PATTERN}.weight_device`);
+    const device = readDevicePath(reader, item, entry, keyPath);
+    const weight = reader.number(get(entry, "weight"), `${keyPath}.weight`, WEIGHT);
+    if (weight === undefined && get(entry, "weight") === undefined) reader.problem(item.at, keyPath, "needs weight");
     return device === undefined || weight === undefined ? [] : [{ path: device, weight }];
   });
 }
@@ -46,13 +46,13 @@ function readRates(
 ): readonly DeviceRate[] | undefined {
   const node = get(map, key);
   if (written(node) === undefined) return undefined;
-  return reader.list(node, path).flatMap((item, at) => {
-    const where = `${path}[${at}]`;
-    const entry = reader.section(item, where, `${PATTERN}.${key}`);
-    const device = readDevicePath(reader, item, entry, where);
+  return reader.list(node, path).flatMap((item, index) => {
+    const keyPath = `${path}[${index}]`;
+    const entry = reader.section(item, keyPath, `${PATTERN}.${key}`);
+    const device = readDevicePath(reader, item, entry, keyPath);
     const value = get(entry, "rate");
-    const rate = inBytes ? reader.bytes(value, `${where}.rate`) : reader.number(value, `${where}.rate`, RATE);
-    if (rate === undefined && value === undefined) reader.problem(item.at, where, "needs rate");
+    const rate = inBytes ? reader.bytes(value, `${keyPath}.rate`) : reader.number(value, `${keyPath}.rate`, RATE);
+    if (rate === undefined && value === undefined) reader.problem(item.at, keyPath, "needs rate");
     return device === undefined || rate === undefined ? [] : [{ path: device, rate }];
   });
 }
@@ -61,9 +61,9 @@ function readDevicePath(
   reader: Reader,
   item: ComposeNode,
   entry: MapNode | undefined,
-  where: string,
+  keyPath: string,
 ): string | undefined {
-  const device = reader.text(get(entry, "path"), `${where}.path`);
+  const device = reader.text(get(entry, "path"), `${keyPath}.path`);
   if (device?.startsWith("/") === true) return device;
-  return reader.problem(item.at, where, "needs path, the device's absolute path on the node");
+  return reader.problem(item.at, keyPath, "needs path, the device's absolute path on the node");
 }

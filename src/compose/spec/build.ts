@@ -46,7 +46,7 @@ export function readBuild(context: BuildContext, stack: string, name: string, se
   const node = written(get(service, "build"));
   if (node === undefined) return undefined;
   const image = reader.text(get(service, "image"), `services.${name}.image`) ?? builtImageName(`${stack}_${name}`);
-  const map = node.kind === "scalar" ? asMap(node) : reader.section(node, path, PATTERN);
+  const map = node.kind === "scalar" ? expandShortSyntax(node) : reader.section(node, path, PATTERN);
   if (map === undefined) return undefined;
   return {
     service: name,
@@ -55,17 +55,17 @@ export function readBuild(context: BuildContext, stack: string, name: string, se
     args: readArgs(context, get(map, "args"), `${path}.args`),
     labels: reader.textMap(get(map, "labels"), `${path}.labels`),
     extraHosts: [...reader.pairs(get(map, "extra_hosts"), `${path}.extra_hosts`)].map(
-      ([host, at]) => `${host}:${at ?? ""}`,
+      ([host, address]) => `${host}:${address ?? ""}`,
     ),
     cacheFrom: reader.texts(get(map, "cache_from"), `${path}.cache_from`),
     tags: reader.texts(get(map, "tags"), `${path}.tags`),
     noCache: reader.bool(get(map, "no_cache"), `${path}.no_cache`) ?? false,
     pull: reader.bool(get(map, "pull"), `${path}.pull`) ?? false,
-    ...readOptional(reader, map, path),
+    ...readOptionalFields(reader, map, path),
   };
 }
 
-function asMap(node: ComposeNode): MapNode {
+function expandShortSyntax(node: ComposeNode): MapNode {
   return { kind: "map", at: node.at, entries: new Map([["context", { keyAt: node.at, node }]]) };
 }
 
@@ -73,9 +73,9 @@ function readContext(
   { reader, directory, environment }: BuildContext,
   map: MapNode,
   path: string,
-  at: ComposeNode,
+  buildNode: ComposeNode,
 ): string {
-  const context = reader.text(get(map, "context") ?? textNode(".", at.at), `${path}.context`) ?? ".";
+  const context = reader.text(get(map, "context") ?? textNode(".", buildNode.at), `${path}.context`) ?? ".";
   return isRemote(context) ? context : absolutePath(context, directory, environment["HOME"]);
 }
 
@@ -87,15 +87,18 @@ function readArgs(
 ): Readonly<Record<string, string>> {
   const args: Record<string, string> = {};
   for (const [name, value] of reader.pairs(node, path)) {
-    const given = value ?? environment[name];
-    if (given !== undefined) args[name] = given;
+    const resolved = value ?? environment[name];
+    if (resolved !== undefined) args[name] = resolved;
   }
   return args;
 }
 
-type Optional = Pick<BuildSpec, "dockerfile" | "dockerfileInline" | "target" | "network" | "platform" | "shmSizeBytes">;
+type OptionalFields = Pick<
+  BuildSpec,
+  "dockerfile" | "dockerfileInline" | "target" | "network" | "platform" | "shmSizeBytes"
+>;
 
-function readOptional(reader: Reader, map: MapNode, path: string): Optional {
+function readOptionalFields(reader: Reader, map: MapNode, path: string): OptionalFields {
   const text = (key: string): string | undefined => reader.text(get(map, key), `${path}.${key}`);
   const platforms = reader.texts(get(map, "platforms"), `${path}.platforms`);
   if (platforms.length > 1)
@@ -106,7 +109,7 @@ function readOptional(reader: Reader, map: MapNode, path: string): Optional {
     );
   if (text("dockerfile") !== undefined && text("dockerfile_inline") !== undefined)
     reader.problem(map.at, path, "needs either dockerfile or dockerfile_inline, not both");
-  const found: { readonly [Key in keyof Optional]: Optional[Key] | undefined } = {
+  const options: { readonly [Key in keyof OptionalFields]: OptionalFields[Key] | undefined } = {
     dockerfile: text("dockerfile"),
     dockerfileInline: text("dockerfile_inline"),
     target: text("target"),
@@ -114,5 +117,5 @@ function readOptional(reader: Reader, map: MapNode, path: string): Optional {
     platform: platforms[0],
     shmSizeBytes: reader.bytes(get(map, "shm_size"), `${path}.shm_size`),
   };
-  return Object.fromEntries(Object.entries(found).filter(([, value]) => value !== undefined));
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }

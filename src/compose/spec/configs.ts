@@ -9,16 +9,16 @@ import {
   MAX_STACK_CONFIG_BYTES,
 } from "../../core/model/mounts.ts";
 import type { ReadFile } from "../tree/disk.ts";
-import { type ComposeNode, get, type MapNode, type Place, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import { named, type Reader } from "./reader.ts";
+import { namedEntries, type Reader } from "./reader.ts";
 
 /** Message fragment for a file that is too large to send to the nodes. */
 export const TOO_LARGE = `larger than ${MAX_CONFIG_BYTES / 1024} KiB`;
-const READABLE = 0o444;
-const EXECUTABLE = 0o555;
-export const OWNER = { min: 0, max: 4_294_967_294, whole: true } as const;
+const READ_ONLY_MODE = 0o444;
+const EXECUTABLE_MODE = 0o555;
+export const OWNER_ID_RANGE = { min: 0, max: 4_294_967_294, whole: true } as const;
 
 export type ConfigInput = {
   readonly reader: Reader;
@@ -35,20 +35,20 @@ type Contents = { readonly bytes: Uint8Array; readonly isExecutable: boolean };
 /** Reads a local file that the Compose file refers to. If that fails, reports a problem and returns undefined. */
 export function readLocalFile(
   { reader, read, directory, environment }: Omit<ConfigInput, "hash">,
-  at: Place,
+  at: SourceLocation,
   path: string,
   name: string,
 ): Contents | undefined {
   if (isRemote(name)) return reader.problem(at, path, `'${name}' is remote: download it and name the file`);
   const content = read(absolutePath(name, directory, environment["HOME"]));
   if (content.kind === "file") return content;
-  const fault = {
+  const reason = {
     directory: "is a directory",
     missing: "does not exist",
     large: `is ${TOO_LARGE}`,
     failed: "cannot be read",
   }[content.kind];
-  return reader.problem(at, path, `'${name}' ${fault}${content.kind === "failed" ? `: ${content.reason}` : ""}`);
+  return reader.problem(at, path, `'${name}' ${reason}${content.kind === "failed" ? `: ${content.reason}` : ""}`);
 }
 
 /** Holds the contents of a stack's configs and tracks which of them the services use. */
@@ -57,12 +57,12 @@ export class Configs {
   /** Contents by config key. Undefined means that the config is invalid and the problem was already reported. */
   readonly #declared = new Map<string, Contents | undefined>();
   readonly #used = new Map<string, ConfigFile>();
-  #bytes = 0;
+  #totalBytes = 0;
 
   constructor(input: ConfigInput, root: MapNode) {
     this.#input = input;
     const { reader } = input;
-    for (const [key, { keyAt, node }] of named(reader.map(get(root, "configs"), "configs")))
+    for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "configs"), "configs")))
       this.#declared.set(key, this.#readDeclared(keyAt, node, `configs.${key}`));
   }
 
@@ -74,41 +74,47 @@ export class Configs {
   /** Reads the `configs` key of a service. */
   readMounts(node: ComposeNode | undefined, path: string): readonly ConfigMount[] {
     const { reader } = this.#input;
-    return reader.list(node, path).flatMap((item, at) => this.#readMount(item, `${path}[${at}]`) ?? []);
+    return reader.list(node, path).flatMap((item, index) => this.#readMount(item, `${path}[${index}]`) ?? []);
   }
 
   /** Turns a local file that a service mounts into a config mount. */
   mountFile(
-    at: Place,
+    at: SourceLocation,
     path: string,
     file: Contents & { readonly name: string },
     target: string,
   ): ConfigMount | undefined {
-    return this.#use(at, path, file, { target });
+    return this.#createMount(at, path, file, { target });
   }
 
   /**
    * Stores the files of a folder as config chunks and returns their IDs. If a size limit is exceeded, reports a problem
    * and returns undefined.
    */
-  keepFolder(at: Place, path: string, name: string, entries: readonly FolderEntry[]): readonly string[] | undefined {
+  storeFolder(
+    at: SourceLocation,
+    path: string,
+    name: string,
+    entries: readonly FolderEntry[],
+  ): readonly string[] | undefined {
     const bytes = encodeFolder(entries);
     const parts: string[] = [];
-    for (let from = 0; from < bytes.length; from += MAX_CONFIG_BYTES) {
-      const part = this.#keep(at, path, name, bytes.subarray(from, from + MAX_CONFIG_BYTES));
+    for (let offset = 0; offset < bytes.length; offset += MAX_CONFIG_BYTES) {
+      const part = this.#store(at, path, name, bytes.subarray(offset, offset + MAX_CONFIG_BYTES));
       if (part === undefined) return undefined;
       parts.push(part);
     }
     return parts;
   }
 
-  #readDeclared(keyAt: Place, node: ComposeNode, path: string): Contents | undefined {
+  #readDeclared(keyAt: SourceLocation, node: ComposeNode, path: string): Contents | undefined {
     const { reader, environment } = this.#input;
     const map = reader.section(node, path, "configs.*");
     if (map?.entries.has("external") === true) return undefined;
-    const given = ["file", "content", "environment"].filter((key) => written(get(map, key)) !== undefined);
-    if (given.length !== 1) return reader.problem(keyAt, path, "needs exactly one of file, content and environment");
-    const [key = ""] = given;
+    const specified = ["file", "content", "environment"].filter((key) => written(get(map, key)) !== undefined);
+    if (specified.length !== 1)
+      return reader.problem(keyAt, path, "needs exactly one of file, content and environment");
+    const [key = ""] = specified;
     const text = reader.text(get(map, key), `${path}.${key}`);
     const at = get(map, key)?.at ?? keyAt;
     if (text === undefined) return undefined;
@@ -130,17 +136,17 @@ export class Configs {
         `config '${source}' is not declared under configs: at the top level${reader.near(source, this.#declared.keys())}`,
       );
     const contents = this.#declared.get(source);
-    const given = reader.text(get(map, "target"), `${path}.target`) ?? source;
-    const target = given.startsWith("/") ? given : `/${given}`;
+    const specified = reader.text(get(map, "target"), `${path}.target`) ?? source;
+    const target = specified.startsWith("/") ? specified : `/${specified}`;
     const mode = reader.mode(get(map, "mode"), `${path}.mode`);
-    const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER);
-    const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER);
+    const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER_ID_RANGE);
+    const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER_ID_RANGE);
     if (contents === undefined) return undefined;
-    return this.#use(item.at, path, { name: source, ...contents }, { target, mode, uid, gid });
+    return this.#createMount(item.at, path, { name: source, ...contents }, { target, mode, uid, gid });
   }
 
-  #use(
-    at: Place,
+  #createMount(
+    at: SourceLocation,
     path: string,
     contents: Contents & { readonly name: string },
     mount: {
@@ -151,7 +157,7 @@ export class Configs {
     },
   ): ConfigMount | undefined {
     const { name, bytes, isExecutable } = contents;
-    const id = this.#keep(at, path, name, bytes);
+    const id = this.#store(at, path, name, bytes);
     if (id === undefined) return undefined;
     const { target, uid, gid } = mount;
     return {
@@ -159,21 +165,21 @@ export class Configs {
       config: id,
       name,
       target,
-      mode: mount.mode ?? (isExecutable ? EXECUTABLE : READABLE),
+      mode: mount.mode ?? (isExecutable ? EXECUTABLE_MODE : READ_ONLY_MODE),
       ...(uid === undefined ? {} : { uid }),
       ...(gid === undefined ? {} : { gid }),
     };
   }
 
   /** Stores contents and returns their ID. If a size limit is exceeded, reports a problem and returns undefined. */
-  #keep(at: Place, path: string, name: string, bytes: Uint8Array): string | undefined {
+  #store(at: SourceLocation, path: string, name: string, bytes: Uint8Array): string | undefined {
     const { reader, hash } = this.#input;
     if (bytes.length > MAX_CONFIG_BYTES)
       return reader.problem(at, path, `'${name}' is ${TOO_LARGE}: put it into the image`);
     const id = hash(bytes);
     if (this.#used.has(id)) return id;
-    this.#bytes += bytes.length;
-    if (this.#bytes > MAX_STACK_CONFIG_BYTES)
+    this.#totalBytes += bytes.length;
+    if (this.#totalBytes > MAX_STACK_CONFIG_BYTES)
       return reader.problem(
         at,
         path,

@@ -6,8 +6,8 @@ import {
   type ServiceLink,
   type ServiceSpec,
 } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type Place, written } from "../tree/node.ts";
-import { type Links, linkedFirst, reaches } from "./links.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
+import { type Links, linkDependencies, isInCycle } from "./links.ts";
 import type { Reader } from "./reader.ts";
 
 /**
@@ -21,12 +21,12 @@ export function readDependencies(
   links: Links,
 ): ReadonlyMap<string, readonly Dependency[]> {
   const names = new Set(active.map(([key]) => key));
-  const found = new Map<string, readonly Dependency[]>();
+  const dependencies = new Map<string, readonly Dependency[]>();
   for (const [key, service] of active)
-    found.set(key, readDependsOn(reader, service, `services.${key}.depends_on`, names, all));
-  const edges = new Map([...found].map(([key, list]) => [key, list.map(({ service }) => service)]));
+    dependencies.set(key, readDependsOn(reader, service, `services.${key}.depends_on`, names, all));
+  const edges = new Map([...dependencies].map(([key, list]) => [key, list.map(({ service }) => service)]));
   for (const [key, service] of active)
-    if (reaches(edges, key)) {
+    if (isInCycle(edges, key)) {
       const at = service.entries.get("depends_on")?.keyAt ?? service.at;
       reader.problem(
         at,
@@ -34,16 +34,18 @@ export function readDependencies(
         "is circular: the service depends on itself, directly or through others",
       );
     }
-  checkJobs(reader, active);
-  const linked = linkedFirst(reader, active, links, edges);
-  return new Map([...found].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? []).map(started)]]));
+  checkJobCycles(reader, active);
+  const linked = linkDependencies(reader, active, links, edges);
+  return new Map(
+    [...dependencies].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? []).map(defaultDependency)]]),
+  );
 }
 
 /** Reports cycles in `x-davit.after`. */
-function checkJobs(reader: Reader, active: readonly (readonly [string, MapNode])[]): void {
+function checkJobCycles(reader: Reader, active: readonly (readonly [string, MapNode])[]): void {
   const edges = new Map(active.map(([key, service]) => [key, jobsBefore(service)]));
   for (const [key, service] of active)
-    if (reaches(edges, key))
+    if (isInCycle(edges, key))
       reader.problem(
         get(mapAt(service, "x-davit"), "after")?.at ?? service.at,
         `services.${key}.x-davit.after`,
@@ -69,38 +71,41 @@ function mapAt(map: MapNode | undefined, key: string): MapNode | undefined {
  */
 export function withDependencies(
   services: readonly ServiceSpec[],
-  chosen: readonly (readonly [string, MapNode])[],
-  found: ReadonlyMap<string, readonly Dependency[]>,
+  active: readonly (readonly [string, MapNode])[],
+  dependencies: ReadonlyMap<string, readonly Dependency[]>,
   links: Links,
 ): readonly ServiceSpec[] {
-  const nameOf = new Map(chosen.map(([key], at) => [key, services[at]?.name ?? key]));
-  const completing = new Set(
-    [...found.values()]
+  const nameOf = new Map(active.map(([key], index) => [key, services[index]?.name ?? key]));
+  const mustComplete = new Set(
+    [...dependencies.values()]
       .flat()
       .flatMap(({ service, condition }) => (condition === "service_completed_successfully" ? [service] : [])),
   );
-  return services.map((spec, at): ServiceSpec => {
-    const [key, map] = chosen[at] ?? ["", undefined];
-    const list = (found.get(key) ?? []).filter(({ service }) => nameOf.has(service));
-    const dependsOn = list.map((one): Dependency => ({ ...one, service: nameOf.get(one.service) ?? one.service }));
-    const saysNothing = get(map, "restart") === undefined && restartPolicyOf(map) === undefined;
+  return services.map((spec, index): ServiceSpec => {
+    const [key, map] = active[index] ?? ["", undefined];
+    const list = (dependencies.get(key) ?? []).filter(({ service }) => nameOf.has(service));
+    const dependsOn = list.map((dependency): Dependency => ({
+      ...dependency,
+      service: nameOf.get(dependency.service) ?? dependency.service,
+    }));
+    const hasNoRestartPolicy = get(map, "restart") === undefined && restartPolicyOf(map) === undefined;
     const { template } = spec;
-    const ends = completing.has(key) && saysNothing && spec.job === undefined;
+    const runsOnce = mustComplete.has(key) && hasNoRestartPolicy && spec.job === undefined;
     return {
       ...spec,
       ...(dependsOn.length === 0 ? {} : { dependsOn }),
       ...linksOf(spec, links.get(key) ?? []),
-      ...(ends ? { template: { ...template, restart: { ...template.restart, condition: "on-failure" } } } : {}),
+      ...(runsOnce ? { template: { ...template, restart: { ...template.restart, condition: "on-failure" } } } : {}),
     };
   });
 }
 
 /** Omits links without an alias, because the name of a service resolves anyway. */
 function linksOf({ stack = "" }: ServiceSpec, links: readonly ServiceLink[]): Pick<ServiceSpec, "links"> {
-  const named = links.filter(({ name, service }) => name !== service);
-  return named.length === 0
+  const aliased = links.filter(({ name, service }) => name !== service);
+  return aliased.length === 0
     ? {}
-    : { links: named.map(({ name, service }) => ({ name, service: `${stack}_${service}` })) };
+    : { links: aliased.map(({ name, service }) => ({ name, service: `${stack}_${service}` })) };
 }
 
 function readDependsOn(
@@ -112,32 +117,32 @@ function readDependsOn(
 ): readonly Dependency[] {
   const node = written(get(service, "depends_on"));
   if (node === undefined) return [];
-  const wanted =
+  const entries =
     node.kind === "map"
       ? [...node.entries].map(([name, entry]) => readEntry(reader, name, entry.keyAt, entry.node, `${path}.${name}`))
       : reader.list(node, path).flatMap((item) => {
           const name = reader.text(item, path);
-          return name === undefined ? [] : [{ at: item.at, dependency: started(name) }];
+          return name === undefined ? [] : [{ at: item.at, dependency: defaultDependency(name) }];
         });
-  for (const { at, dependency } of wanted) {
+  for (const { at, dependency } of entries) {
     const { service: name, required } = dependency;
     if (active.has(name)) continue;
-    const why = all.has(name) ? `'${name}' is not in an active profile` : `there is no service '${name}'`;
+    const reason = all.has(name) ? `'${name}' is not in an active profile` : `there is no service '${name}'`;
     const wayOut = all.has(name) ? ": activate one with --profile" : reader.near(name, all);
-    if (required) reader.problem(at, path, `${why}${wayOut}`);
-    else reader.warning(at, path, `${why}: davit does not wait for it`);
+    if (required) reader.problem(at, path, `${reason}${wayOut}`);
+    else reader.warning(at, path, `${reason}: davit does not wait for it`);
   }
-  return wanted.map(({ dependency }) => dependency);
+  return entries.map(({ dependency }) => dependency);
 }
 
-type Wanted = { readonly at: Place; readonly dependency: Dependency };
-const STARTED = { condition: "service_started", required: true, restart: false } as const;
+type DependencyEntry = { readonly at: SourceLocation; readonly dependency: Dependency };
+const DEFAULT_DEPENDENCY = { condition: "service_started", required: true, restart: false } as const;
 
-function started(service: string): Dependency {
-  return { ...STARTED, service };
+function defaultDependency(service: string): Dependency {
+  return { ...DEFAULT_DEPENDENCY, service };
 }
 
-function readEntry(reader: Reader, name: string, at: Place, node: ComposeNode, path: string): Wanted {
+function readEntry(reader: Reader, name: string, at: SourceLocation, node: ComposeNode, path: string): DependencyEntry {
   const map = reader.section(node, path, "services.*.depends_on.*");
   const dependency: Dependency = {
     service: name,

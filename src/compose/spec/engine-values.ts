@@ -18,15 +18,15 @@ const CAPABILITIES =
 /** The engine accepts no lower memory limit. */
 const MIN_MEMORY_BYTES = 6 * 1024 * 1024;
 /** Linux rejects longer hostnames. */
-const MAX_HOSTNAME = 64;
+const MAX_HOSTNAME_BYTES = 64;
 
 /** Accepts a signal name, with or without SIG, or a number. */
 export function readStopSignal(reader: Reader, node: ComposeNode, path: string): string | undefined {
   const text = textOf(reader, node, path);
   if (text === undefined || (/^[+-]?\d+$/.test(text) && Number(text) !== 0)) return text;
   const name = `SIG${text.toUpperCase().replace(/^SIG/, "")}`;
-  const plain = name.replace(/(?<=RTMIN)\+([1-9]|1[0-5])$|(?<=RTMAX)-([1-9]|1[0-4])$/, "");
-  if (SIGNALS.includes(plain)) return text;
+  const baseName = name.replace(/(?<=RTMIN)\+([1-9]|1[0-5])$|(?<=RTMAX)-([1-9]|1[0-4])$/, "");
+  if (SIGNALS.includes(baseName)) return text;
   return reader.problem(node.at, path, `'${text}' is not a signal, such as SIGTERM or 15`);
 }
 
@@ -56,10 +56,10 @@ export function readDnsServers(reader: Reader, node: ComposeNode, path: string):
 export function readHostname(reader: Reader, node: ComposeNode, path: string): string | undefined {
   const text = textOf(reader, node, path);
   if (text === undefined) return undefined;
-  const fixed = text.replaceAll(/\{\{.*?\}\}/g, "");
-  if (Buffer.byteLength(fixed) > MAX_HOSTNAME)
-    return reader.problem(node.at, path, `has more than ${MAX_HOSTNAME} characters, which Linux refuses`);
-  if (/[^\w.-]/.test(fixed))
+  const literalPart = text.replaceAll(/\{\{.*?\}\}/g, "");
+  if (Buffer.byteLength(literalPart) > MAX_HOSTNAME_BYTES)
+    return reader.problem(node.at, path, `has more than ${MAX_HOSTNAME_BYTES} characters, which Linux refuses`);
+  if (/[^\w.-]/.test(literalPart))
     reader.warning(
       node.at,
       path,
@@ -82,7 +82,7 @@ export function readWorkingDir(reader: Reader, node: ComposeNode, path: string):
 }
 
 type Memory = { readonly limitBytes: number; readonly reservedBytes: number };
-type Given = { readonly node: ComposeNode; readonly path: string; readonly bytes: number };
+type MemorySetting = { readonly node: ComposeNode; readonly path: string; readonly bytes: number };
 
 /** `deploy.resources` takes precedence over the older keys. 0 means not set. */
 export function readMemory(
@@ -91,31 +91,36 @@ export function readMemory(
   { limits, reservations }: { readonly limits: MapNode | undefined; readonly reservations: MapNode | undefined },
   path: string,
 ): Memory {
-  const given = (map: MapNode | undefined, key: string, where: string): Given | undefined => {
+  const readSetting = (map: MapNode | undefined, key: string, keyPath: string): MemorySetting | undefined => {
     const node = get(map, key);
-    const bytes = reader.bytes(node, where);
-    return node === undefined || bytes === undefined ? undefined : { node, path: where, bytes };
+    const bytes = reader.bytes(node, keyPath);
+    return node === undefined || bytes === undefined ? undefined : { node, path: keyPath, bytes };
   };
   const resources = `${path}.deploy.resources`;
   const limit =
-    given(limits, "memory", `${resources}.limits.memory`) ?? given(service, "mem_limit", `${path}.mem_limit`);
+    readSetting(limits, "memory", `${resources}.limits.memory`) ??
+    readSetting(service, "mem_limit", `${path}.mem_limit`);
   const reserved =
-    given(reservations, "memory", `${resources}.reservations.memory`) ??
-    given(service, "mem_reservation", `${path}.mem_reservation`);
+    readSetting(reservations, "memory", `${resources}.reservations.memory`) ??
+    readSetting(service, "mem_reservation", `${path}.mem_reservation`);
   if (limit !== undefined && isTooSmall(limit))
-    reader.problem(limit.node.at, limit.path, `${tooSmall(limit)}, and the engine refuses limits below 6m`);
+    reader.problem(limit.node.at, limit.path, `${describeSmallSize(limit)}, and the engine refuses limits below 6m`);
   if (reserved !== undefined && isTooSmall(reserved))
-    reader.warning(reserved.node.at, reserved.path, `${tooSmall(reserved)}, and nodes may refuse less than 6m`);
+    reader.warning(
+      reserved.node.at,
+      reserved.path,
+      `${describeSmallSize(reserved)}, and nodes may refuse less than 6m`,
+    );
   else if (reserved !== undefined && limit !== undefined && limit.bytes > 0 && reserved.bytes > limit.bytes)
     reader.warning(reserved.node.at, reserved.path, "is more than the memory limit, and nodes may refuse that");
   return { limitBytes: limit?.bytes ?? 0, reservedBytes: reserved?.bytes ?? 0 };
 }
 
-function isTooSmall({ bytes }: Given): boolean {
+function isTooSmall({ bytes }: MemorySetting): boolean {
   return bytes > 0 && bytes < MIN_MEMORY_BYTES;
 }
 
 /** Below 1024 bytes, the user has probably forgotten the unit. */
-function tooSmall({ bytes }: Given): string {
+function describeSmallSize({ bytes }: MemorySetting): string {
   return bytes < 1024 ? `is ${bytes} bytes, because it has no unit` : `is ${bytes} bytes`;
 }

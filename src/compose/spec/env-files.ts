@@ -28,16 +28,16 @@ export type EnvFileContext = {
 export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefined, path: string): Environment {
   const { reader, environment } = context;
   const values: Record<string, string> = {};
-  for (const [at, item] of itemsOf(node).entries()) {
-    const where = `${path}[${at}]`;
-    const map = item.kind === "map" ? reader.section(item, where, "services.*.env_file") : undefined;
-    const isRequired = reader.bool(get(map, "required"), `${where}.required`) ?? true;
-    const format = reader.word(get(map, "format"), `${where}.format`, ["raw"]);
-    const file = reader.text(map === undefined ? item : get(map, "path"), where);
+  for (const [index, item] of itemsOf(node).entries()) {
+    const keyPath = `${path}[${index}]`;
+    const map = item.kind === "map" ? reader.section(item, keyPath, "services.*.env_file") : undefined;
+    const isRequired = reader.bool(get(map, "required"), `${keyPath}.required`) ?? true;
+    const format = reader.word(get(map, "format"), `${keyPath}.format`, ["raw"]);
+    const file = reader.text(map === undefined ? item : get(map, "path"), keyPath);
     const parse = (text: string): EnvFile =>
       format === "raw" ? parseRawEnvFile(text, environment) : parseEnvFile(text, environment, values);
-    if (file === undefined) reader.problem(item.at, where, "lacks path");
-    else Object.assign(values, readOne(context, item, where, file, isRequired, parse));
+    if (file === undefined) reader.problem(item.at, keyPath, "lacks path");
+    else Object.assign(values, readValuesFile(context, item, keyPath, file, isRequired, parse));
   }
   return values;
 }
@@ -45,11 +45,11 @@ export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefi
 /** Returns the labels of all label files. Later files override earlier ones. */
 export function readLabelFiles(context: EnvFileContext, node: ComposeNode | undefined, path: string): Environment {
   const labels: Record<string, string> = {};
-  for (const [at, item] of itemsOf(node).entries()) {
-    const where = `${path}[${at}]`;
-    const file = context.reader.text(item, where);
+  for (const [index, item] of itemsOf(node).entries()) {
+    const keyPath = `${path}[${index}]`;
+    const file = context.reader.text(item, keyPath);
     const parse = (text: string): EnvFile => parseEnvFile(text, {}, labels);
-    if (file !== undefined) Object.assign(labels, readOne(context, item, where, file, true, parse));
+    if (file !== undefined) Object.assign(labels, readValuesFile(context, item, keyPath, file, true, parse));
   }
   return labels;
 }
@@ -59,10 +59,10 @@ function itemsOf(node: ComposeNode | undefined): readonly ComposeNode[] {
   return node.kind === "list" ? node.items : [node];
 }
 
-function readOne(
+function readValuesFile(
   { reader, read, directory, environment, envChars }: EnvFileContext,
   item: ComposeNode | MapNode,
-  where: string,
+  keyPath: string,
   file: string,
   isRequired: boolean,
   parse: (text: string) => EnvFile,
@@ -71,26 +71,26 @@ function readOne(
   if (envChars.left < 0) return {};
   const content = read(absolutePath(file, directory, environment["HOME"]));
   if (content.kind === "missing" && !isRequired) return {};
-  const found = textOfFile(content);
-  if ("fault" in found) {
+  const decoded = textOfFile(content);
+  if ("fault" in decoded) {
     const wayOut =
-      content.kind === "missing" && where.includes(".env_file[")
+      content.kind === "missing" && keyPath.includes(".env_file[")
         ? `: make it, or write {path: ${file}, required: false}`
         : "";
-    reader.problem(item.at, where, `'${file}' ${found.fault}${wayOut}`);
+    reader.problem(item.at, keyPath, `'${file}' ${decoded.fault}${wayOut}`);
     return {};
   }
-  envChars.left -= found.text.length;
+  envChars.left -= decoded.text.length;
   if (envChars.left < 0) {
     reader.problem(
       item.at,
-      where,
+      keyPath,
       `'${file}': the env files of all services are larger than ${MAX_ENV_CHARS / 1_048_576} MiB together: mount a config instead`,
     );
     return {};
   }
-  const parsed = parse(found.text);
-  for (const { line, message } of parsed.problems) reader.problem({ file, line, column: 1 }, where, message);
-  for (const { line, message } of parsed.warnings) reader.warning({ file, line, column: 1 }, where, message);
+  const parsed = parse(decoded.text);
+  for (const { line, message } of parsed.problems) reader.problem({ file, line, column: 1 }, keyPath, message);
+  for (const { line, message } of parsed.warnings) reader.warning({ file, line, column: 1 }, keyPath, message);
   return parsed.values;
 }

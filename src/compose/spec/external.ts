@@ -4,15 +4,15 @@ import { get, type MapNode } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
 /** Accepts `external: true` with a sibling `name:`, and the older form `external: {name: …}`. */
-export function isExternal(
+export function readExternal(
   reader: Reader,
   map: MapNode | undefined,
   path: string,
 ): { readonly external: boolean; readonly name: string | undefined } {
   const node = get(map, "external");
-  const own = reader.text(get(map, "name"), `${path}.name`);
-  if (node?.kind !== "map") return { external: reader.bool(node, `${path}.external`) ?? false, name: own };
+  const declaredName = reader.text(get(map, "name"), `${path}.name`);
+  if (node?.kind !== "map") return { external: reader.bool(node, `${path}.external`) ?? false, name: declaredName };
   for (const [key, { keyAt }] of node.entries)
-    if (key !== "name") reader.unknown(keyAt, `${path}.external.${key}`, key, ["name"]);
-  return { external: true, name: reader.text(get(node, "name"), `${path}.external.name`) ?? own };
+    if (key !== "name") reader.unknownKey(keyAt, `${path}.external.${key}`, key, ["name"]);
+  return { external: true, name: reader.text(get(node, "name"), `${path}.external.name`) ?? declaredName };
 }

@@ -2,7 +2,7 @@
 // Unordered lists are sorted, so that the spec hash does not depend on their order in the file. Pure.
 
 import type { ContainerSpec, RuntimeOptions } from "../../core/model/service-spec.ts";
-import type { KeyRow, Part, Read } from "../keys/row.ts";
+import type { KeyRow, SpecPart, FieldReader } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 import { parseDuration } from "./values.ts";
@@ -17,7 +17,7 @@ const MAX_MICROS = 2 ** 52;
 export function readFields(
   reader: Reader,
   rows: ReadonlyMap<string, KeyRow>,
-  part: Part,
+  part: SpecPart,
   map: MapNode | undefined,
   path: string,
 ): Record<string, unknown> {
@@ -48,7 +48,7 @@ export function sortedTexts(reader: Reader, node: ComposeNode, path: string): re
 }
 
 /** Sorts but keeps duplicates, because spec hashes depend on them. */
-export function sortedRepeats(reader: Reader, node: ComposeNode, path: string): readonly string[] {
+export function sortedWithDuplicates(reader: Reader, node: ComposeNode, path: string): readonly string[] {
   return reader.texts(node, path).toSorted();
 }
 
@@ -57,7 +57,7 @@ export function boolOf(reader: Reader, node: ComposeNode, path: string): boolean
 }
 
 /** Reads a flag that is off by default. `false` becomes undefined, so it gives the same spec as an absent key. */
-export function switchOf(reader: Reader, node: ComposeNode, path: string): boolean | undefined {
+export function flagOf(reader: Reader, node: ComposeNode, path: string): boolean | undefined {
   return reader.bool(node, path) === true || undefined;
 }
 
@@ -70,15 +70,15 @@ export function bytesOf(reader: Reader, node: ComposeNode, path: string): number
   return reader.bytes(node, path);
 }
 
-export function wordOf<const Word extends string>(words: readonly Word[]): Read<Word> {
-  return (reader, node, path) => reader.word(node, path, words);
+export function enumOf<const Word extends string>(choices: readonly Word[]): FieldReader<Word> {
+  return (reader, node, path) => reader.word(node, path, choices);
 }
 
 export function mapOf(reader: Reader, node: ComposeNode, path: string): Readonly<Record<string, string>> {
   return reader.textMap(node, path);
 }
 
-export function wholeNumber(min: number, max: number): Read<number> {
+export function wholeNumber(min: number, max: number): FieldReader<number> {
   return (reader, node, path) => reader.number(node, path, { min, max, whole: true });
 }
 
@@ -86,7 +86,7 @@ export function wholeNumber(min: number, max: number): Read<number> {
  * Reads a namespace mode. Sharing a namespace with another container is rejected, because that container may run on
  * another node.
  */
-export function namespaceOf(words: readonly string[]): Read<string> {
+export function namespaceOf(choices: readonly string[]): FieldReader<string> {
   return (reader, node, path) => {
     const text = reader.text(node, path);
     if (text === undefined || text === "") return undefined;
@@ -96,7 +96,7 @@ export function namespaceOf(words: readonly string[]): Read<string> {
         path,
         `'${text}' is not supported: tasks of two services may run on different nodes`,
       );
-    return reader.word(node, path, words);
+    return reader.word(node, path, choices);
   };
 }
 
@@ -125,46 +125,49 @@ export function readUlimits(reader: Reader, node: ComposeNode, path: string): Ru
   if (map === undefined) return undefined;
   const range = { min: -1, max: Number.MAX_SAFE_INTEGER, whole: true } as const;
   const limits = [...map.entries].flatMap(([name, { node: limit }]) => {
-    const where = `${path}.${name}`;
+    const keyPath = `${path}.${name}`;
     if (limit.kind === "map") {
-      reader.keys(limit, where, "services.*.ulimits.*");
-      const soft = reader.number(get(limit, "soft"), `${where}.soft`, range);
-      const hard = reader.number(get(limit, "hard"), `${where}.hard`, range);
+      reader.checkKeys(limit, keyPath, "services.*.ulimits.*");
+      const soft = reader.number(get(limit, "soft"), `${keyPath}.soft`, range);
+      const hard = reader.number(get(limit, "hard"), `${keyPath}.hard`, range);
       if (soft !== undefined && hard !== undefined) return [{ name, soft, hard }];
-      reader.problem(limit.at, where, "needs both soft and hard");
+      reader.problem(limit.at, keyPath, "needs both soft and hard");
       return [];
     }
-    const both = reader.number(limit, where, range);
-    return both === undefined ? [] : [{ name, soft: both, hard: both }];
+    const value = reader.number(limit, keyPath, range);
+    return value === undefined ? [] : [{ name, soft: value, hard: value }];
   });
   return limits.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 export function readDevices(reader: Reader, node: ComposeNode, path: string): RuntimeOptions["devices"] {
-  const devices = reader.list(node, path).flatMap((item, at) => {
-    const where = `${path}[${at}]`;
+  const devices = reader.list(node, path).flatMap((item, index) => {
+    const keyPath = `${path}[${index}]`;
     const map = item.kind === "map" ? item : undefined;
-    if (map !== undefined) reader.keys(map, where, "services.*.devices");
-    const short = map === undefined ? (reader.text(item, where) ?? "").split(":") : [];
-    const source = map === undefined ? (short[0] ?? "") : (reader.text(get(map, "source"), `${where}.source`) ?? "");
-    const target = map === undefined ? short[1] : reader.text(get(map, "target"), `${where}.target`);
-    const permissions = map === undefined ? short[2] : reader.text(get(map, "permissions"), `${where}.permissions`);
+    if (map !== undefined) reader.checkKeys(map, keyPath, "services.*.devices");
+    const shortParts = map === undefined ? (reader.text(item, keyPath) ?? "").split(":") : [];
+    const source =
+      map === undefined ? (shortParts[0] ?? "") : (reader.text(get(map, "source"), `${keyPath}.source`) ?? "");
+    const target = map === undefined ? shortParts[1] : reader.text(get(map, "target"), `${keyPath}.target`);
+    const permissions =
+      map === undefined ? shortParts[2] : reader.text(get(map, "permissions"), `${keyPath}.permissions`);
     if (!source.startsWith("/")) {
-      const way = source.includes("=")
+      const reason = source.includes("=")
         ? ": devices by name (CDI) are not supported yet"
         : " is not a device's absolute path";
-      return reader.problem(item.at, where, `'${source}'${way}`) ?? [];
+      return reader.problem(item.at, keyPath, `'${source}'${reason}`) ?? [];
     }
     if (permissions !== undefined && !/^[rwm]{1,3}$/.test(permissions))
       return (
-        reader.problem(item.at, where, `'${permissions}' is not a device permission: use the letters r, w and m`) ?? []
+        reader.problem(item.at, keyPath, `'${permissions}' is not a device permission: use the letters r, w and m`) ??
+        []
       );
     return [{ source, target: target ?? source, permissions: permissions ?? "rwm" }];
   });
   return devices.sort((a, b) => (a.target < b.target ? -1 : 1));
 }
 
-export function readRules(reader: Reader, node: ComposeNode, path: string): readonly string[] | undefined {
+export function readDeviceCgroupRules(reader: Reader, node: ComposeNode, path: string): readonly string[] | undefined {
   const texts = sortedTexts(reader, node, path);
   for (const text of texts)
     if (!/^[acb] ([0-9]+|\*):([0-9]+|\*) [rwm]{1,3}$/.test(text))
@@ -180,12 +183,16 @@ export function readExtraHosts(reader: Reader, node: ComposeNode, path: string):
           reader.texts(entry.node, `${path}.${name}`).map((address) => [name, address] as const),
         )
       : reader.texts(node, path).map((text) => {
-          const cut = text.search(/[=:]/);
-          return [cut === -1 ? text : text.slice(0, cut), cut === -1 ? "" : text.slice(cut + 1)] as const;
+          const splitIndex = text.search(/[=:]/);
+          return [
+            splitIndex === -1 ? text : text.slice(0, splitIndex),
+            splitIndex === -1 ? "" : text.slice(splitIndex + 1),
+          ] as const;
         });
   const hosts = pairs.flatMap(([name, address]) => {
-    const plain = address.replace(/^\[(.*)\]$/, "$1");
-    if (name !== "" && (plain === "host-gateway" || /^[0-9a-fA-F.:]+$/.test(plain))) return [`${name}:${plain}`];
+    const bareAddress = address.replace(/^\[(.*)\]$/, "$1");
+    if (name !== "" && (bareAddress === "host-gateway" || /^[0-9a-fA-F.:]+$/.test(bareAddress)))
+      return [`${name}:${bareAddress}`];
     return (
       reader.problem(node.at, path, `'${name}:${address}' is not a host name with an address, such as name=10.0.0.1`) ??
       []

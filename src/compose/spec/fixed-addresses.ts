@@ -5,33 +5,33 @@
 import { type ComposeNode, get, type MapNode, type ScalarNode } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
-const KEYS = ["ipv4_address", "ipv6_address"] as const;
+const ADDRESS_KEYS = ["ipv4_address", "ipv6_address"] as const;
 /** Matches possible IP addresses inside a string: 172.20.0.2#5053, http://[fd00::2]/. */
-const ADDRESSES = /\d+(?:\.\d+){3}|[\da-f]*:[\da-f:]+/gi;
+const ADDRESS_PATTERN = /\d+(?:\.\d+){3}|[\da-f]*:[\da-f:]+/gi;
 
 export function checkFixedAddresses(
   reader: Reader,
   merged: MapNode,
-  chosen: readonly (readonly [string, MapNode])[],
+  active: readonly (readonly [string, MapNode])[],
 ): void {
   const owners = new Map<string, { readonly service: string; readonly path: string }>();
-  const own = new Set<ComposeNode>();
-  for (const [service, map] of chosen) {
+  const declarations = new Set<ComposeNode>();
+  for (const [service, map] of active) {
     const networks = get(map, "networks");
     if (networks?.kind !== "map") continue;
     for (const [network, { node }] of networks.entries) {
-      for (const key of KEYS) {
+      for (const key of ADDRESS_KEYS) {
         const address = node.kind === "map" ? get(node, key) : undefined;
         if (address?.kind !== "scalar" || address.text === "") continue;
         owners.set(address.text, { service, path: `services.${service}.networks.${network}.${key}` });
-        own.add(address);
+        declarations.add(address);
       }
     }
   }
   if (owners.size === 0) return;
   for (const node of scalarsOf(merged)) {
-    if (own.has(node)) continue;
-    for (const [address] of node.text.matchAll(ADDRESSES)) {
+    if (declarations.has(node)) continue;
+    for (const [address] of node.text.matchAll(ADDRESS_PATTERN)) {
       const owner = owners.get(address);
       if (owner !== undefined)
         reader.problem(

@@ -1,7 +1,12 @@
 // Reads `healthcheck` and `x-davit.health` into a health spec. A probe in `x-davit.health` takes precedence over a
 // `healthcheck` command, because it was written for davit. Pure.
 
-import { HEALTH_TIMES, type HealthSpec, type HealthTime, type Probe } from "../../core/model/service-spec.ts";
+import {
+  HEALTH_TIMING_FIELDS,
+  type HealthSpec,
+  type HealthTimingField,
+  type Probe,
+} from "../../core/model/service-spec.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 import { readProbe } from "../x-davit/health.ts";
@@ -26,10 +31,10 @@ const PROBE_DEFAULTS = {
   startIntervalMs: 500,
 } as const;
 
-export type ReadHealth = {
+export type HealthSettings = {
   readonly health: HealthSpec;
   /** The timing options that the file sets for the image's HEALTHCHECK. Absent if it sets none. */
-  readonly imageCheck?: readonly HealthTime[];
+  readonly imageCheck?: readonly HealthTimingField[];
 };
 
 export function readHealth(
@@ -37,36 +42,40 @@ export function readHealth(
   node: ComposeNode | undefined,
   extension: ComposeNode | undefined,
   path: string,
-): ReadHealth {
+): HealthSettings {
   const map = reader.section(node, `${path}.healthcheck`, "services.*.healthcheck");
   const probe = readProbe(reader, extension, `${path}.x-davit.health`);
   const defaults = probe === undefined ? DEFAULTS : PROBE_DEFAULTS;
   if (map === undefined) {
-    const times = readTimes(reader, extension, `${path}.x-davit.health`);
+    const times = readTimings(reader, extension, `${path}.x-davit.health`);
     return { health: { ...defaults, ...times, probe: probe ?? { kind: "image" } } };
   }
   const disabled = reader.bool(get(map, "disable"), `${path}.healthcheck.disable`) === true;
   const test = readTest(reader, get(map, "test"), `${path}.healthcheck.test`);
-  const times = readTimes(reader, map, `${path}.healthcheck`);
-  const chosen: Probe = disabled ? { kind: "none" } : (probe ?? test ?? { kind: "image" });
-  const imageCheck = chosen.kind === "image" ? HEALTH_TIMES.filter((name) => times[name] !== undefined) : [];
-  return { health: { ...defaults, ...times, probe: chosen }, ...(imageCheck.length === 0 ? {} : { imageCheck }) };
+  const times = readTimings(reader, map, `${path}.healthcheck`);
+  const effectiveProbe: Probe = disabled ? { kind: "none" } : (probe ?? test ?? { kind: "image" });
+  const imageCheck =
+    effectiveProbe.kind === "image" ? HEALTH_TIMING_FIELDS.filter((name) => times[name] !== undefined) : [];
+  return {
+    health: { ...defaults, ...times, probe: effectiveProbe },
+    ...(imageCheck.length === 0 ? {} : { imageCheck }),
+  };
 }
 
-function readTimes(reader: Reader, node: ComposeNode | undefined, path: string): Partial<HealthSpec> {
+function readTimings(reader: Reader, node: ComposeNode | undefined, path: string): Partial<HealthSpec> {
   const map = node?.kind === "map" ? node : undefined;
   const times = {
-    intervalMs: positive(reader, get(map, "interval"), `${path}.interval`),
-    timeoutMs: positive(reader, get(map, "timeout"), `${path}.timeout`),
+    intervalMs: readPositiveDuration(reader, get(map, "interval"), `${path}.interval`),
+    timeoutMs: readPositiveDuration(reader, get(map, "timeout"), `${path}.timeout`),
     retries: reader.number(get(map, "retries"), `${path}.retries`, { min: 0, max: 1_000, whole: true }) || undefined,
     startPeriodMs: reader.duration(get(map, "start_period"), `${path}.start_period`),
-    startIntervalMs: positive(reader, get(map, "start_interval"), `${path}.start_interval`),
+    startIntervalMs: readPositiveDuration(reader, get(map, "start_interval"), `${path}.start_interval`),
   };
   return Object.fromEntries(Object.entries(times).filter(([, value]) => value !== undefined));
 }
 
 /** As in Docker, 0 means the default. */
-function positive(reader: Reader, node: ComposeNode | undefined, path: string): number | undefined {
+function readPositiveDuration(reader: Reader, node: ComposeNode | undefined, path: string): number | undefined {
   const value = reader.duration(node, path) || undefined;
   if (value === undefined || node === undefined || value >= 100) return value;
   return reader.problem(node.at, path, "is too short: the minimum is 100ms");
@@ -75,23 +84,23 @@ function positive(reader: Reader, node: ComposeNode | undefined, path: string): 
 function readTest(reader: Reader, node: ComposeNode | undefined, path: string): Probe | undefined {
   if (node === undefined) return undefined;
   if (node.kind === "scalar") return { kind: "shell", command: node.text };
-  const [kind, ...words] = reader.texts(node, path);
+  const [kind, ...args] = reader.texts(node, path);
   switch (kind) {
     case "NONE":
       return { kind: "none" };
     case "CMD":
-      return words.length > 0
-        ? { kind: "command", argv: words }
+      return args.length > 0
+        ? { kind: "command", argv: args }
         : reader.problem(node.at, path, "CMD needs a command after it");
     case "CMD-SHELL":
-      if (words.length > 1)
+      if (args.length > 1)
         reader.warning(
           node.at,
           path,
-          `has several strings after CMD-SHELL: Docker runs only '${words[0] ?? ""}', davit runs '${words.join(" ")}'; write one string`,
+          `has several strings after CMD-SHELL: Docker runs only '${args[0] ?? ""}', davit runs '${args.join(" ")}'; write one string`,
         );
-      return words.length > 0
-        ? { kind: "shell", command: words.join(" ") }
+      return args.length > 0
+        ? { kind: "shell", command: args.join(" ") }
         : reader.problem(node.at, path, "CMD-SHELL needs a command after it");
     default:
       return reader.problem(node.at, path, "must start with NONE, CMD or CMD-SHELL, or be a string");

@@ -4,7 +4,7 @@ import type { Hook } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, written } from "../tree/node.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import type { Reader } from "./reader.ts";
-import { readWords } from "./words.ts";
+import { readCommandLine } from "./words.ts";
 
 /** Returns undefined when there are no hooks. Variables without a value are looked up in `environment`. */
 export function readHooks(
@@ -15,19 +15,19 @@ export function readHooks(
   environment: Environment,
 ): readonly Hook[] | undefined {
   if (written(node) === undefined) return undefined;
-  const hooks = reader.list(node, path).flatMap((item, at): readonly Hook[] => {
-    const where = `${path}[${at}]`;
-    const map = reader.section(item, where, `services.*.${key}`);
-    if (map === undefined) return reader.problem(item.at, where, "must be a mapping with command:") ?? [];
-    const argv = readWords(reader, get(map, "command"), `${where}.command`);
-    if (argv === undefined || argv.length === 0) return reader.problem(map.at, where, "needs command") ?? [];
-    const user = reader.text(get(map, "user"), `${where}.user`);
-    const workingDir = reader.text(get(map, "working_dir"), `${where}.working_dir`);
-    const privileged = reader.bool(get(map, "privileged"), `${where}.privileged`) === true;
+  const hooks = reader.list(node, path).flatMap((item, index): readonly Hook[] => {
+    const keyPath = `${path}[${index}]`;
+    const map = reader.section(item, keyPath, `services.*.${key}`);
+    if (map === undefined) return reader.problem(item.at, keyPath, "must be a mapping with command:") ?? [];
+    const argv = readCommandLine(reader, get(map, "command"), `${keyPath}.command`);
+    if (argv === undefined || argv.length === 0) return reader.problem(map.at, keyPath, "needs command") ?? [];
+    const user = reader.text(get(map, "user"), `${keyPath}.user`);
+    const workingDir = reader.text(get(map, "working_dir"), `${keyPath}.working_dir`);
+    const privileged = reader.bool(get(map, "privileged"), `${keyPath}.privileged`) === true;
     const env: Record<string, string> = {};
-    for (const [name, value] of reader.pairs(get(map, "environment"), `${where}.environment`)) {
-      const given = value ?? environment[name];
-      if (given !== undefined) env[name] = given;
+    for (const [name, value] of reader.pairs(get(map, "environment"), `${keyPath}.environment`)) {
+      const resolved = value ?? environment[name];
+      if (resolved !== undefined) env[name] = resolved;
     }
     return [
       {

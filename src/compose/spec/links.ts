@@ -33,7 +33,7 @@ export function readLinks(reader: Reader, active: Services, all: ReadonlySet<str
  * Returns the dependencies that links add, by service key. `edges` holds those from `depends_on`. Circular links set no
  * start order, whereas Docker Compose rejects the file.
  */
-export function linkedFirst(
+export function linkDependencies(
   reader: Reader,
   active: Services,
   links: Links,
@@ -41,13 +41,15 @@ export function linkedFirst(
 ): ReadonlyMap<string, readonly string[]> {
   const linked = new Map(
     active.map(([key]) => {
-      const known = new Set(edges.get(key));
+      const existing = new Set(edges.get(key));
       const targets = new Set((links.get(key) ?? []).map(({ service }) => service));
-      return [key, [...targets].filter((name) => edges.has(name) && !known.has(name))];
+      return [key, [...targets].filter((name) => edges.has(name) && !existing.has(name))];
     }),
   );
-  const both = new Map([...edges].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? [])]]));
-  const circular = new Set([...linked].flatMap(([key, list]) => (list.length > 0 && reaches(both, key) ? [key] : [])));
+  const allEdges = new Map([...edges].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? [])]]));
+  const circular = new Set(
+    [...linked].flatMap(([key, list]) => (list.length > 0 && isInCycle(allEdges, key) ? [key] : [])),
+  );
   for (const [key, service] of active)
     if (circular.has(key))
       reader.warning(
@@ -59,14 +61,14 @@ export function linkedFirst(
 }
 
 /** Checks whether the graph has a path from `start` back to `start`. */
-export function reaches(edges: ReadonlyMap<string, readonly string[]>, start: string): boolean {
+export function isInCycle(edges: ReadonlyMap<string, readonly string[]>, start: string): boolean {
   const seen = new Set<string>();
-  const open = [...(edges.get(start) ?? [])];
-  for (let next = open.pop(); next !== undefined; next = open.pop()) {
+  const pending = [...(edges.get(start) ?? [])];
+  for (let next = pending.pop(); next !== undefined; next = pending.pop()) {
     if (next === start) return true;
     if (seen.has(next)) continue;
     seen.add(next);
-    open.push(...(edges.get(next) ?? []));
+    pending.push(...(edges.get(next) ?? []));
   }
   return false;
 }

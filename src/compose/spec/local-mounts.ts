@@ -2,22 +2,22 @@
 // folders are sent with the stack. A folder that containers write to becomes a volume. Pure except for reading files.
 
 import { posix } from "node:path";
-import { FOLDER_ITSELF, type FolderEntry } from "../../core/model/folder-contents.ts";
+import { FOLDER_ROOT, type FolderEntry } from "../../core/model/folder-contents.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import type { FolderContents, ReadFile } from "../tree/disk.ts";
-import type { Place } from "../tree/node.ts";
+import type { SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { type Configs, TOO_LARGE } from "./configs.ts";
 import type { Reader } from "./reader.ts";
-import { nameVolume, type VolumeNames } from "./volumes.ts";
+import { nameVolume, type VolumeNamingContext } from "./volumes.ts";
 
 /** Matches targets such as `app.conf` or `init.sql`, which are unlikely to be folders. */
 const FILE_NAME = /[^.]\.[a-z][a-z0-9]{1,5}$/i;
 
-const EMPTY: FolderEntry = { kind: "directory", path: FOLDER_ITSELF, mode: 0o555 };
+const EMPTY_FOLDER: FolderEntry = { kind: "directory", path: FOLDER_ROOT, mode: 0o555 };
 /** The maximum number of paths listed in a warning. */
-const SHOWN = 5;
+const MAX_LISTED_PATHS = 5;
 
 export type LocalMount = {
   /** A relative path, a path that starts with ~, or an absolute path built from the local ${PWD} or ${HOME}. */
@@ -30,8 +30,8 @@ export type LocalMount = {
   readonly volume?: VolumeSpec;
 };
 
-type Folder = Omit<LocalMount, "mustExist"> & {
-  readonly at: Place;
+type LocalFolder = Omit<LocalMount, "mustExist"> & {
+  readonly at: SourceLocation;
   readonly path: string;
   /** The normalized path, as stored in the stack. */
   readonly folder: string;
@@ -43,7 +43,7 @@ type Folder = Omit<LocalMount, "mustExist"> & {
  */
 export type HasVolume = (stack: string, folder: string, volume?: string) => boolean;
 
-export type LocalInput = VolumeNames & {
+export type LocalMountsInput = VolumeNamingContext & {
   readonly reader: Reader;
   readonly read: ReadFile;
   /** The absolute project directory. */
@@ -56,16 +56,16 @@ export type LocalInput = VolumeNames & {
 };
 
 export class LocalMounts {
-  readonly #input: LocalInput;
+  readonly #input: LocalMountsInput;
   /** Volumes by folder path. */
   readonly #volumes = new Map<string, VolumeSpec>();
   /** Folders that any service mounts writable, including services of inactive profiles. */
-  readonly #written: ReadonlySet<string>;
+  readonly #writableFolders: ReadonlySet<string>;
 
   /** `writable` lists the local paths that any service in the file mounts without :ro. */
-  constructor(input: LocalInput, writable: readonly string[]) {
+  constructor(input: LocalMountsInput, writable: readonly string[]) {
     this.#input = input;
-    this.#written = new Set(writable.map((source) => this.#folderAt(source)));
+    this.#writableFolders = new Set(writable.map((source) => this.#normalizeFolder(source)));
   }
 
   /** The volumes that replace local folders. */
@@ -73,13 +73,13 @@ export class LocalMounts {
     return [...this.#volumes.values()];
   }
 
-  read(at: Place, path: string, mount: LocalMount): Mount | undefined {
+  read(at: SourceLocation, path: string, mount: LocalMount): Mount | undefined {
     const { reader, read, directory, home, configs } = this.#input;
     const { target, readOnly, mustExist, volume } = mount;
     // Make the path relative, so that the spec does not depend on where the project is checked out.
     const source = mount.source.startsWith(`${directory}/`) ? `.${mount.source.slice(directory.length)}` : mount.source;
     const content = read(absolutePath(source, directory, home));
-    const folder = { ...mount, at, path, source, folder: this.#folderAt(source) };
+    const folder = { ...mount, at, path, source, folder: this.#normalizeFolder(source) };
     switch (content.kind) {
       case "file":
         if (volume !== undefined)
@@ -107,14 +107,15 @@ export class LocalMounts {
    * A folder that no container writes to is copied at each deploy. Any other folder becomes a volume that is
    * initialized with the local files.
    */
-  #mountFolder(mount: Folder, contents: (() => FolderContents) | undefined): Mount | undefined {
+  #mountFolder(mount: LocalFolder, contents: (() => FolderContents) | undefined): Mount | undefined {
     const { hasVolume, stack } = this.#input;
-    this.#warnOfOuter(mount);
-    const isWritten = !mount.readOnly || mount.volume !== undefined || this.#written.has(mount.folder);
-    if (isWritten && hasVolume?.(stack, mount.folder, mount.volume?.name) === true) return this.#mountVolume(mount, []);
-    const entries = contents === undefined ? [] : this.#entriesOf(mount, contents(), isWritten);
+    this.#warnIfNested(mount);
+    const isWritable = !mount.readOnly || mount.volume !== undefined || this.#writableFolders.has(mount.folder);
+    if (isWritable && hasVolume?.(stack, mount.folder, mount.volume?.name) === true)
+      return this.#mountVolume(mount, []);
+    const entries = contents === undefined ? [] : this.#entriesOf(mount, contents(), isWritable);
     if (entries === undefined) return undefined;
-    if (isWritten) return this.#mountVolume(mount, entries, contents === undefined ? "does not exist" : "is empty");
+    if (isWritable) return this.#mountVolume(mount, entries, contents === undefined ? "does not exist" : "is empty");
     return this.#mountFiles(mount, entries);
   }
 
@@ -122,9 +123,9 @@ export class LocalMounts {
    * Warns about a folder inside another folder that becomes a volume. Locally the two share files; on the nodes they do
    * not.
    */
-  #warnOfOuter({ at, path, source, folder }: Folder): void {
-    const outer = [...this.#written].find(
-      (written) => written !== folder && folder.startsWith(written.endsWith("/") ? written : `${written}/`),
+  #warnIfNested({ at, path, source, folder }: LocalFolder): void {
+    const outer = [...this.#writableFolders].find(
+      (candidate) => candidate !== folder && folder.startsWith(candidate.endsWith("/") ? candidate : `${candidate}/`),
     );
     if (outer !== undefined)
       this.#input.reader.warning(
@@ -138,38 +139,42 @@ export class LocalMounts {
    * Returns the entries to send to the nodes. If the folder is too large or unreadable, reports a problem and returns
    * undefined.
    */
-  #entriesOf(mount: Folder, found: FolderContents, isWritten: boolean): readonly FolderEntry[] | undefined {
+  #entriesOf(
+    mount: LocalFolder,
+    folderContents: FolderContents,
+    isWritable: boolean,
+  ): readonly FolderEntry[] | undefined {
     const { reader } = this.#input;
     const { at, path, source, folder } = mount;
-    if (found.kind === "small") {
-      const { leftOut, from } = found;
+    if (folderContents.kind === "small") {
+      const { leftOut, from } = folderContents;
       if (from !== undefined)
         reader.warning(at, path, `'${source}' is a symbolic link: davit copies the files of '${from}'`);
-      if (leftOut.length > 0) reader.warning(at, path, `davit copies '${source}' without ${shortened(leftOut)}`);
-      return found.entries;
+      if (leftOut.length > 0) reader.warning(at, path, `davit copies '${source}' without ${formatPathList(leftOut)}`);
+      return folderContents.entries;
     }
-    const fault =
-      found.kind === "large"
-        ? `has ${found.reason}, too many to copy to the nodes`
-        : `cannot be copied to the nodes (${found.path === "" ? "" : `${found.path}: `}${found.reason})`;
-    const message = `'${source}' ${fault}: add it to the image, or copy it into a named volume`;
-    reader.problems.push({ at, path, message, ...(isWritten ? { folder } : {}) });
+    const reason =
+      folderContents.kind === "large"
+        ? `has ${folderContents.reason}, too many to copy to the nodes`
+        : `cannot be copied to the nodes (${folderContents.path === "" ? "" : `${folderContents.path}: `}${folderContents.reason})`;
+    const message = `'${source}' ${reason}: add it to the image, or copy it into a named volume`;
+    reader.problems.push({ at, path, message, ...(isWritable ? { folder } : {}) });
     return undefined;
   }
 
-  #mountFiles({ at, path, source, target, folder }: Folder, entries: readonly FolderEntry[]): Mount | undefined {
+  #mountFiles({ at, path, source, target, folder }: LocalFolder, entries: readonly FolderEntry[]): Mount | undefined {
     const { configs, reader } = this.#input;
     if (entries.length === 0)
       reader.warning(at, path, `'${source}' is empty: the container gets an empty folder${fileHint(target)}`);
-    const shown = entries.length === 0 ? [EMPTY] : entries.map(readable);
-    const parts = configs.keepFolder(at, path, source, shown);
+    const shown = entries.length === 0 ? [EMPTY_FOLDER] : entries.map(toWorldReadable);
+    const parts = configs.storeFolder(at, path, source, shown);
     return parts === undefined ? undefined : { kind: "folder", name: folder, target, parts };
   }
 
-  #mountVolume(mount: Folder, entries: readonly FolderEntry[], empty = ""): Mount | undefined {
+  #mountVolume(mount: LocalFolder, entries: readonly FolderEntry[], emptyReason = ""): Mount | undefined {
     const { configs, reader } = this.#input;
     const { at, path, source, target, readOnly } = mount;
-    const parts = entries.length === 0 ? [] : configs.keepFolder(at, path, source, entries);
+    const parts = entries.length === 0 ? [] : configs.storeFolder(at, path, source, entries);
     if (parts === undefined) return undefined;
     const { name } = this.#volumeOf(mount, parts);
     if (entries.length > 0)
@@ -178,31 +183,31 @@ export class LocalMounts {
         path,
         `davit copies '${source}' into volume ${name} at the first deploy only${readOnly || mount.volume !== undefined ? "" : "; with :ro, each deploy copies later changes too"}`,
       );
-    else if (empty !== "")
+    else if (emptyReason !== "")
       reader.warning(
         at,
         path,
-        `'${source}' ${empty}, so the container starts with an empty volume, ${name}${fileHint(target)}`,
+        `'${source}' ${emptyReason}, so the container starts with an empty volume, ${name}${fileHint(target)}`,
       );
     return { kind: "volume", volume: name, target, readOnly };
   }
 
   /** Normalizes a folder path, so that all spellings give the same name: `./data`, `../shared`, `~/data`. */
-  #folderAt(source: string): string {
+  #normalizeFolder(source: string): string {
     const { directory, home } = this.#input;
     const path = absolutePath(source, directory, home);
     const fromHome = home === undefined ? ".." : posix.relative(home, path);
-    if (/^[~/]/.test(source) && !isAbove(fromHome)) return posix.join("~", fromHome);
+    if (/^[~/]/.test(source) && !leavesDirectory(fromHome)) return posix.join("~", fromHome);
     const relative = posix.relative(directory, path);
-    return isAbove(relative) ? relative : `./${relative}`;
+    return leavesDirectory(relative) ? relative : `./${relative}`;
   }
 
-  #volumeOf({ folder, volume: declared }: Folder, parts: readonly string[]): VolumeSpec {
-    const known = this.#volumes.get(folder);
-    if (known !== undefined) return known;
+  #volumeOf({ folder, volume: declared }: LocalFolder, parts: readonly string[]): VolumeSpec {
+    const existing = this.#volumes.get(folder);
+    if (existing !== undefined) return existing;
     const { stack } = this.#input;
     const name = declared?.name ?? nameVolume(this.#input, folder, folder);
-    const begins = parts.length === 0 ? {} : { parts };
+    const initialContents = parts.length === 0 ? {} : { parts };
     const volume = {
       name,
       stack,
@@ -210,7 +215,7 @@ export class LocalMounts {
       driverOpts: {},
       labels: declared?.labels ?? {},
       external: false,
-      folder: { path: folder, ...begins, ...(declared === undefined ? {} : { isDevice: true }) },
+      folder: { path: folder, ...initialContents, ...(declared === undefined ? {} : { isDevice: true }) },
     };
     this.#volumes.set(folder, volume);
     return volume;
@@ -225,18 +230,18 @@ function fileHint(target: string): string {
  * Makes an entry owned by root and world-readable, like a config. The result then does not depend on which user
  * deploys.
  */
-function readable(entry: FolderEntry): FolderEntry {
+function toWorldReadable(entry: FolderEntry): FolderEntry {
   if (entry.kind === "link") return entry;
   const { uid: _uid, gid: _gid, ...rest } = entry;
-  const isRun = entry.kind === "directory" || (entry.mode & 0o111) !== 0;
-  return { ...rest, mode: isRun ? 0o555 : 0o444 };
+  const isExecutable = entry.kind === "directory" || (entry.mode & 0o111) !== 0;
+  return { ...rest, mode: isExecutable ? 0o555 : 0o444 };
 }
 
-function shortened(paths: readonly string[]): string {
-  const shown = paths.slice(0, SHOWN).join(", ");
-  return paths.length > SHOWN ? `${shown} and ${paths.length - SHOWN} more` : shown;
+function formatPathList(paths: readonly string[]): string {
+  const listed = paths.slice(0, MAX_LISTED_PATHS).join(", ");
+  return paths.length > MAX_LISTED_PATHS ? `${listed} and ${paths.length - MAX_LISTED_PATHS} more` : listed;
 }
 
-function isAbove(relative: string): boolean {
+function leavesDirectory(relative: string): boolean {
   return relative === ".." || relative.startsWith("../");
 }

@@ -4,7 +4,7 @@
 import { posix } from "node:path";
 import type { BindMount, Mount, TmpfsMount } from "../../core/model/mounts.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { isOfThisMachine } from "../tree/paths.ts";
+import { startsWithLocalVariable } from "../tree/paths.ts";
 import type { LocalMounts } from "./local-mounts.ts";
 import type { Reader } from "./reader.ts";
 import type { DeclaredVolumes } from "./volumes.ts";
@@ -24,10 +24,10 @@ export type MountContext = {
   readonly service: string;
 };
 
-type Written = {
+type ParsedMount = {
   readonly source: string;
   /** The source uses the local ${PWD} or ${HOME}, so it is not a path on a node. */
-  readonly isHere: boolean;
+  readonly usesLocalVariable: boolean;
   readonly target: string;
   readonly readOnly: boolean;
   readonly noCopy?: boolean;
@@ -38,9 +38,11 @@ type Written = {
 
 /** Reads the `volumes` key of a service. */
 export function readMounts(context: MountContext, node: ComposeNode | undefined, path: string): readonly Mount[] {
-  return context.reader.list(node, path).flatMap((item, at) => {
-    const where = `${path}[${at}]`;
-    return (item.kind === "map" ? readLong(context, item, where) : readShort(context, item, where)) ?? [];
+  return context.reader.list(node, path).flatMap((item, index) => {
+    const keyPath = `${path}[${index}]`;
+    return (
+      (item.kind === "map" ? readLongSyntax(context, item, keyPath) : readShortSyntax(context, item, keyPath)) ?? []
+    );
   });
 }
 
@@ -66,7 +68,7 @@ export function writableSources(root: MapNode): readonly string[] {
 }
 
 function isLocal(source: string, node: ComposeNode): boolean {
-  return !source.startsWith("/") || isOfThisMachine(node);
+  return !source.startsWith("/") || startsWithLocalVariable(node);
 }
 
 /** In the long syntax, the source of a bind mount is a relative path even without a leading "./". */
@@ -74,11 +76,11 @@ function bindSource(source: string): string {
   return /^[./~]/.test(source) ? source : `./${source}`;
 }
 
-function readShort(context: MountContext, node: ComposeNode, path: string): Mount | undefined {
+function readShortSyntax(context: MountContext, node: ComposeNode, path: string): Mount | undefined {
   const { reader } = context;
   const text = reader.text(node, path) ?? "";
-  const [source = "", target, mode = "", ...more] = text.split(":");
-  if (more.length > 0)
+  const [source = "", target, mode = "", ...extraParts] = text.split(":");
+  if (extraParts.length > 0)
     return reader.problem(
       node.at,
       path,
@@ -103,10 +105,10 @@ function readShort(context: MountContext, node: ComposeNode, path: string): Moun
       : reader.problem(node.at, path, `'${text}' is not a mount: write name:/path or /host/path:/path`);
   if (source === "")
     return reader.problem(node.at, path, `'${text}' needs the name of a volume or a path before the colon`);
-  const propagation = PROPAGATIONS.find((word) => options.includes(word));
+  const propagation = PROPAGATIONS.find((candidate) => options.includes(candidate));
   return mountOf(context, node, path, {
     source,
-    isHere: isOfThisMachine(node),
+    usesLocalVariable: startsWithLocalVariable(node),
     target,
     readOnly: options.includes("ro"),
     createSource: true,
@@ -122,16 +124,16 @@ function unnamedVolume(
   target: string,
   readOnly: boolean,
 ): Mount {
-  return unnamedVolumes.read(at, path, service, { target: normalTarget(target), readOnly });
+  return unnamedVolumes.read(at, path, service, { target: normalizeTarget(target), readOnly });
 }
 
-function mountOf(context: MountContext, node: ComposeNode, path: string, mount: Written): Mount | undefined {
+function mountOf(context: MountContext, node: ComposeNode, path: string, mount: ParsedMount): Mount | undefined {
   const { reader, volumes, localMounts } = context;
   const { source, readOnly } = mount;
-  const target = normalTarget(mount.target);
+  const target = normalizeTarget(mount.target);
   if (!target.startsWith("/"))
     return reader.problem(node.at, path, `'${target}' is not an absolute path inside the container`);
-  if (source.startsWith("/") && !mount.isHere) return bindOf({ ...mount, target });
+  if (source.startsWith("/") && !mount.usesLocalVariable) return bindOf({ ...mount, target });
   if (/^[./~]/.test(source)) {
     if (mount.propagation !== undefined)
       reader.warning(node.at, path, `'${mount.propagation}' has no effect: '${source}' is not a path on the nodes`);
@@ -153,16 +155,16 @@ function mountOf(context: MountContext, node: ComposeNode, path: string, mount: 
     ...(volume.perReplica === undefined ? {} : { perReplica: volume.perReplica }),
   };
   if (folder === undefined) return { kind: "volume", volume: volume.name, target, readOnly, ...options };
-  const found = localMounts.read(node.at, path, { source: folder, target, readOnly, mustExist: false, volume });
-  return found?.kind === "volume" ? { ...found, ...options } : found;
+  const localMount = localMounts.read(node.at, path, { source: folder, target, readOnly, mustExist: false, volume });
+  return localMount?.kind === "volume" ? { ...localMount, ...options } : localMount;
 }
 
 /** Normalizes "/data/" to "/data", so that duplicate targets are detected. */
-function normalTarget(target: string): string {
+function normalizeTarget(target: string): string {
   return target.startsWith("/") ? posix.resolve(target) : target;
 }
 
-function bindOf({ source, target, readOnly, createSource, propagation }: Written): BindMount {
+function bindOf({ source, target, readOnly, createSource, propagation }: ParsedMount): BindMount {
   return {
     kind: "bind",
     source,
@@ -173,9 +175,9 @@ function bindOf({ source, target, readOnly, createSource, propagation }: Written
   };
 }
 
-function readLong(context: MountContext, map: MapNode, path: string): Mount | undefined {
+function readLongSyntax(context: MountContext, map: MapNode, path: string): Mount | undefined {
   const { reader } = context;
-  reader.keys(map, path, PATTERN);
+  reader.checkKeys(map, path, PATTERN);
   const type = reader.word(get(map, "type"), `${path}.type`, ["volume", "bind", "tmpfs", "image", "cluster", "npipe"]);
   const target = reader.text(get(map, "target"), `${path}.target`);
   if (type === undefined)
@@ -186,15 +188,15 @@ function readLong(context: MountContext, map: MapNode, path: string): Mount | un
     return reader.problem(map.at, `${path}.type`, `'${type}' is not supported: use volume, bind or tmpfs`);
   if (target === undefined || !target.startsWith("/"))
     return reader.problem(map.at, path, "needs target, an absolute path inside the container");
-  for (const other of ["bind", "volume", "tmpfs"])
-    if (other !== type && map.entries.has(other))
+  for (const otherType of ["bind", "volume", "tmpfs"])
+    if (otherType !== type && map.entries.has(otherType))
       reader.warning(
-        map.entries.get(other)?.keyAt ?? map.at,
-        `${path}.${other}`,
+        map.entries.get(otherType)?.keyAt ?? map.at,
+        `${path}.${otherType}`,
         `has no effect on a mount of type ${type}`,
       );
   const options = reader.section(get(map, type), `${path}.${type}`, `${PATTERN}.${type}`);
-  if (type === "tmpfs") return readLongTmpfs(reader, options, path, normalTarget(target));
+  if (type === "tmpfs") return readLongTmpfs(reader, options, path, normalizeTarget(target));
   const source = reader.text(get(map, "source"), `${path}.source`) ?? "";
   const readOnly = reader.bool(get(map, "read_only"), `${path}.read_only`) ?? false;
   if (source === "")
@@ -208,7 +210,7 @@ function readLong(context: MountContext, map: MapNode, path: string): Mount | un
     const subpath = reader.text(get(options, "subpath"), `${path}.volume.subpath`);
     return mountOf(context, map, path, {
       source,
-      isHere: false,
+      usesLocalVariable: false,
       target,
       readOnly,
       ...(noCopy === true ? { noCopy } : {}),
@@ -218,7 +220,7 @@ function readLong(context: MountContext, map: MapNode, path: string): Mount | un
   const propagation = reader.word(get(options, "propagation"), `${path}.bind.propagation`, PROPAGATIONS);
   return mountOf(context, map, path, {
     source: bindSource(source),
-    isHere: isOfThisMachine(get(map, "source")),
+    usesLocalVariable: startsWithLocalVariable(get(map, "source")),
     target,
     readOnly,
     createSource: reader.bool(get(options, "create_host_path"), `${path}.bind.create_host_path`) ?? true,
@@ -267,12 +269,12 @@ export function readTmpfs(reader: Reader, node: ComposeNode | undefined, path: s
 
 /** Returns the mount or an error message. */
 function parseTmpfs(text: string): TmpfsMount | string {
-  const [target = "", written = ""] = text.split(":");
+  const [target = "", optionsText = ""] = text.split(":");
   if (!target.startsWith("/")) return `'${text}' is not an absolute path inside the container`;
   let sizeBytes: number | undefined;
   let mode: number | undefined;
   const options: string[] = [];
-  for (const option of written.split(",").filter((word) => word !== "")) {
+  for (const option of optionsText.split(",").filter((part) => part !== "")) {
     const [name = "", value = ""] = option.split("=");
     if (TMPFS_DEFAULTS.has(option) || TMPFS_FLAGS.has(option) || TMPFS_VALUES.test(option)) {
       options.push(option);
@@ -284,6 +286,6 @@ function parseTmpfs(text: string): TmpfsMount | string {
     if ((name === "size" ? sizeBytes : mode) === undefined) return `'${option}' cannot be read`;
   }
   // Of two opposite flags the later one wins, so keep all flags if any of them is not a default.
-  const isUsual = options.every((option) => TMPFS_DEFAULTS.has(option));
-  return tmpfsOf(normalTarget(target), sizeBytes, mode, isUsual ? [] : options);
+  const hasOnlyDefaults = options.every((option) => TMPFS_DEFAULTS.has(option));
+  return tmpfsOf(normalizeTarget(target), sizeBytes, mode, hasOnlyDefaults ? [] : options);
 }

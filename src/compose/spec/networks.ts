@@ -1,10 +1,10 @@
 // Reads the top-level `networks` of a Compose file and the networks that each service joins. Pure.
 
 import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "../../core/model/service-spec.ts";
-import { get, type MapNode, type Place, written } from "../tree/node.ts";
-import { isExternal } from "./external.ts";
+import { get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
+import { readExternal } from "./external.ts";
 import { checkFixedAddresses } from "./fixed-addresses.ts";
-import { named, type Reader } from "./reader.ts";
+import { namedEntries, type Reader } from "./reader.ts";
 
 const MODES = ["host", "none", "bridge", "default"] as const;
 
@@ -13,15 +13,15 @@ export function readNetworks(
   reader: Reader,
   root: MapNode,
   stack: string,
-  chosen: readonly (readonly [string, MapNode])[],
+  active: readonly (readonly [string, MapNode])[],
 ): ReadonlyMap<string, NetworkSpec> {
   const networks = new Map<string, NetworkSpec>([
     ["default", { name: `${stack}_default`, stack, driver: "davit", internal: false, labels: {}, external: false }],
   ]);
-  for (const [key, { keyAt, node }] of named(reader.map(get(root, "networks"), "networks"))) {
+  for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "networks"), "networks"))) {
     const path = `networks.${key}`;
     const map = reader.section(node, path, "networks.*");
-    const { external, name } = isExternal(reader, map, path);
+    const { external, name } = readExternal(reader, map, path);
     const driver = reader.text(get(map, "driver"), `${path}.driver`) ?? "davit";
     if (!["davit", "overlay", "bridge", "default", ""].includes(driver))
       reader.problem(keyAt, `${path}.driver`, `'${driver}' is not supported: remove it to use davit's network`);
@@ -34,19 +34,19 @@ export function readNetworks(
       external,
     });
   }
-  for (const [key, map] of chosen) {
+  for (const [key, map] of active) {
     const mode = networkOfMode(map);
     if (mode === undefined || networks.has(mode)) continue;
-    const known = [...networks.values()].find(({ name }) => name === mode);
-    if (known === undefined)
+    const declared = [...networks.values()].find(({ name }) => name === mode);
+    if (declared === undefined)
       reader.warning(
         get(map, "network_mode")?.at ?? map.at,
         `services.${key}.network_mode`,
         `'${mode}' is not a mode, so davit takes it for a network of another stack; the modes are ${MODES.join(", ")}`,
       );
-    networks.set(mode, known ?? { name: mode, stack, driver: "davit", internal: false, labels: {}, external: true });
+    networks.set(mode, declared ?? { name: mode, stack, driver: "davit", internal: false, labels: {}, external: true });
   }
-  checkFixedAddresses(reader, root, chosen);
+  checkFixedAddresses(reader, root, active);
   return networks;
 }
 
@@ -59,10 +59,10 @@ export function readAttachments(
   service: MapNode,
   path: string,
   nameOf: (key: string) => string | undefined,
-  known: () => Iterable<string>,
+  declaredKeys: () => Iterable<string>,
 ): readonly NetworkAttachment[] {
-  const only = networkOfMode(service);
-  if (only !== undefined) return attachment(nameOf(only), []);
+  const modeNetwork = networkOfMode(service);
+  if (modeNetwork !== undefined) return attachment(nameOf(modeNetwork), []);
   const node = get(service, "networks");
   if (node === undefined || written(node) === undefined) return attachment(nameOf("default"), []);
   const keys =
@@ -76,7 +76,7 @@ export function readAttachments(
         reader.problem(
           at,
           path,
-          `network '${key}' is not declared under networks: at the top level${reader.near(key, known())}`,
+          `network '${key}' is not declared under networks: at the top level${reader.near(key, declaredKeys())}`,
         ) ?? []
       );
     const map = reader.section(value, `${path}.${key}`, "services.*.networks.*");
@@ -109,13 +109,13 @@ export function readNetworkMode(reader: Reader, service: MapNode, path: string):
     );
   const mode = networkOfMode(service) ?? reader.word(node, `${path}.network_mode`, MODES);
   if (mode === undefined || mode === "bridge" || mode === "default") return undefined;
-  const at = (key: string): Place => service.entries.get(key)?.keyAt ?? node.at;
+  const locationOf = (key: string): SourceLocation => service.entries.get(key)?.keyAt ?? node.at;
   if (written(get(service, "networks")) !== undefined)
-    reader.problem(at("networks"), `${path}.networks`, `cannot be combined with network_mode: ${mode}`);
+    reader.problem(locationOf("networks"), `${path}.networks`, `cannot be combined with network_mode: ${mode}`);
   if (mode !== "host" && mode !== "none") return undefined;
   if (written(get(service, "ports")) !== undefined)
     reader.warning(
-      at("ports"),
+      locationOf("ports"),
       `${path}.ports`,
       `has no effect with network_mode: ${mode}${mode === "host" ? ", where the container listens on the node's own ports" : ""}`,
     );

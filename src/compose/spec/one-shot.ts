@@ -7,26 +7,26 @@ import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
 /** Keys that indicate a long-running service. */
-const OF_SERVERS = ["restart", "ports", "expose", "healthcheck", "scale", "x-davit"] as const;
-const OF_SERVERS_DEPLOY = ["mode", "replicas", "restart_policy", "update_config"] as const;
+const SERVER_KEYS = ["restart", "ports", "expose", "healthcheck", "scale", "x-davit"] as const;
+const SERVER_DEPLOY_KEYS = ["mode", "replicas", "restart_policy", "update_config"] as const;
 
 /** `services` holds the specs of `active`, in the same order. */
-export function warnOfOneShots(
+export function warnAboutOneShots(
   reader: Reader,
-  chosen: readonly (readonly [string, MapNode])[],
+  active: readonly (readonly [string, MapNode])[],
   services: readonly ServiceSpec[],
 ): void {
-  const othersRestart = chosen.some(([, map]) => has(map, "restart"));
+  const fileUsesRestart = active.some(([, map]) => hasKey(map, "restart"));
   const neededByOthers = new Set(services.flatMap(({ dependsOn = [] }) => dependsOn.map(({ service }) => service)));
-  for (const [at, [key, map]] of chosen.entries()) {
-    const spec = services[at];
+  for (const [index, [key, map]] of active.entries()) {
+    const spec = services[index];
     if (spec === undefined || spec.job !== undefined || spec.template.restart.condition !== "any") continue;
-    const isLikely = othersRestart || runsScript(spec);
+    const isLikelyOneShot = fileUsesRestart || runsScript(spec);
     const isServer =
       neededByOthers.has(spec.name) ||
-      OF_SERVERS.some((name) => has(map, name)) ||
-      OF_SERVERS_DEPLOY.some((name) => has(get(map, "deploy"), name));
-    if (isLikely && !isServer)
+      SERVER_KEYS.some((name) => hasKey(map, name)) ||
+      SERVER_DEPLOY_KEYS.some((name) => hasKey(get(map, "deploy"), name));
+    if (isLikelyOneShot && !isServer)
       reader.warning(
         map.at,
         `services.${key}`,
@@ -41,6 +41,6 @@ function runsScript({ template }: ServiceSpec): boolean {
   return [...entrypoint, ...command].includes("-c");
 }
 
-function has(node: ComposeNode | undefined, key: string): boolean {
+function hasKey(node: ComposeNode | undefined, key: string): boolean {
   return node?.kind === "map" && written(get(node, key)) !== undefined;
 }

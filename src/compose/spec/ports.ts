@@ -9,7 +9,7 @@ import { parsePortText } from "../tree/port-text.ts";
 import { parsePortRange, type PortRange } from "./values.ts";
 
 /** The range from which a host port is picked when none is given, as in Swarm. */
-export const CHOSEN_PORTS: PortRange = { from: 30_000, to: 32_767 };
+export const DYNAMIC_PORTS: PortRange = { from: 30_000, to: 32_767 };
 
 /**
  * Limit per service, because each port needs a record per task and a rule on its node. A service that needs thousands
@@ -17,7 +17,7 @@ export const CHOSEN_PORTS: PortRange = { from: 30_000, to: 32_767 };
  */
 const MAX_PORTS = 1_000;
 
-type Parsed = {
+type ParsedPort = {
   readonly target: PortRange;
   readonly published: PortRange;
   readonly protocol: "tcp" | "udp";
@@ -30,29 +30,29 @@ type Parsed = {
 const PORT_NAME = /^[a-z0-9]([a-z0-9-]{0,60}[a-z0-9])?$/;
 
 export function readPorts(reader: Reader, node: ComposeNode | undefined, path: string): readonly PortSpec[] {
-  let left = MAX_PORTS;
-  const ports = reader.list(node, path).flatMap((item, at) => {
-    const where = `${path}[${at}]`;
-    const parsed = item.kind === "map" ? readLong(reader, item, where) : readShort(reader, item, where);
+  let remaining = MAX_PORTS;
+  const ports = reader.list(node, path).flatMap((item, index) => {
+    const keyPath = `${path}[${index}]`;
+    const parsed = item.kind === "map" ? readLongSyntax(reader, item, keyPath) : readShortSyntax(reader, item, keyPath);
     if (parsed === undefined) return [];
-    const wrong = hostIpProblem(parsed.hostIp);
-    if (wrong !== undefined) return reader.problem(item.at, where, wrong) ?? [];
-    left -= parsed.target.to - parsed.target.from + 1;
-    if (left < 0)
+    const problem = hostIpProblem(parsed.hostIp);
+    if (problem !== undefined) return reader.problem(item.at, keyPath, problem) ?? [];
+    remaining -= parsed.target.to - parsed.target.from + 1;
+    if (remaining < 0)
       return (
         reader.problem(
           item.at,
-          where,
+          keyPath,
           `makes them more than ${MAX_PORTS} ports for one service: use network_mode: host instead`,
         ) ?? []
       );
-    return expand(reader, item, where, parsed);
+    return expandRanges(reader, item, keyPath, parsed);
   });
   // Remove duplicates.
   return [...new Map(ports.map((port) => [JSON.stringify(port), port])).values()];
 }
 
-function readShort(reader: Reader, node: ComposeNode, path: string): Parsed | undefined {
+function readShortSyntax(reader: Reader, node: ComposeNode, path: string): ParsedPort | undefined {
   const text = reader.text(node, path) ?? "";
   const parts = parsePortText(text);
   if (parts === undefined)
@@ -64,17 +64,17 @@ function readShort(reader: Reader, node: ComposeNode, path: string): Parsed | un
   const { hostIp, published, target, protocol } = parts;
   if (protocol !== "tcp" && protocol !== "udp") return reader.problem(node.at, path, `'${protocol}' is not tcp or udp`);
   const targets = parsePortRange(target);
-  const hosts = published === "" ? CHOSEN_PORTS : parsePortRange(published);
-  if (targets === undefined || hosts === undefined)
+  const hostPorts = published === "" ? DYNAMIC_PORTS : parsePortRange(published);
+  if (targets === undefined || hostPorts === undefined)
     return reader.problem(node.at, path, `'${text}' is not a port range (1–65535)`);
-  return { target: targets, published: hosts, protocol, hostIp, mode: "ingress", names: [] };
+  return { target: targets, published: hostPorts, protocol, hostIp, mode: "ingress", names: [] };
 }
 
-function readLong(reader: Reader, map: MapNode, path: string): Parsed | undefined {
-  reader.keys(map, path, "services.*.ports");
+function readLongSyntax(reader: Reader, map: MapNode, path: string): ParsedPort | undefined {
+  reader.checkKeys(map, path, "services.*.ports");
   const target = reader.number(get(map, "target"), `${path}.target`, { min: 1, max: 65_535, whole: true });
   const text = reader.text(get(map, "published"), `${path}.published`);
-  const published = text === undefined ? CHOSEN_PORTS : parsePortRange(text);
+  const published = text === undefined ? DYNAMIC_PORTS : parsePortRange(text);
   const protocol = reader.word(get(map, "protocol"), `${path}.protocol`, ["tcp", "udp"]) ?? "tcp";
   const mode = reader.word(get(map, "mode"), `${path}.mode`, ["ingress", "host"]) ?? "ingress";
   if (target === undefined)
@@ -98,15 +98,15 @@ function readLong(reader: Reader, map: MapNode, path: string): Parsed | undefine
  * documentation and are dropped.
  */
 function readNames(reader: Reader, map: MapNode, path: string): readonly string[] {
-  const given = [
+  const values = [
     reader.text(get(map, "name"), `${path}.name`),
     reader.text(get(map, "app_protocol"), `${path}.app_protocol`),
   ];
-  const names = given.flatMap((name) => (name === undefined ? [] : [name.toLowerCase()]));
+  const names = values.flatMap((name) => (name === undefined ? [] : [name.toLowerCase()]));
   return [...new Set(names)].filter((name) => PORT_NAME.test(name));
 }
 
-function expand(reader: Reader, node: ComposeNode, path: string, parsed: Parsed): readonly PortSpec[] {
+function expandRanges(reader: Reader, node: ComposeNode, path: string, parsed: ParsedPort): readonly PortSpec[] {
   const { target, published, protocol, hostIp, mode, names } = parsed;
   const base = {
     protocol,
@@ -116,8 +116,8 @@ function expand(reader: Reader, node: ComposeNode, path: string, parsed: Parsed)
   };
   const count = target.to - target.from + 1;
   if (count === 1) return [{ ...base, target: target.from, published }];
-  const isChosen = published === CHOSEN_PORTS;
-  if (!isChosen && published.to - published.from + 1 !== count) {
+  const isDynamic = published === DYNAMIC_PORTS;
+  if (!isDynamic && published.to - published.from + 1 !== count) {
     reader.problem(
       node.at,
       path,
@@ -125,9 +125,9 @@ function expand(reader: Reader, node: ComposeNode, path: string, parsed: Parsed)
     );
     return [];
   }
-  return Array.from({ length: count }, (_, at) => ({
+  return Array.from({ length: count }, (_, index) => ({
     ...base,
-    target: target.from + at,
-    published: isChosen ? CHOSEN_PORTS : { from: published.from + at, to: published.from + at },
+    target: target.from + index,
+    published: isDynamic ? DYNAMIC_PORTS : { from: published.from + index, to: published.from + index },
   }));
 }

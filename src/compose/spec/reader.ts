@@ -1,40 +1,47 @@
 // Reads typed values from a Compose tree and collects problems and warnings with their locations. It never throws: it
 // records the problem and returns a fallback, so that all problems of a file are reported together.
 
-import { nearest } from "../../core/model/nearest.ts";
+import { closestMatch } from "../../core/model/nearest.ts";
 import type { KnownKeys } from "../keys/verdict.ts";
-import { type ComposeNode, type MapEntry, type MapNode, type Place, type Problem, written } from "../tree/node.ts";
+import {
+  type ComposeNode,
+  type MapEntry,
+  type MapNode,
+  type SourceLocation,
+  type Problem,
+  written,
+} from "../tree/node.ts";
 import { parseBytes, parseDuration } from "./values.ts";
 
 const EXTENSION = "x-davit";
 /** The mappings in which the x-davit key is allowed. */
-const OWN_PLACES: ReadonlySet<string> = new Set(["", "services.*", "volumes.*", "secrets.*"]);
+const EXTENSION_PARENTS: ReadonlySet<string> = new Set(["", "services.*", "volumes.*", "secrets.*"]);
 /**
  * Above this number of problems, the slow search for "did you mean" suggestions is skipped. Such a file has more than
  * typos.
  */
-const MAX_SLIPS = 1_000;
+const MAX_PROBLEMS_WITH_SUGGESTIONS = 1_000;
 /** A message lists all valid keys if there are at most this many. Otherwise it lists only the first few. */
-const MAX_NAMES = 32;
-const SOME_NAMES = 12;
+const MAX_LISTED_KEYS = 32;
+const TRUNCATED_KEY_COUNT = 12;
 /** A key that is valid at more nested paths than this gives no useful suggestion. */
-const MAX_PLACES = 3;
+const MAX_SUGGESTED_PATHS = 3;
 
 export class Reader {
   readonly problems: Problem[] = [];
   readonly warnings: Problem[] = [];
-  readonly #known: KnownKeys;
+  readonly #knownKeys: KnownKeys;
 
   constructor(known: KnownKeys) {
-    this.#known = known;
+    this.#knownKeys = known;
   }
 
-  problem(at: Place, path: string, message: string): undefined {
+  problem(at: SourceLocation, path: string, message: string): undefined {
     this.problems.push({ at, path, message });
     return undefined;
   }
 
-  warning(at: Place, path: string, message: string): void {
+  warning(at: SourceLocation, path: string, message: string): void {
     this.warnings.push({ at, path, message });
   }
 
@@ -43,20 +50,22 @@ export class Reader {
     if (node === undefined || written(node) === undefined) return undefined;
     return node.kind === "map"
       ? node
-      : this.problem(node.at, path, `must be a mapping (key: value), not ${show(node)}`);
+      : this.problem(node.at, path, `must be a mapping (key: value), not ${describeNode(node)}`);
   }
 
   list(node: ComposeNode | undefined, path: string): readonly ComposeNode[] {
     if (node === undefined || written(node) === undefined) return [];
     if (node.kind === "list") return node.items;
-    this.problem(node.at, path, `must be a list (- item), not ${show(node)}`);
+    this.problem(node.at, path, `must be a list (- item), not ${describeNode(node)}`);
     return [];
   }
 
   /** Reads a string. Numbers and booleans are returned as text. */
   text(node: ComposeNode | undefined, path: string): string | undefined {
     if (node === undefined || written(node) === undefined) return undefined;
-    return node.kind === "scalar" ? node.text : this.problem(node.at, path, `must be a string, not ${show(node)}`);
+    return node.kind === "scalar"
+      ? node.text
+      : this.problem(node.at, path, `must be a string, not ${describeNode(node)}`);
   }
 
   bool(node: ComposeNode | undefined, path: string): boolean | undefined {
@@ -119,18 +128,19 @@ export class Reader {
   }
 
   /** Reads a string that must be one of `choices`. */
-  word<Word extends string>(node: ComposeNode | undefined, path: string, words: readonly Word[]): Word | undefined {
+  word<Word extends string>(node: ComposeNode | undefined, path: string, choices: readonly Word[]): Word | undefined {
     const text = this.text(node, path);
     // An empty string, which an unset variable produces, counts as absent.
     if (text === undefined || text === "" || node === undefined) return undefined;
     return (
-      words.find((word) => word === text) ?? this.problem(node.at, path, `'${text}' is not one of ${words.join(", ")}`)
+      choices.find((choice) => choice === text) ??
+      this.problem(node.at, path, `'${text}' is not one of ${choices.join(", ")}`)
     );
   }
 
   texts(node: ComposeNode | undefined, path: string): readonly string[] {
     const items = node?.kind === "scalar" && node.value !== null ? [node] : this.list(node, path);
-    return items.flatMap((item, at) => this.text(item, `${path}[${at}]`) ?? []);
+    return items.flatMap((item, index) => this.text(item, `${path}[${index}]`) ?? []);
   }
 
   /** Reads a mapping of strings or a list of NAME=value. A name without a value maps to null. */
@@ -145,14 +155,17 @@ export class Reader {
       this.problem(
         node.at,
         path,
-        `must be a mapping (name: value) or a list (- name${separator}value), not ${show(node)}`,
+        `must be a mapping (name: value) or a list (- name${separator}value), not ${describeNode(node)}`,
       );
       return pairs;
     }
-    for (const [at, item] of this.list(node, path).entries()) {
-      const text = this.text(item, `${path}[${at}]`) ?? "";
-      const cut = text.indexOf(separator);
-      pairs.set(cut === -1 ? text : text.slice(0, cut), cut === -1 ? null : text.slice(cut + separator.length));
+    for (const [index, item] of this.list(node, path).entries()) {
+      const text = this.text(item, `${path}[${index}]`) ?? "";
+      const splitIndex = text.indexOf(separator);
+      pairs.set(
+        splitIndex === -1 ? text : text.slice(0, splitIndex),
+        splitIndex === -1 ? null : text.slice(splitIndex + separator.length),
+      );
     }
     return pairs;
   }
@@ -165,25 +178,25 @@ export class Reader {
   /** Reads a mapping and checks its keys against the rows of the key table under `pattern`. */
   section(node: ComposeNode | undefined, path: string, pattern: string): MapNode | undefined {
     const map = this.map(node, path);
-    if (map !== undefined) this.keys(map, path, pattern);
+    if (map !== undefined) this.checkKeys(map, path, pattern);
     return map;
   }
 
   /** Reports keys that are unknown, unsupported or ignored. Keys that start with x- are extension fields. */
-  keys(map: MapNode, path: string, pattern: string): void {
-    const known = this.#known.at(pattern);
+  checkKeys(map: MapNode, path: string, pattern: string): void {
+    const known = this.#knownKeys.childrenOf(pattern);
     for (const [key, { keyAt }] of map.entries) {
       if (key.startsWith("x-")) {
-        this.#checkOwn(keyAt, path, key, OWN_PLACES.has(pattern));
+        this.#checkExtensionKey(keyAt, path, key, EXTENSION_PARENTS.has(pattern));
         continue;
       }
-      const where = path === "" ? key : `${path}.${key}`;
-      const verdict = known.get(key);
-      const note = verdict === undefined || verdict.note === "" ? "" : `: ${verdict.note}`;
-      if (verdict === undefined) this.unknown(keyAt, where, key, [...known.keys()], pattern);
-      else if (verdict.verdict === "not yet") this.problem(keyAt, where, `is not supported yet${note}`);
-      else if (verdict.verdict === "refused") this.problem(keyAt, where, `is not supported${note}`);
-      else if (verdict.verdict === "ignored") this.warning(keyAt, where, `has no effect${note}`);
+      const keyPath = path === "" ? key : `${path}.${key}`;
+      const row = known.get(key);
+      const note = row === undefined || row.note === "" ? "" : `: ${row.note}`;
+      if (row === undefined) this.unknownKey(keyAt, keyPath, key, [...known.keys()], pattern);
+      else if (row.support === "not yet") this.problem(keyAt, keyPath, `is not supported yet${note}`);
+      else if (row.support === "refused") this.problem(keyAt, keyPath, `is not supported${note}`);
+      else if (row.support === "ignored") this.warning(keyAt, keyPath, `has no effect${note}`);
     }
   }
 
@@ -191,40 +204,40 @@ export class Reader {
   near(name: string, known: Iterable<string>): string {
     const lower = name.toLowerCase();
     const names = [...known];
-    const same = names.find((one) => one.toLowerCase() === lower);
-    const near = same ?? (this.#hasOnlySlips ? nearest(name, names) : undefined);
-    return near === undefined ? "" : `; did you mean ${near}?`;
+    const caseVariant = names.find((candidate) => candidate.toLowerCase() === lower);
+    const match = caseVariant ?? (this.#shouldSuggest ? closestMatch(name, names) : undefined);
+    return match === undefined ? "" : `; did you mean ${match}?`;
   }
 
   /** davit ignores user-defined x- keys, but reports a misplaced or misspelled x-davit. */
-  #checkOwn(at: Place, path: string, key: string, isPlace: boolean): void {
-    const where = path === "" ? key : `${path}.${key}`;
+  #checkExtensionKey(at: SourceLocation, path: string, key: string, isAllowedHere: boolean): void {
+    const keyPath = path === "" ? key : `${path}.${key}`;
     if (key === EXTENSION) {
-      if (!isPlace)
+      if (!isAllowedHere)
         this.problem(
           at,
-          where,
+          keyPath,
           "is not allowed here: use it in a service, a volume or a secret, or at the top level of the file",
         );
-    } else if (nearest(key, [EXTENSION]) !== undefined) {
-      this.warning(at, where, `is an extension field that davit ignores; did you mean ${EXTENSION}?`);
+    } else if (closestMatch(key, [EXTENSION]) !== undefined) {
+      this.warning(at, keyPath, `is an extension field that davit ignores; did you mean ${EXTENSION}?`);
     }
   }
 
-  get #hasOnlySlips(): boolean {
-    return this.problems.length <= MAX_SLIPS;
+  get #shouldSuggest(): boolean {
+    return this.problems.length <= MAX_PROBLEMS_WITH_SUGGESTIONS;
   }
 
   /**
    * Reports an unknown key. `pattern` is the mapping's path in the key table; with it, keys at the wrong nesting level
    * are detected too.
    */
-  unknown(at: Place, path: string, key: string, known: readonly string[], pattern?: string): undefined {
-    const meant = this.#hasOnlySlips ? meantBy(key, known, pattern, this.#known) : undefined;
-    const around =
-      meant === undefined && pattern !== undefined ? placeAround(path, key, pattern, this.#known) : undefined;
-    if (around !== undefined) return this.problem(at, path, `unknown key; write it as ${around}`);
-    const hint = meant === undefined ? `known: ${shortened(known)}` : `did you mean ${meant}?`;
+  unknownKey(at: SourceLocation, path: string, key: string, known: readonly string[], pattern?: string): undefined {
+    const suggestion = this.#shouldSuggest ? suggestKey(key, known, pattern, this.#knownKeys) : undefined;
+    const correctPath =
+      suggestion === undefined && pattern !== undefined ? pathInParent(path, key, pattern, this.#knownKeys) : undefined;
+    if (correctPath !== undefined) return this.problem(at, path, `unknown key; write it as ${correctPath}`);
+    const hint = suggestion === undefined ? `known: ${formatKeyList(known)}` : `did you mean ${suggestion}?`;
     this.problem(at, path, `unknown key; ${hint}`);
   }
 }
@@ -233,44 +246,47 @@ export class Reader {
  * Guesses the intended key. An exact match in a nested mapping is preferred to a key at this level that differs by two
  * letters.
  */
-function meantBy(
+function suggestKey(
   key: string,
   known: readonly string[],
   pattern: string | undefined,
-  all: KnownKeys,
+  knownKeys: KnownKeys,
 ): string | undefined {
-  const slip = nearest(key, known, 1);
-  if (slip !== undefined) return slip;
-  const below = pattern === undefined ? [] : all.below(pattern, key);
-  return below.length > 0 && below.length <= MAX_PLACES ? either(below) : nearest(key, known);
+  const typoMatch = closestMatch(key, known, 1);
+  if (typoMatch !== undefined) return typoMatch;
+  const nestedPaths = pattern === undefined ? [] : knownKeys.findNested(pattern, key);
+  return nestedPaths.length > 0 && nestedPaths.length <= MAX_SUGGESTED_PATHS
+    ? joinWithOr(nestedPaths)
+    : closestMatch(key, known);
 }
 
 /**
  * Returns the correct path for a key that is nested one level too deep: `services.web.ports` for
  * `services.web.deploy.ports`.
  */
-function placeAround(path: string, key: string, pattern: string, all: KnownKeys): string | undefined {
-  const cut = pattern.lastIndexOf(".");
-  const end = `${pattern.slice(Math.max(0, cut))}.${key}`;
-  const isOne = cut !== -1 && path.endsWith(end) && all.at(pattern.slice(0, cut)).has(key);
-  return isOne ? `${path.slice(0, -end.length)}.${key}` : undefined;
+function pathInParent(path: string, key: string, pattern: string, knownKeys: KnownKeys): string | undefined {
+  const splitIndex = pattern.lastIndexOf(".");
+  const suffix = `${pattern.slice(Math.max(0, splitIndex))}.${key}`;
+  const isValidInParent =
+    splitIndex !== -1 && path.endsWith(suffix) && knownKeys.childrenOf(pattern.slice(0, splitIndex)).has(key);
+  return isValidInParent ? `${path.slice(0, -suffix.length)}.${key}` : undefined;
 }
 
 /** Formats names as "a, b or c". */
-function either(names: readonly string[]): string {
+function joinWithOr(names: readonly string[]): string {
   const last = names.at(-1) ?? "";
   return names.length < 2 ? last : `${names.slice(0, -1).join(", ")} or ${last}`;
 }
 
-function shortened(names: readonly string[]): string {
-  return names.length > MAX_NAMES ? `${names.slice(0, SOME_NAMES).join(", ")}, …` : names.join(", ");
+function formatKeyList(names: readonly string[]): string {
+  return names.length > MAX_LISTED_KEYS ? `${names.slice(0, TRUNCATED_KEY_COUNT).join(", ")}, …` : names.join(", ");
 }
 
 /** Returns the entries of a mapping without the extension fields (x-…). */
-export function named(map: MapNode | undefined): readonly (readonly [string, MapEntry])[] {
+export function namedEntries(map: MapNode | undefined): readonly (readonly [string, MapEntry])[] {
   return [...(map?.entries ?? [])].filter(([key]) => !key.startsWith("x-"));
 }
 
-function show(node: ComposeNode): string {
+function describeNode(node: ComposeNode): string {
   return node.kind === "scalar" ? `'${node.text.slice(0, 40)}'` : node.kind === "list" ? "a list" : "a mapping";
 }

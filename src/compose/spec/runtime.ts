@@ -16,13 +16,13 @@ export function readRuntime(
   path: string,
 ): RuntimeOptions {
   const options = readFields(reader, rows, "runtime", service, path);
-  warnOfHostGateway(reader, service, path);
+  warnAboutHostGateway(reader, service, path);
   const deviceRequests = readDeviceRequests(reader, service, path);
   return { ...options, ...(deviceRequests === undefined ? {} : { deviceRequests }) };
 }
 
 /** Warns about host-gateway, because davit's firewall rules block containers from reaching programs on their node. */
-function warnOfHostGateway(reader: Reader, service: MapNode, path: string): void {
+function warnAboutHostGateway(reader: Reader, service: MapNode, path: string): void {
   const hosts = service.entries.get("extra_hosts");
   const mode = get(service, "network_mode");
   if (hosts === undefined || (mode?.kind === "scalar" && mode.text === "host")) return;

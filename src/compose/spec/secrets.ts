@@ -2,19 +2,19 @@
 // and files are decrypted later, at deploy time. Only secrets that a service uses are read.
 
 import type { SecretMount } from "../../core/model/mounts.ts";
-import { secretFault } from "../../core/model/secret.ts";
+import { secretValueProblem } from "../../core/model/secret.ts";
 import type { ContainerSpec, Labels } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type Place, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
-import { type ConfigInput, OWNER, readLocalFile } from "./configs.ts";
-import { isExternal } from "./external.ts";
-import { named } from "./reader.ts";
-import { readWords } from "./words.ts";
+import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";
+import { readExternal } from "./external.ts";
+import { namedEntries } from "./reader.ts";
+import { readCommandLine } from "./words.ts";
 
-const FOLDER = "/run/secrets/";
-const READABLE = 0o444;
+const SECRETS_FOLDER = "/run/secrets/";
+const READ_ONLY_MODE = 0o444;
 /** Secrets are never writable. The Compose specification says to ignore these bits. */
-const WRITABLE = 0o222;
+const WRITE_BITS = 0o222;
 const SOURCES = ["file", "environment", "x-davit"] as const;
 
 /** A program that decrypts a file. */
@@ -25,7 +25,7 @@ export type SecretSource = {
   /** The full name in the cluster. */
   readonly name: string;
   readonly labels: Labels;
-  readonly at: Place;
+  readonly at: SourceLocation;
   /** The path in the Compose file, such as `secrets.db`. */
   readonly path: string;
   readonly from:
@@ -34,13 +34,13 @@ export type SecretSource = {
     | { readonly kind: "command"; readonly argv: readonly string[]; readonly directory: string };
 };
 
-type Declared = { readonly keyAt: Place; readonly map: MapNode | undefined };
+type DeclaredSecret = { readonly keyAt: SourceLocation; readonly map: MapNode | undefined };
 
 /** Holds the declared secrets of a stack and tracks which of them the services use. */
 export class Secrets {
   readonly #input: Omit<ConfigInput, "hash">;
   readonly #stack: string;
-  readonly #declared = new Map<string, Declared>();
+  readonly #declared = new Map<string, DeclaredSecret>();
   /** Full names by key. Undefined means that the secret is invalid and the problem was already reported. */
   readonly #names = new Map<string, string | undefined>();
   readonly #sources = new Map<string, SecretSource>();
@@ -49,7 +49,7 @@ export class Secrets {
     this.#input = input;
     this.#stack = stack;
     const { reader } = input;
-    for (const [key, { keyAt, node }] of named(reader.map(get(root, "secrets"), "secrets"))) {
+    for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "secrets"), "secrets"))) {
       const map = reader.section(node, `secrets.${key}`, "secrets.*");
       reader.section(get(map, "x-davit"), `secrets.${key}.x-davit`, "secrets.*.x-davit");
       this.#declared.set(key, { keyAt, map });
@@ -64,7 +64,7 @@ export class Secrets {
   /** Reads the `secrets` key of a service. */
   readMounts(node: ComposeNode | undefined, path: string): readonly SecretMount[] {
     const { reader } = this.#input;
-    return reader.list(node, path).flatMap((item, at) => this.#readMount(item, `${path}[${at}]`) ?? []);
+    return reader.list(node, path).flatMap((item, index) => this.#readMount(item, `${path}[${index}]`) ?? []);
   }
 
   /** Reads `x-davit.secret_env` of a service. `env` holds its other variables. */
@@ -74,17 +74,19 @@ export class Secrets {
     env: ContainerSpec["env"],
   ): Pick<ContainerSpec, "secretEnv"> {
     const { reader } = this.#input;
-    const found = [...reader.pairs(node, path)].flatMap(([variable, key]) => {
+    const variables = [...reader.pairs(node, path)].flatMap(([variable, key]) => {
       const at = node?.kind === "map" ? (node.entries.get(variable)?.keyAt ?? node.at) : node?.at;
       if (at === undefined) return [];
-      const where = `${path}.${variable}`;
-      if (key === null || key === "") return reader.problem(at, where, "needs the name of a secret") ?? [];
+      const keyPath = `${path}.${variable}`;
+      if (key === null || key === "") return reader.problem(at, keyPath, "needs the name of a secret") ?? [];
       if (Object.hasOwn(env, variable))
-        return reader.problem(at, where, "is also in environment: remove it in one of the two places") ?? [];
-      const secret = this.#use(at, where, key);
+        return reader.problem(at, keyPath, "is also in environment: remove it in one of the two places") ?? [];
+      const secret = this.#use(at, keyPath, key);
       return secret === undefined ? [] : [{ variable, secret }];
     });
-    return found.length === 0 ? {} : { secretEnv: found.toSorted((a, b) => (a.variable < b.variable ? -1 : 1)) };
+    return variables.length === 0
+      ? {}
+      : { secretEnv: variables.toSorted((a, b) => (a.variable < b.variable ? -1 : 1)) };
   }
 
   #readMount(item: ComposeNode, path: string): SecretMount | undefined {
@@ -94,45 +96,45 @@ export class Secrets {
     if (source === undefined) return reader.problem(item.at, path, "needs source, the name of a secret");
     const secret = this.#use(item.at, path, source);
     const target = reader.text(get(map, "target"), `${path}.target`) ?? source;
-    const mode = reader.mode(get(map, "mode"), `${path}.mode`) ?? READABLE;
-    const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER);
-    const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER);
+    const mode = reader.mode(get(map, "mode"), `${path}.mode`) ?? READ_ONLY_MODE;
+    const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER_ID_RANGE);
+    const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER_ID_RANGE);
     if (secret === undefined) return undefined;
     return {
       kind: "secret",
       secret,
-      target: target.startsWith("/") ? target : `${FOLDER}${target}`,
-      mode: mode & ~WRITABLE,
+      target: target.startsWith("/") ? target : `${SECRETS_FOLDER}${target}`,
+      mode: mode & ~WRITE_BITS,
       ...(uid === undefined ? {} : { uid }),
       ...(gid === undefined ? {} : { gid }),
     };
   }
 
   /** Marks a secret as used and returns its full name. If it is invalid, reports a problem and returns undefined. */
-  #use(at: Place, path: string, key: string): string | undefined {
+  #use(at: SourceLocation, path: string, key: string): string | undefined {
     const declared = this.#declared.get(key);
     if (declared === undefined) {
-      const near = this.#input.reader.near(key, this.#declared.keys());
-      const message = `secret '${key}' is not declared under secrets: at the top level${near}`;
+      const suggestion = this.#input.reader.near(key, this.#declared.keys());
+      const message = `secret '${key}' is not declared under secrets: at the top level${suggestion}`;
       return this.#input.reader.problem(at, path, message);
     }
     if (!this.#names.has(key)) this.#names.set(key, this.#read(key, declared));
     return this.#names.get(key);
   }
 
-  #read(key: string, { keyAt, map }: Declared): string | undefined {
+  #read(key: string, { keyAt, map }: DeclaredSecret): string | undefined {
     const { reader } = this.#input;
     const path = `secrets.${key}`;
-    const { external, name: given } = isExternal(reader, map, path);
+    const { external, name: declaredName } = readExternal(reader, map, path);
     const sources = SOURCES.filter((source) => written(get(map, source)) !== undefined);
     if (external) {
-      if (sources.length === 0) return given ?? key;
+      if (sources.length === 0) return declaredName ?? key;
       return reader.problem(keyAt, path, `is external, so it has no ${sources.join(" or ")}: remove one of the two`);
     }
-    const name = given ?? `${this.#stack}_${key}`;
-    const other = this.#sources.get(name);
-    if (other !== undefined)
-      return reader.problem(keyAt, path, `has the name ${name}, as ${other.path} has: give it another one`);
+    const name = declaredName ?? `${this.#stack}_${key}`;
+    const conflicting = this.#sources.get(name);
+    if (conflicting !== undefined)
+      return reader.problem(keyAt, path, `has the name ${name}, as ${conflicting.path} has: give it another one`);
     const [source] = sources;
     if (source === undefined || sources.length > 1)
       return reader.problem(keyAt, path, "needs exactly one of file, environment, external and x-davit.command");
@@ -147,14 +149,14 @@ export class Secrets {
     source: (typeof SOURCES)[number],
     map: MapNode | undefined,
     path: string,
-    keyAt: Place,
+    keyAt: SourceLocation,
   ): SecretSource["from"] | undefined {
     const { reader, environment, directory } = this.#input;
     const node = get(map, source);
     const at = node?.at ?? keyAt;
     if (source === "x-davit") {
-      const own = reader.map(node, `${path}.x-davit`);
-      const argv = readWords(reader, get(own, "command"), `${path}.x-davit.command`);
+      const extension = reader.map(node, `${path}.x-davit`);
+      const argv = readCommandLine(reader, get(extension, "command"), `${path}.x-davit.command`);
       if (argv === undefined || argv.length === 0)
         return reader.problem(at, `${path}.x-davit`, "needs command, whose output is the value");
       return { kind: "command", argv, directory };
@@ -164,29 +166,36 @@ export class Secrets {
     if (source === "environment") {
       const value = environment[text];
       if (value === undefined) return reader.problem(at, `${path}.environment`, `variable ${text} is not set`);
-      return this.#checked(at, `${path}.environment`, `variable ${text}`, new TextEncoder().encode(value));
+      return this.#validatedValue(at, `${path}.environment`, `variable ${text}`, new TextEncoder().encode(value));
     }
     const file = readLocalFile(this.#input, at, `${path}.file`, text);
     if (file === undefined) return undefined;
     const by = encryptedBy(file.bytes);
     if (by !== undefined) return { kind: "encrypted", by, file: absolutePath(text, directory, environment["HOME"]) };
-    return this.#checked(at, `${path}.file`, `'${text}'`, file.bytes);
+    return this.#validatedValue(at, `${path}.file`, `'${text}'`, file.bytes);
   }
 
-  #checked(at: Place, path: string, what: string, bytes: Uint8Array): SecretSource["from"] | undefined {
-    const fault = secretFault(bytes);
-    return fault === undefined ? { kind: "value", bytes } : this.#input.reader.problem(at, path, `${what} ${fault}`);
+  #validatedValue(
+    at: SourceLocation,
+    path: string,
+    subject: string,
+    bytes: Uint8Array,
+  ): SecretSource["from"] | undefined {
+    const problem = secretValueProblem(bytes);
+    return problem === undefined
+      ? { kind: "value", bytes }
+      : this.#input.reader.problem(at, path, `${subject} ${problem}`);
   }
 }
 
-const AGE = ["age-encryption.org/v1\n", "-----BEGIN AGE ENCRYPTED FILE-----"];
+const AGE_HEADERS = ["age-encryption.org/v1\n", "-----BEGIN AGE ENCRYPTED FILE-----"];
 /** A SOPS file contains an encrypted value and a metadata section, whose syntax depends on the file format. */
 const SOPS_VALUE = "ENC[AES256_GCM,data:";
-const SOPS_ITSELF = /^sops:|^sops_version=|^\[sops\]|"sops": ?\{/m;
+const SOPS_METADATA = /^sops:|^sops_version=|^\[sops\]|"sops": ?\{/m;
 
 /** Returns the program that decrypts the file, if it is encrypted with age or SOPS. */
 export function encryptedBy(bytes: Uint8Array): Decrypter | undefined {
   const text = Buffer.from(bytes).toString("latin1");
-  if (AGE.some((start) => text.startsWith(start))) return "age";
-  return text.includes(SOPS_VALUE) && SOPS_ITSELF.test(text) ? "sops" : undefined;
+  if (AGE_HEADERS.some((header) => text.startsWith(header))) return "age";
+  return text.includes(SOPS_VALUE) && SOPS_METADATA.test(text) ? "sops" : undefined;
 }

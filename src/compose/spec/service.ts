@@ -4,7 +4,7 @@
 import { isImageName } from "../../core/model/image-name.ts";
 import { builtImageName } from "../../core/model/image.ts";
 import type { IngressSpec } from "../../core/model/ingress.ts";
-import type { NextTick } from "../../core/model/job.ts";
+import type { NextRunTime } from "../../core/model/job.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import {
   type ContainerSpec,
@@ -12,20 +12,20 @@ import {
   type HealthSpec,
   isJobMode,
   type PullPolicy,
-  type ReachSpec,
+  type EndpointSpec,
   type ServiceMode,
   type ServiceSpec,
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../core/model/update-policy.ts";
 import { withExposed } from "../../core/work/awaited-ports.ts";
-import type { KeyRow, Part } from "../keys/row.ts";
+import type { KeyRow, SpecPart } from "../keys/row.ts";
 import type { KnownKeys } from "../keys/verdict.ts";
 import type { ReadFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
-import { JOB_RESTART, jobKeys, readJob } from "../x-davit/job.ts";
+import { JOB_RESTART, readJobKeys, readJob } from "../x-davit/job.ts";
 import { readPolicy } from "../x-davit/policy.ts";
 import { readOnLeaseLost, readScale, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
@@ -63,7 +63,7 @@ export type ServiceContext = {
   readonly localMounts: LocalMounts;
   readonly unnamedVolumes: UnnamedVolumes;
   readonly envChars: { left: number };
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
   readonly volumes: DeclaredVolumes;
   /** Returns the full name of a network, or undefined if it is not declared. */
   readonly networkName: (key: string) => string | undefined;
@@ -76,17 +76,17 @@ export type ServiceContext = {
 export function readService(context: ServiceContext, name: string, map: MapNode): ServiceSpec {
   const { reader, stack } = context;
   const path = `services.${name}`;
-  reader.keys(map, path, PATTERN);
+  reader.checkKeys(map, path, PATTERN);
   const deploy = reader.section(get(map, "deploy"), `${path}.deploy`, `${PATTERN}.deploy`);
   const extension = reader.section(get(map, "x-davit"), `${path}.x-davit`, `${PATTERN}.x-davit`);
-  const jobs = jobKeys(reader, extension, path);
+  const jobs = readJobKeys(reader, extension, path);
   const mode = readMode(reader, map, deploy, jobs, path);
   const fullName = `${stack}_${name}`;
   const { health, imageCheck } = readHealth(reader, get(map, "healthcheck"), get(extension, "health"), path);
   const template = readTemplate(context, { map, deploy, extension, path, fullName, isJob: isJobMode(mode) }, health);
-  const known = exposedPorts(reader, map, path, template);
-  const ingress = readIngress(reader, get(extension, "ingress"), `${path}.x-davit.ingress`, known);
-  const ports = calledPorts(known, template, ingress ?? []);
+  const exposed = exposedPorts(reader, map, path, template);
+  const ingress = readIngress(reader, get(extension, "ingress"), `${path}.x-davit.ingress`, exposed);
+  const ports = clientPorts(exposed, template, ingress ?? []);
   const scale = readScale(reader, get(extension, "scale"), `${path}.x-davit.scale`, { mode, ports });
   const spec: ServiceSpec = {
     name: fullName,
@@ -96,50 +96,55 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     ...(isJobMode(mode) ? { job: readJob(context, jobs, path) } : {}),
     template,
     ...(imageCheck === undefined ? {} : { imageCheck }),
-    ...readReach(context, { map, deploy, extension, path, fullName, hasNames: hasNames(mode, template) }),
+    ...readEndpoint(context, { map, deploy, extension, path, fullName, hasDnsNames: hasDnsNames(mode, template) }),
     update: readUpdatePolicy(reader, deploy, extension, "update", path),
     rollback: readUpdatePolicy(reader, deploy, extension, "rollback", path),
     ...(ingress === undefined ? {} : { ingress }),
     ...(scale === undefined ? {} : { scale }),
-    ...readOwn(context, "spec", extension, path),
+    ...readExtensionFields(context, "spec", extension, path),
   };
-  return withExposed(spec, known);
+  return withExposed(spec, exposed);
 }
 
 /** Reads the simple x-davit keys that map to a field of the given spec part. */
-function readOwn({ reader, keys }: ServiceContext, part: Part, extension: MapNode | undefined, path: string) {
-  return readFields(reader, keys.at(`${PATTERN}.x-davit`), part, extension, `${path}.x-davit`);
+function readExtensionFields(
+  { reader, keys }: ServiceContext,
+  part: SpecPart,
+  extension: MapNode | undefined,
+  path: string,
+) {
+  return readFields(reader, keys.childrenOf(`${PATTERN}.x-davit`), part, extension, `${path}.x-davit`);
 }
 
 /** Returns the exposed, published and ingress TCP ports, in ascending order. */
-function calledPorts(
-  known: readonly number[],
+function clientPorts(
+  exposed: readonly number[],
   { ports }: TaskTemplate,
   ingress: readonly IngressSpec[],
 ): readonly number[] {
   const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
-  return [...new Set([...known, ...published, ...ingress.map(({ port }) => port)])].toSorted((a, b) => a - b);
+  return [...new Set([...exposed, ...published, ...ingress.map(({ port }) => port)])].toSorted((a, b) => a - b);
 }
 
 /** Checks whether other services can reach the containers by a DNS name. */
-function hasNames(mode: ServiceMode, { container }: TaskTemplate): boolean {
+function hasDnsNames(mode: ServiceMode, { container }: TaskTemplate): boolean {
   return !isJobMode(mode) && container.networkMode === undefined;
 }
 
 /** Reads the endpoint settings of a service. Omits the field if all of them are defaults. */
-function readReach(
+function readEndpoint(
   context: ServiceContext,
-  parts: Omit<ServiceParts, "isJob"> & { readonly hasNames: boolean },
-): { readonly reach?: ReachSpec } {
+  parts: Omit<ServiceParts, "isJob"> & { readonly hasDnsNames: boolean },
+): { readonly reach?: EndpointSpec } {
   const { reader, stack, serviceName } = context;
   const { map, deploy, extension, path, fullName } = parts;
   const name = reader.text(get(map, "container_name"), `${path}.container_name`) ?? "";
-  const isNew = !["", fullName, fullName.slice(stack.length + 1)].includes(name);
+  const isExtraName = !["", fullName, fullName.slice(stack.length + 1)].includes(name);
   const mode = reader.word(get(deploy, "endpoint_mode"), `${path}.deploy.endpoint_mode`, ["vip", "dnsrr"]);
-  const reach: ReachSpec = {
-    ...(isNew && parts.hasNames ? { names: [name] } : {}),
+  const reach: EndpointSpec = {
+    ...(isExtraName && parts.hasDnsNames ? { names: [name] } : {}),
     ...(mode === "dnsrr" ? { endpointMode: mode } : {}),
-    ...readOwn(context, "reach", extension, path),
+    ...readExtensionFields(context, "reach", extension, path),
     ...readPolicy(reader, get(extension, "policy"), `${path}.x-davit.policy`, serviceName),
   };
   return Object.keys(reach).length === 0 ? {} : { reach };
@@ -167,9 +172,12 @@ type ServiceParts = {
 function readTemplate(context: ServiceContext, parts: ServiceParts, health: HealthSpec): TaskTemplate {
   const { reader } = context;
   const { map, deploy, extension, path, fullName, isJob } = parts;
-  const own = readContainer(context, map, path, fullName);
+  const baseContainer = readContainer(context, map, path, fullName);
   const secretEnv = get(extension, "secret_env");
-  const container = { ...own, ...context.secrets.readVariables(secretEnv, `${path}.x-davit.secret_env`, own.env) };
+  const container = {
+    ...baseContainer,
+    ...context.secrets.readVariables(secretEnv, `${path}.x-davit.secret_env`, baseContainer.env),
+  };
   if (container.networkMode === "none" && "port" in health.probe)
     reader.problem(
       map.at,
@@ -182,7 +190,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
     placement: {
       ...readPlacement(reader, map, deploy, path),
       ...readPlacementOptions(reader, extension, `${path}.x-davit`, fullName, context.serviceName),
-      ...readOwn(context, "placement", extension, path),
+      ...readExtensionFields(context, "placement", extension, path),
     },
     restart: readRestart(reader, map, deploy, path, isJob ? JOB_RESTART : undefined),
     health,
@@ -195,26 +203,26 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
         ? readAttachments(reader, map, `${path}.networks`, context.networkName, context.networkKeys)
         : [],
     settleMs: DEFAULT_SETTLE_MS,
-    ...readOwn(context, "template", extension, path),
+    ...readExtensionFields(context, "template", extension, path),
     ...readOnLeaseLost(reader, extension, `${path}.x-davit`),
   };
 }
 
 function readContainer(context: ServiceContext, map: MapNode, path: string, fullName: string): ContainerSpec {
   const { reader, environment, keys } = context;
-  const rows = keys.at(PATTERN);
-  const at = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${path}.${key}`];
-  checkExpose(reader, ...at("expose"));
+  const rows = keys.childrenOf(PATTERN);
+  const field = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${path}.${key}`];
+  checkExpose(reader, ...field("expose"));
   const networkMode = readNetworkMode(reader, map, path);
-  const postStart = readHooks(reader, ...at("post_start"), "post_start", environment);
-  const preStop = readHooks(reader, ...at("pre_stop"), "pre_stop", environment);
+  const postStart = readHooks(reader, ...field("post_start"), "post_start", environment);
+  const preStop = readHooks(reader, ...field("pre_stop"), "pre_stop", environment);
   return {
     image: readImage(reader, map, path) ?? builtImageName(fullName),
-    pullPolicy: readPullPolicy(reader, ...at("pull_policy")),
+    pullPolicy: readPullPolicy(reader, ...field("pull_policy")),
     env: readEnvironment(context, map, path),
-    labels: { ...readLabelFiles(context, ...at("label_file")), ...reader.textMap(...at("labels")) },
+    labels: { ...readLabelFiles(context, ...field("label_file")), ...reader.textMap(...field("labels")) },
     mounts: readAllMounts(context, map, path),
-    stopGraceMs: reader.duration(...at("stop_grace_period")) ?? DEFAULT_STOP_GRACE_MS,
+    stopGraceMs: reader.duration(...field("stop_grace_period")) ?? DEFAULT_STOP_GRACE_MS,
     runtime: readRuntime(reader, rows, map, path),
     ...readFields(reader, rows, "container", map, path),
     ...(networkMode === undefined ? {} : { networkMode }),
@@ -239,10 +247,10 @@ function readImage(reader: Reader, map: MapNode, path: string): string | undefin
 /** Returns all mounts, sorted by target. Two mounts with the same target are a problem. */
 function readAllMounts(context: ServiceContext, map: MapNode, path: string): readonly Mount[] {
   const { reader, configs, secrets } = context;
-  const own = { ...context, service: path.slice("services.".length) };
+  const mountContext = { ...context, service: path.slice("services.".length) };
   const mounts = [
-    ...laterOnes(reader, map, "volumes", path, readMounts(own, get(map, "volumes"), `${path}.volumes`)),
-    ...laterOnes(reader, map, "tmpfs", path, readTmpfs(reader, get(map, "tmpfs"), `${path}.tmpfs`)),
+    ...lastPerTarget(reader, map, "volumes", path, readMounts(mountContext, get(map, "volumes"), `${path}.volumes`)),
+    ...lastPerTarget(reader, map, "tmpfs", path, readTmpfs(reader, get(map, "tmpfs"), `${path}.tmpfs`)),
     ...configs.readMounts(get(map, "configs"), `${path}.configs`),
     ...secrets.readMounts(get(map, "secrets"), `${path}.secrets`),
   ];
@@ -255,7 +263,7 @@ function readAllMounts(context: ServiceContext, map: MapNode, path: string): rea
 }
 
 /** If two mounts in one list have the same target, the later one wins, as in merged files. */
-function laterOnes<Kind extends Mount>(
+function lastPerTarget<Kind extends Mount>(
   reader: Reader,
   map: MapNode,
   key: string,
@@ -279,14 +287,14 @@ function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: str
     reader.problem(node.at, path, `'${text}' is not supported yet: use always or missing`);
     return "missing";
   }
-  const word = reader.word(node, path, ["missing", "if_not_present", "always", "never", "build"]);
-  if (word === "build" && node !== undefined)
+  const policy = reader.word(node, path, ["missing", "if_not_present", "always", "never", "build"]);
+  if (policy === "build" && node !== undefined)
     reader.problem(
       node.at,
       path,
       "build is not supported, because nodes do not build images: use davit deploy --build, which builds them here and pushes them",
     );
-  return word === "always" || word === "never" ? word : "missing";
+  return policy === "always" || policy === "never" ? policy : "missing";
 }
 
 /**
@@ -296,9 +304,9 @@ function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: str
 function readEnvironment(context: ServiceContext, map: MapNode, path: string): Readonly<Record<string, string>> {
   const env: Record<string, string> = { ...readEnvFiles(context, get(map, "env_file"), `${path}.env_file`) };
   for (const [name, value] of context.reader.pairs(get(map, "environment"), `${path}.environment`)) {
-    const given = value ?? context.environment[name];
-    if (given === undefined) delete env[name];
-    else env[name] = given;
+    const resolved = value ?? context.environment[name];
+    if (resolved === undefined) delete env[name];
+    else env[name] = resolved;
   }
   return env;
 }
@@ -313,7 +321,7 @@ function exposedPorts(reader: Reader, map: MapNode, path: string, { ports }: Tas
     .filter((text) => !text.endsWith("/udp"))
     .flatMap((text) => parsePortRange(text.replace(/\/tcp$/, "")) ?? []);
   if (ranges.length === 0) return [];
-  const exposed = ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, at) => from + at));
+  const exposed = ranges.flatMap(({ from, to }) => Array.from({ length: to - from + 1 }, (_, index) => from + index));
   return [...exposed, ...ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target)];
 }
 

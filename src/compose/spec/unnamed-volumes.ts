@@ -3,18 +3,18 @@
 
 import type { VolumeMount } from "../../core/model/mounts.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
-import type { Place } from "../tree/node.ts";
+import type { SourceLocation } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
-import { nameVolume, type VolumeNames } from "./volumes.ts";
+import { nameVolume, type VolumeNamingContext } from "./volumes.ts";
 
-export type UnnamedInput = VolumeNames & { readonly reader: Reader };
+export type UnnamedVolumesInput = VolumeNamingContext & { readonly reader: Reader };
 
 export class UnnamedVolumes {
-  readonly #input: UnnamedInput;
+  readonly #input: UnnamedVolumesInput;
   /** Volumes by "service:target". */
   readonly #volumes = new Map<string, VolumeSpec>();
 
-  constructor(input: UnnamedInput) {
+  constructor(input: UnnamedVolumesInput) {
     this.#input = input;
   }
 
@@ -24,7 +24,7 @@ export class UnnamedVolumes {
 
   /** `service` is the key of the service in the Compose file. */
   read(
-    at: Place,
+    at: SourceLocation,
     path: string,
     service: string,
     { target, readOnly }: Pick<VolumeMount, "target" | "readOnly">,
@@ -40,8 +40,8 @@ export class UnnamedVolumes {
 
   #volumeOf(service: string, target: string): VolumeSpec {
     const id = `${service}:${target}`;
-    const known = this.#volumes.get(id);
-    if (known !== undefined) return known;
+    const existing = this.#volumes.get(id);
+    if (existing !== undefined) return existing;
     const name = nameVolume(this.#input, `${service}${target}`, id);
     const volume = { name, stack: this.#input.stack, driver: "local", driverOpts: {}, labels: {}, external: false };
     this.#volumes.set(id, volume);

@@ -41,14 +41,14 @@ export function splitWords(text: string): readonly string[] | undefined {
   const words: string[] = [];
   let word: string | undefined;
   let quote = "";
-  for (let at = 0; at < text.length; at++) {
-    const char = text[at] ?? "";
+  for (let index = 0; index < text.length; index++) {
+    const char = text[index] ?? "";
     if (
       quote === "'"
         ? char !== "'"
-        : char === "\\" && at + 1 < text.length && (quote === "" || /["\\$`]/.test(text[at + 1] ?? ""))
+        : char === "\\" && index + 1 < text.length && (quote === "" || /["\\$`]/.test(text[index + 1] ?? ""))
     ) {
-      word = (word ?? "") + (quote === "'" ? char : (text[++at] ?? ""));
+      word = (word ?? "") + (quote === "'" ? char : (text[++index] ?? ""));
     } else if (quote !== "" && char === quote) {
       quote = "";
     } else if (quote === "" && (char === '"' || char === "'")) {

@@ -1,32 +1,32 @@
 // Reads the top-level `volumes` of a Compose file, and generates names for volumes that have none. Pure.
 
-import { freeName } from "../../core/model/folder-volume.ts";
+import { unusedVolumeName } from "../../core/model/folder-volume.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
-import { isExternal } from "./external.ts";
-import { bindsFolder, isOfThisMachine } from "../tree/paths.ts";
-import { type BackupReading, readBackup } from "../x-davit/backup.ts";
-import { named, type Reader } from "./reader.ts";
+import { readExternal } from "./external.ts";
+import { bindsFolder, startsWithLocalVariable } from "../tree/paths.ts";
+import { type BackupContext, readBackup } from "../x-davit/backup.ts";
+import { namedEntries, type Reader } from "./reader.ts";
 
 /** `folder` is set if the `device` of the volume is a local folder. */
 type DeclaredVolume = { readonly spec: VolumeSpec; readonly folder?: string };
 /** Volumes by their keys in the Compose file. */
 export type DeclaredVolumes = ReadonlyMap<string, DeclaredVolume>;
 
-export function readVolumes(context: BackupReading, root: MapNode, stack: string): DeclaredVolumes {
+export function readVolumes(context: BackupContext, root: MapNode, stack: string): DeclaredVolumes {
   const { reader } = context;
   const volumes = new Map<string, DeclaredVolume>();
-  for (const [key, { keyAt, node }] of named(reader.map(get(root, "volumes"), "volumes"))) {
+  for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "volumes"), "volumes"))) {
     const path = `volumes.${key}`;
     const map = reader.section(node, path, "volumes.*");
-    const { external, name } = isExternal(reader, map, path);
+    const { external, name } = readExternal(reader, map, path);
     for (const option of ["driver", "driver_opts", "labels"])
       if (external && written(get(map, option)) !== undefined)
         reader.problem(keyAt, `${path}.${option}`, "cannot be combined with external: the volume exists already");
     const driver = reader.text(get(map, "driver"), `${path}.driver`) ?? "local";
-    const own = reader.section(get(map, "x-davit"), `${path}.x-davit`, "volumes.*.x-davit");
-    const isPerReplica = reader.bool(get(own, "per_replica"), `${path}.x-davit.per_replica`) === true;
-    const backup = readBackup(context, get(own, "backup"), `${path}.x-davit.backup`, { root, stack });
+    const extension = reader.section(get(map, "x-davit"), `${path}.x-davit`, "volumes.*.x-davit");
+    const isPerReplica = reader.bool(get(extension, "per_replica"), `${path}.x-davit.per_replica`) === true;
+    const backup = readBackup(context, get(extension, "backup"), `${path}.x-davit.backup`, { root, stack });
     const spec = {
       name: name ?? (external ? key : `${stack}_${key}`),
       stack,
@@ -36,7 +36,7 @@ export function readVolumes(context: BackupReading, root: MapNode, stack: string
       external,
       ...(isPerReplica ? { perReplica: true as const } : {}),
       ...(backup === undefined ? {} : { backup }),
-      ...readCopy(reader, own, `${path}.x-davit`),
+      ...readReplication(reader, extension, `${path}.x-davit`),
     };
     const folder = deviceFolder(get(map, "driver_opts"));
     volumes.set(key, { spec, ...(folder === undefined ? {} : { folder }) });
@@ -45,10 +45,10 @@ export function readVolumes(context: BackupReading, root: MapNode, stack: string
 }
 
 /** Reads the settings for a volume replica: `{copies: 2, copy_every: 10m, auto_promote: 1h}`. */
-function readCopy(reader: Reader, own: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
-  const copies = reader.number(get(own, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;
-  const everyMs = reader.duration(get(own, "copy_every"), `${path}.copy_every`);
-  const promoteMs = reader.duration(get(own, "auto_promote"), `${path}.auto_promote`);
+function readReplication(reader: Reader, extension: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
+  const copies = reader.number(get(extension, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;
+  const everyMs = reader.duration(get(extension, "copy_every"), `${path}.copy_every`);
+  const promoteMs = reader.duration(get(extension, "auto_promote"), `${path}.auto_promote`);
   if (copies === 2)
     return {
       copy: {
@@ -57,16 +57,16 @@ function readCopy(reader: Reader, own: MapNode | undefined, path: string): Pick<
       },
     };
   for (const key of ["copy_every", "auto_promote"]) {
-    const entry = own?.entries.get(key);
+    const entry = extension?.entries.get(key);
     if (entry !== undefined) reader.problem(entry.keyAt, `${path}.${key}`, "works only with copies: 2");
   }
   return {};
 }
 
 /** The maximum length of the part of a volume name that is derived from a path. */
-const MAX_NAME = 100;
+const MAX_NAME_LENGTH = 100;
 
-export type VolumeNames = {
+export type VolumeNamingContext = {
   readonly stack: string;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
@@ -77,13 +77,13 @@ export type VolumeNames = {
 /**
  * Derives a volume name from a path: `./data/db` → `shop_data-db`. `id` makes the name unique if it is already taken.
  */
-export function nameVolume({ stack, hash, names }: VolumeNames, path: string, id: string): string {
+export function nameVolume({ stack, hash, names }: VolumeNamingContext, path: string, id: string): string {
   const part = path
     .replaceAll(/[^a-zA-Z0-9_.-]+/g, "-")
     .replace(/^[^a-zA-Z0-9]+/, "")
-    .slice(0, MAX_NAME);
-  const wish = `${stack}_${part === "" ? "folder" : part}`;
-  const name = freeName(wish, id, names, (text) => hash(new TextEncoder().encode(text)));
+    .slice(0, MAX_NAME_LENGTH);
+  const preferredName = `${stack}_${part === "" ? "folder" : part}`;
+  const name = unusedVolumeName(preferredName, id, names, (text) => hash(new TextEncoder().encode(text)));
   names.add(name);
   return name;
 }
@@ -92,5 +92,5 @@ export function nameVolume({ stack, hash, names }: VolumeNames, path: string, id
 function deviceFolder(options: ComposeNode | undefined): string | undefined {
   const device = bindsFolder(options) ? get(options, "device") : undefined;
   if (device?.kind !== "scalar" || device.text === "") return undefined;
-  return device.text.startsWith("/") && !isOfThisMachine(device) ? undefined : device.text;
+  return device.text.startsWith("/") && !startsWithLocalVariable(device) ? undefined : device.text;
 }

@@ -5,7 +5,11 @@ import type { Reader } from "./reader.ts";
 import { splitWords } from "./values.ts";
 
 /** Returns undefined if the key has no value. An empty list clears the command of the image. */
-export function readWords(reader: Reader, node: ComposeNode | undefined, path: string): readonly string[] | undefined {
+export function readCommandLine(
+  reader: Reader,
+  node: ComposeNode | undefined,
+  path: string,
+): readonly string[] | undefined {
   if (node === undefined || written(node) === undefined) return undefined;
   if (node.kind !== "scalar") return reader.texts(node, path);
   return splitWords(node.text) ?? reader.problem(node.at, path, "has no closing quote");

@@ -8,9 +8,18 @@ import type { KnownKeys } from "../keys/verdict.ts";
 import { type ReadFile, textOfFile } from "./disk.ts";
 import { parseEnvFile } from "./env-file.ts";
 import { extendServices, type ExtendScope } from "./extends.ts";
-import { type Complaints, interpolate, type Variables } from "./interpolate.ts";
-import { cleaned, mergeNodes } from "./merge.ts";
-import { type ComposeNode, get, type MapNode, meaning, type Place, withEntry, withoutEntry, written } from "./node.ts";
+import { type Diagnostics, interpolate, type Variables } from "./interpolate.ts";
+import { stripMergeTags, mergeNodes } from "./merge.ts";
+import {
+  type ComposeNode,
+  get,
+  type MapNode,
+  canonicalForm,
+  type SourceLocation,
+  withEntry,
+  withoutEntry,
+  written,
+} from "./node.ts";
 import { MAX_NODES, parseFile } from "./parse.ts";
 import { absolutePath, isRemote, rebaseFile } from "./paths.ts";
 
@@ -38,17 +47,17 @@ export class Assembler {
   readonly #keys: KnownKeys<KeyRow>;
   readonly #read: ReadFile;
   readonly #nameOf: (path: string) => string;
-  readonly #to: Complaints;
+  readonly #diagnostics: Diagnostics;
   readonly #trees = new Map<Project, Map<string, MapNode | undefined>>();
   readonly #parsed = new Map<SourceFile, MapNode | undefined>();
-  #nodes = 0;
+  #nodeCount = 0;
 
   /** `nameOf` converts an absolute path into the name shown in problems. */
-  constructor(keys: KnownKeys<KeyRow>, read: ReadFile, nameOf: (path: string) => string, to: Complaints) {
+  constructor(keys: KnownKeys<KeyRow>, read: ReadFile, nameOf: (path: string) => string, diagnostics: Diagnostics) {
     this.#keys = keys;
     this.#read = read;
     this.#nameOf = nameOf;
-    this.#to = to;
+    this.#diagnostics = diagnostics;
   }
 
   /**
@@ -57,15 +66,17 @@ export class Assembler {
   assemble(files: readonly SourceFile[], project: Project, chain: readonly string[] = []): MapNode | undefined {
     let merged: MapNode | undefined;
     for (const file of files) {
-      const root = this.#tree(file, project);
+      const root = this.#interpolatedTree(file, project);
       if (root === undefined) continue;
-      const services = extendServices(this.#scope(file.path ?? file.name, root, merged, project.directory, project));
+      const services = extendServices(
+        this.#createScope(file.path ?? file.name, root, merged, project.directory, project),
+      );
       const extended = services === undefined ? root : withEntry(root, "services", services);
-      const next = merged === undefined ? cleaned(extended) : mergeNodes(this.#keys, merged, extended);
+      const next = merged === undefined ? stripMergeTags(extended) : mergeNodes(this.#keys, merged, extended);
       merged = next.kind === "map" ? next : merged;
     }
     if (merged === undefined) return undefined;
-    const included = this.#include(merged, project, [...chain, ...files.flatMap(({ path }) => path ?? [])]);
+    const included = this.#resolveIncludes(merged, project, [...chain, ...files.flatMap(({ path }) => path ?? [])]);
     if (chain.length === 0) this.#checkSize(included);
     return included;
   }
@@ -80,112 +91,124 @@ export class Assembler {
 
   #parse(file: SourceFile): MapNode | undefined {
     const { root, problems, nodes, spaces } = parseFile(file.name, file.text);
-    if (spaces.size > 0) this.#to.trail.spaces.set(file.name, spaces);
-    this.#to.problems.push(...problems);
-    this.#nodes += nodes;
-    if (this.#nodes > MAX_STACK_NODES || this.#parsed.size > MAX_FILES) {
-      const start: Place = { file: file.name, line: 1, column: 1 };
-      return this.#complain(
+    if (spaces.size > 0) this.#diagnostics.trail.spaces.set(file.name, spaces);
+    this.#diagnostics.problems.push(...problems);
+    this.#nodeCount += nodes;
+    if (this.#nodeCount > MAX_STACK_NODES || this.#parsed.size > MAX_FILES) {
+      const start: SourceLocation = { file: file.name, line: 1, column: 1 };
+      return this.#report(
         start,
         "",
         `the stack has more than ${MAX_FILES} files, or ${MAX_STACK_NODES} values in them`,
       );
     }
     if (written(root) === undefined || root?.kind === "map") return root?.kind === "map" ? root : undefined;
-    return this.#complain(
+    return this.#report(
       root?.at ?? { file: file.name, line: 1, column: 1 },
       "",
       "a Compose file must be a mapping with services:",
     );
   }
 
-  #tree(file: SourceFile, project: Project): MapNode | undefined {
+  #interpolatedTree(file: SourceFile, project: Project): MapNode | undefined {
     const root = this.parsed(file);
-    const filled = root === undefined ? undefined : interpolate(root, project.variables, this.#to);
-    return filled?.kind === "map" ? filled : undefined;
+    const interpolated = root === undefined ? undefined : interpolate(root, project.variables, this.#diagnostics);
+    return interpolated?.kind === "map" ? interpolated : undefined;
   }
 
-  #scope(id: string, root: MapNode, earlier: MapNode | undefined, directory: string, project: Project): ExtendScope {
+  #createScope(
+    id: string,
+    root: MapNode,
+    earlier: MapNode | undefined,
+    directory: string,
+    project: Project,
+  ): ExtendScope {
     const services = get(root, "services");
-    const before = get(earlier, "services");
+    const earlierServices = get(earlier, "services");
     return {
       keys: this.#keys,
       id,
       services: services?.kind === "map" ? services : undefined,
-      earlier: before?.kind === "map" ? before : undefined,
+      earlier: earlierServices?.kind === "map" ? earlierServices : undefined,
       directory,
       home: project.variables.values["HOME"],
-      complain: (problem) => this.#to.problems.push(problem),
-      open: (path, at, where) => {
-        const other = this.#opened(path, at, where, project);
-        return other === undefined ? undefined : this.#scope(path, other, undefined, posix.dirname(path), project);
+      report: (problem) => this.#diagnostics.problems.push(problem),
+      open: (path, at, keyPath) => {
+        const other = this.#loadExtendedFile(path, at, keyPath, project);
+        return other === undefined
+          ? undefined
+          : this.#createScope(path, other, undefined, posix.dirname(path), project);
       },
-      done: new Map(),
+      resolved: new Map(),
     };
   }
 
   /** Loads a file that `extends` refers to. It is read once, even if several services use it. */
-  #opened(path: string, at: Place, where: string, project: Project): MapNode | undefined {
+  #loadExtendedFile(path: string, at: SourceLocation, keyPath: string, project: Project): MapNode | undefined {
     const trees = this.#trees.get(project) ?? new Map<string, MapNode | undefined>();
     this.#trees.set(project, trees);
     if (trees.has(path)) return trees.get(path);
-    const file = this.#file(path, at, where);
-    const tree = file === undefined ? undefined : this.#tree(file, project);
+    const file = this.#readSourceFile(path, at, keyPath);
+    const tree = file === undefined ? undefined : this.#interpolatedTree(file, project);
     trees.set(path, tree);
     return tree;
   }
 
-  #file(path: string, at: Place, where: string): SourceFile | undefined {
+  #readSourceFile(path: string, at: SourceLocation, keyPath: string): SourceFile | undefined {
     const content = textOfFile(this.#read(path));
     const name = this.#nameOf(path);
-    if ("fault" in content) return this.#complain(at, where, `${name} ${content.fault}`);
+    if ("fault" in content) return this.#report(at, keyPath, `${name} ${content.fault}`);
     return { name, path, text: content.text };
   }
 
-  #include(root: MapNode, project: Project, chain: readonly string[]): MapNode {
+  #resolveIncludes(root: MapNode, project: Project, chain: readonly string[]): MapNode {
     const node = written(get(root, "include"));
     let merged = withoutEntry(root, "include");
     if (node === undefined) return merged;
     if (node.kind !== "list") {
-      this.#complain(node.at, "include", "must be a list of files");
+      this.#report(node.at, "include", "must be a list of files");
       return merged;
     }
     for (const [at, item] of node.items.entries()) {
-      const included = this.#included(item, `include[${at}]`, project, chain);
-      if (included !== undefined) merged = this.#copied(merged, included, item);
+      const included = this.#loadInclude(item, `include[${at}]`, project, chain);
+      if (included !== undefined) merged = this.#mergeIncluded(merged, included, item);
     }
     return merged;
   }
 
-  #included(item: ComposeNode, where: string, project: Project, chain: readonly string[]): MapNode | undefined {
-    const { home, names, directory: given, envFiles } = this.#readInclude(item, where, project);
+  #loadInclude(item: ComposeNode, keyPath: string, project: Project, chain: readonly string[]): MapNode | undefined {
+    const { home, names, directory: specified, envFiles } = this.#readInclude(item, keyPath, project);
     const paths = names.map((name) => absolutePath(name, project.directory, home));
     const remote = names.find(isRemote);
     if (remote !== undefined)
-      return this.#complain(item.at, where, `'${remote}' is remote: download it and name the file`);
-    const circle = paths.find((path) => chain.includes(path));
-    if (circle !== undefined)
-      return this.#complain(item.at, where, `${this.#nameOf(circle)} includes itself, directly or through others`);
+      return this.#report(item.at, keyPath, `'${remote}' is remote: download it and name the file`);
+    const circularPath = paths.find((path) => chain.includes(path));
+    if (circularPath !== undefined)
+      return this.#report(
+        item.at,
+        keyPath,
+        `${this.#nameOf(circularPath)} includes itself, directly or through others`,
+      );
     if (chain.length > MAX_INCLUDE_DEPTH)
-      return this.#complain(item.at, where, `files include each other more than ${MAX_INCLUDE_DEPTH} deep`);
+      return this.#report(item.at, keyPath, `files include each other more than ${MAX_INCLUDE_DEPTH} deep`);
     const [first] = paths;
-    if (first === undefined) return this.#complain(item.at, where, "needs path, the file to include");
-    const files = paths.flatMap((path) => this.#file(path, item.at, where) ?? []);
-    const directory = given === undefined ? posix.dirname(first) : absolutePath(given, project.directory, home);
-    const variables = this.#variables(item, where, project, directory, envFiles);
+    if (first === undefined) return this.#report(item.at, keyPath, "needs path, the file to include");
+    const files = paths.flatMap((path) => this.#readSourceFile(path, item.at, keyPath) ?? []);
+    const directory = specified === undefined ? posix.dirname(first) : absolutePath(specified, project.directory, home);
+    const variables = this.#includeVariables(item, keyPath, project, directory, envFiles);
     const root = this.assemble(files, { directory, variables }, chain);
     return root === undefined ? undefined : rebaseFile(root, directory, project.directory);
   }
 
-  #readInclude(item: ComposeNode, where: string, project: Project) {
+  #readInclude(item: ComposeNode, keyPath: string, project: Project) {
     const texts = (node: ComposeNode | undefined): readonly string[] => {
       const items = node?.kind === "list" ? node.items : [written(node)];
       return items.flatMap((text) => (text?.kind === "scalar" ? [text.text] : []));
     };
     const map = item.kind === "map" ? item : undefined;
     for (const [key, { keyAt }] of map?.entries ?? [])
-      if (!this.#keys.at("include").has(key) && !key.startsWith("x-"))
-        this.#complain(keyAt, `${where}.${key}`, "unknown key; known: path, project_directory, env_file");
+      if (!this.#keys.childrenOf("include").has(key) && !key.startsWith("x-"))
+        this.#report(keyAt, `${keyPath}.${key}`, "unknown key; known: path, project_directory, env_file");
     const envFiles = written(get(map, "env_file"));
     return {
       home: project.variables.values["HOME"],
@@ -196,31 +219,31 @@ export class Assembler {
   }
 
   /** Returns the variables for included files. Those of the including project override those from the env files. */
-  #variables(
+  #includeVariables(
     item: ComposeNode,
-    where: string,
+    keyPath: string,
     project: Project,
     directory: string,
-    given: readonly string[] | undefined,
+    specified: readonly string[] | undefined,
   ): Variables {
     const values: Record<string, string> = {};
     const origins: Record<string, string> = {};
-    const paths = given?.map((name) => absolutePath(name, project.directory, project.variables.values["HOME"])) ?? [
+    const paths = specified?.map((name) => absolutePath(name, project.directory, project.variables.values["HOME"])) ?? [
       posix.join(directory, ".env"),
     ];
     for (const path of paths) {
       const content = this.#read(path);
-      if (content.kind === "missing" && given === undefined) continue;
+      if (content.kind === "missing" && specified === undefined) continue;
       const read = textOfFile(content);
       const name = this.#nameOf(path);
       if ("fault" in read) {
-        this.#complain(item.at, `${where}.env_file`, `${name} ${read.fault}`);
+        this.#report(item.at, `${keyPath}.env_file`, `${name} ${read.fault}`);
         continue;
       }
       const parsed = parseEnvFile(read.text, project.variables.values, values);
-      for (const { line, message } of parsed.problems) this.#complain({ file: name, line, column: 1 }, "", message);
+      for (const { line, message } of parsed.problems) this.#report({ file: name, line, column: 1 }, "", message);
       for (const { line, message } of parsed.warnings)
-        this.#to.warnings.push({ at: { file: name, line, column: 1 }, path: "", message });
+        this.#diagnostics.warnings.push({ at: { file: name, line, column: 1 }, path: "", message });
       for (const [variable, value] of Object.entries(parsed.values)) {
         values[variable] = value;
         origins[variable] = name;
@@ -235,24 +258,24 @@ export class Assembler {
   /**
    * Adds the definitions of an included file to the including file. A name that is in both must have equal definitions.
    */
-  #copied(root: MapNode, included: MapNode, item: ComposeNode): MapNode {
+  #mergeIncluded(root: MapNode, included: MapNode, item: ComposeNode): MapNode {
     let merged = root;
     for (const section of ["services", "networks", "volumes", "configs", "secrets"]) {
-      const theirs = get(included, section);
-      if (theirs?.kind !== "map") continue;
-      const ours = get(merged, section);
-      const entries = new Map(ours?.kind === "map" ? ours.entries : []);
-      for (const [name, entry] of theirs.entries) {
-        const own = entries.get(name);
-        if (own === undefined) entries.set(name, entry);
-        else if (meaning(own.node) !== meaning(entry.node))
-          this.#complain(
-            own.keyAt,
+      const includedSection = get(included, section);
+      if (includedSection?.kind !== "map") continue;
+      const currentSection = get(merged, section);
+      const entries = new Map(currentSection?.kind === "map" ? currentSection.entries : []);
+      for (const [name, entry] of includedSection.entries) {
+        const existing = entries.get(name);
+        if (existing === undefined) entries.set(name, entry);
+        else if (canonicalForm(existing.node) !== canonicalForm(entry.node))
+          this.#report(
+            existing.keyAt,
             `${section}.${name}`,
             `is also in ${entry.keyAt.file}, which is included at line ${item.at.line}: rename one, or merge the files with several -f`,
           );
       }
-      merged = withEntry(merged, section, { kind: "map", at: ours?.at ?? theirs.at, entries });
+      merged = withEntry(merged, section, { kind: "map", at: currentSection?.at ?? includedSection.at, entries });
     }
     return merged;
   }
@@ -262,19 +285,19 @@ export class Assembler {
    * read separately.
    */
   #checkSize(root: MapNode): void {
-    let left = MAX_STACK_NODES;
+    let remaining = MAX_STACK_NODES;
     const count = (node: ComposeNode): void => {
-      left -= 1;
-      if (left < 0) return;
+      remaining -= 1;
+      if (remaining < 0) return;
       if (node.kind === "list") node.items.forEach(count);
       if (node.kind === "map") for (const entry of node.entries.values()) count(entry.node);
     };
     count(root);
-    if (left < 0)
-      this.#complain(root.at, "", `the stack grows to more than ${MAX_STACK_NODES} values after its files are merged`);
+    if (remaining < 0)
+      this.#report(root.at, "", `the stack grows to more than ${MAX_STACK_NODES} values after its files are merged`);
   }
 
-  #complain(at: Place, path: string, message: string): undefined {
-    this.#to.problems.push({ at, path, message });
+  #report(at: SourceLocation, path: string, message: string): undefined {
+    this.#diagnostics.problems.push({ at, path, message });
   }
 }

@@ -3,12 +3,12 @@
 
 import { type Environment, interpolateText } from "./interpolate.ts";
 
-type Remark = { readonly line: number; readonly message: string };
+type LineMessage = { readonly line: number; readonly message: string };
 
 export type EnvFile = {
   readonly values: Environment;
-  readonly problems: readonly Remark[];
-  readonly warnings: readonly Remark[];
+  readonly problems: readonly LineMessage[];
+  readonly warnings: readonly LineMessage[];
 };
 
 /**
@@ -21,7 +21,7 @@ const NAME = /(?:export[^\S\n]+)?([\p{L}\p{N}_.\-[\]][\p{L}\p{N}_.\-[\]/]*)[^\S\
  */
 const COMMENT = /[ \t]#/;
 const AFTER_QUOTE = /[^\S\n]*(?:#[^\n]*)?(?=\n|$)/y;
-const MAX_SHOWN = 60;
+const MAX_EXCERPT_CHARS = 60;
 
 /**
  * Parses a .env file. `outer` holds the shell's variables, which take precedence over the file's when values are
@@ -33,8 +33,8 @@ export function parseEnvFile(text: string, outer: Environment, earlier: Environm
 
 class EnvReader implements EnvFile {
   readonly values: Record<string, string> = {};
-  readonly problems: Remark[] = [];
-  readonly warnings: Remark[] = [];
+  readonly problems: LineMessage[] = [];
+  readonly warnings: LineMessage[] = [];
   readonly #text: string;
   readonly #outer: Environment;
   /**
@@ -42,65 +42,65 @@ class EnvReader implements EnvFile {
    * time.
    */
   readonly #scope: Record<string, string>;
-  #at = 0;
+  #offset = 0;
   /** The last offset whose line number was computed, so that each line is counted once. */
-  #counted = { at: 0, line: 1 };
+  #lastCounted = { at: 0, line: 1 };
 
   constructor(text: string, outer: Environment, earlier: Environment) {
-    this.#text = withPlainLineEnds(text);
+    this.#text = normalizeLineEndings(text);
     this.#outer = outer;
     this.#scope = { ...earlier, ...outer };
   }
 
   read(): EnvFile {
-    for (this.#skipBlank(); this.#at < this.#text.length; this.#skipBlank()) this.#readEntry();
+    for (this.#skipBlank(); this.#offset < this.#text.length; this.#skipBlank()) this.#readEntry();
     return this;
   }
 
   #readEntry(): void {
-    const start = this.#at;
+    const start = this.#offset;
     NAME.lastIndex = start;
-    const [whole = "", name, alone] = NAME.exec(this.#text) ?? [];
+    const [matched = "", name, noSeparator] = NAME.exec(this.#text) ?? [];
     if (name === undefined)
-      return this.#complain(start, `'${this.#restOfLine().slice(0, MAX_SHOWN)}' is not NAME=value`);
-    this.#at += whole.length;
-    if (alone !== undefined) {
+      return this.#report(start, `'${this.#consumeLine().slice(0, MAX_EXCERPT_CHARS)}' is not NAME=value`);
+    this.#offset += matched.length;
+    if (noSeparator !== undefined) {
       const inherited = Object.hasOwn(this.#scope, name) ? this.#scope[name] : undefined;
       if (inherited !== undefined) this.#set(name, inherited);
       return;
     }
-    const quote = this.#text[this.#at];
+    const quote = this.#text[this.#offset];
     if (quote === '"' || quote === "'") return this.#readQuoted(start, name, quote);
-    const line = this.#restOfLine();
+    const line = this.#consumeLine();
     const comment = line.search(COMMENT);
-    this.#setFilled(start, name, (comment === -1 ? line : line.slice(0, comment)).trimEnd());
+    this.#setInterpolated(start, name, (comment === -1 ? line : line.slice(0, comment)).trimEnd());
   }
 
   /** A quoted value may span several lines. */
   #readQuoted(start: number, name: string, quote: string): void {
-    const end = endOfQuoted(this.#text, this.#at + 1, quote);
+    const end = findClosingQuote(this.#text, this.#offset + 1, quote);
     if (end === undefined) {
-      this.#restOfLine();
-      return this.#complain(start, `the value of ${name} has no closing quote`);
+      this.#consumeLine();
+      return this.#report(start, `the value of ${name} has no closing quote`);
     }
     const value = this.#text
-      .slice(this.#at + 1, end)
+      .slice(this.#offset + 1, end)
       .replaceAll(/\\(.)/gs, (pair, next) => (next === quote ? next : pair));
-    this.#at = end + 1;
-    AFTER_QUOTE.lastIndex = this.#at;
+    this.#offset = end + 1;
+    AFTER_QUOTE.lastIndex = this.#offset;
     if (!AFTER_QUOTE.test(this.#text)) {
-      const rest = this.#restOfLine().trim().slice(0, MAX_SHOWN);
-      return this.#complain(
+      const rest = this.#consumeLine().trim().slice(0, MAX_EXCERPT_CHARS);
+      return this.#report(
         end,
         `'${rest}' follows the closing quote of ${name}: put it inside the quotes, or a # before it`,
       );
     }
-    this.#restOfLine();
+    this.#consumeLine();
     if (quote === "'") this.#set(name, value);
-    else this.#setFilled(start, name, withoutEscapes(value));
+    else this.#setInterpolated(start, name, resolveEscapes(value));
   }
 
-  #setFilled(start: number, name: string, value: string): void {
+  #setInterpolated(start: number, name: string, value: string): void {
     try {
       const { text, missing } = interpolateText(value, this.#scope);
       this.#set(name, text);
@@ -110,7 +110,7 @@ class EnvReader implements EnvFile {
           message: `${name} uses the variable ${variable}, which is not set: davit uses an empty string; for a literal dollar sign write $$, or put the value in single quotes`,
         });
     } catch (error) {
-      this.#complain(start, error instanceof Error ? error.message : String(error));
+      this.#report(start, error instanceof Error ? error.message : String(error));
     }
   }
 
@@ -122,30 +122,30 @@ class EnvReader implements EnvFile {
   #skipBlank(): void {
     for (;;) {
       const blank = /\s*/y;
-      blank.lastIndex = this.#at;
-      this.#at += blank.exec(this.#text)?.[0].length ?? 0;
-      if (this.#text[this.#at] !== "#") return;
-      this.#restOfLine();
+      blank.lastIndex = this.#offset;
+      this.#offset += blank.exec(this.#text)?.[0].length ?? 0;
+      if (this.#text[this.#offset] !== "#") return;
+      this.#consumeLine();
     }
   }
 
   /** Consumes and returns the rest of the current line. */
-  #restOfLine(): string {
-    const end = this.#text.indexOf("\n", this.#at);
-    const rest = this.#text.slice(this.#at, end === -1 ? undefined : end);
-    this.#at += rest.length;
+  #consumeLine(): string {
+    const end = this.#text.indexOf("\n", this.#offset);
+    const rest = this.#text.slice(this.#offset, end === -1 ? undefined : end);
+    this.#offset += rest.length;
     return rest;
   }
 
-  #complain(at: number, message: string): void {
+  #report(at: number, message: string): void {
     this.problems.push({ line: this.#lineOf(at), message });
   }
 
   #lineOf(at: number): number {
-    let { line, at: next } = this.#counted;
+    let { line, at: next } = this.#lastCounted;
     for (next = this.#text.indexOf("\n", next); next !== -1 && next < at; next = this.#text.indexOf("\n", next + 1))
       line += 1;
-    this.#counted = { at, line };
+    this.#lastCounted = { at, line };
     return line;
   }
 }
@@ -154,31 +154,31 @@ class EnvReader implements EnvFile {
  * Parses NAME=value lines literally: no quotes, variables or inline comments. A name without a value takes it from
  * `environment`.
  */
-export function parseRawEnvFile(text: string, known: Environment = {}): EnvFile {
+export function parseRawEnvFile(text: string, environment: Environment = {}): EnvFile {
   const values: Record<string, string> = {};
-  const problems: Remark[] = [];
-  for (const [at, line] of withPlainLineEnds(text).split("\n").entries()) {
+  const problems: LineMessage[] = [];
+  for (const [index, line] of normalizeLineEndings(text).split("\n").entries()) {
     if (/^\s*(#|$)/.test(line)) continue;
-    const cut = line.indexOf("=");
-    const name = (cut === -1 ? line : line.slice(0, cut)).trim();
+    const splitIndex = line.indexOf("=");
+    const name = (splitIndex === -1 ? line : line.slice(0, splitIndex)).trim();
     if (name === "" || /\s/.test(name))
-      problems.push({ line: at + 1, message: `'${line.slice(0, MAX_SHOWN)}' is not NAME=value` });
-    else if (cut !== -1) values[name] = line.slice(cut + 1);
-    else if (Object.hasOwn(known, name)) values[name] = known[name] ?? "";
+      problems.push({ line: index + 1, message: `'${line.slice(0, MAX_EXCERPT_CHARS)}' is not NAME=value` });
+    else if (splitIndex !== -1) values[name] = line.slice(splitIndex + 1);
+    else if (Object.hasOwn(environment, name)) values[name] = environment[name] ?? "";
   }
   return { values, problems, warnings: [] };
 }
 
 /** Removes the byte order mark and converts all line endings to \n. */
-function withPlainLineEnds(text: string): string {
+function normalizeLineEndings(text: string): string {
   return text.replace(/^\uFEFF/, "").replaceAll(/\r\n?/g, "\n");
 }
 
 /** Returns the index of the closing quote, searching from `from`. Returns undefined if there is none. */
-function endOfQuoted(text: string, from: number, quote: string): number | undefined {
-  for (let at = from; at < text.length; at++) {
-    if (text[at] === "\\") at += 1;
-    else if (text[at] === quote) return at;
+function findClosingQuote(text: string, from: number, quote: string): number | undefined {
+  for (let index = from; index < text.length; index++) {
+    if (text[index] === "\\") index += 1;
+    else if (text[index] === quote) return index;
   }
   return undefined;
 }
@@ -198,7 +198,7 @@ const ESCAPED: Readonly<Record<string, string>> = {
  * Resolves the escapes of a double-quoted value, such as \n. \$ becomes $$, which interpolation turns into a literal
  * dollar sign.
  */
-function withoutEscapes(text: string): string {
+function resolveEscapes(text: string): string {
   return text.replaceAll(/\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))/g, (_, letter: string | undefined, octal: string) =>
     letter === undefined ? String.fromCodePoint(Number.parseInt(octal, 8)) : (ESCAPED[letter] ?? letter),
   );

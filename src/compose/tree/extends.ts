@@ -1,9 +1,17 @@
 // Resolves `extends`: merges the keys of a service onto its base service, which may be in another file. Pure: files are
 // loaded through the scope.
 
-import { nearest } from "../../core/model/nearest.ts";
-import { type MergedKeys, mergeNodes } from "./merge.ts";
-import { type ComposeNode, get, type MapNode, type Place, type Problem, withoutEntry, written } from "./node.ts";
+import { closestMatch } from "../../core/model/nearest.ts";
+import { type MergeRuleTable, mergeNodes } from "./merge.ts";
+import {
+  type ComposeNode,
+  get,
+  type MapNode,
+  type SourceLocation,
+  type Problem,
+  withoutEntry,
+  written,
+} from "./node.ts";
 import { absolutePath, isRemote, rebaseService } from "./paths.ts";
 
 /** A longer chain of `extends` is assumed to be a mistake. */
@@ -11,7 +19,7 @@ const MAX_CHAIN = 50;
 
 /** A file in which base services are looked up. */
 export type ExtendScope = {
-  readonly keys: MergedKeys;
+  readonly keys: MergeRuleTable;
   /** Identifies the file for cycle detection. */
   readonly id: string;
   readonly services: MapNode | undefined;
@@ -23,10 +31,10 @@ export type ExtendScope = {
   /**
    * Opens another file as a scope. If it cannot be read, reports a problem at the given location and returns undefined.
    */
-  readonly open: (path: string, at: Place, where: string) => ExtendScope | undefined;
-  readonly complain: (problem: Problem) => void;
+  readonly open: (path: string, at: SourceLocation, keyPath: string) => ExtendScope | undefined;
+  readonly report: (problem: Problem) => void;
   /** Cache of the services whose `extends` is already resolved. */
-  readonly done: Map<string, MapNode>;
+  readonly resolved: Map<string, MapNode>;
 };
 
 /** Returns the services of a file with all `extends` keys resolved. */
@@ -37,19 +45,19 @@ export function extendServices(scope: ExtendScope): MapNode | undefined {
   if (extending.length === 0) return services;
   const entries = new Map(services.entries);
   for (const [name, entry] of extending)
-    if (entry.node.kind === "map") entries.set(name, { ...entry, node: extended(scope, name, entry.node, []) });
+    if (entry.node.kind === "map") entries.set(name, { ...entry, node: resolveExtends(scope, name, entry.node, []) });
   return { ...services, entries };
 }
 
-function extended(scope: ExtendScope, name: string, service: MapNode, chain: readonly string[]): MapNode {
-  const known = scope.done.get(name);
-  if (known !== undefined) return known;
+function resolveExtends(scope: ExtendScope, name: string, service: MapNode, chain: readonly string[]): MapNode {
+  const cached = scope.resolved.get(name);
+  if (cached !== undefined) return cached;
   const node = written(get(service, "extends"));
-  const own = withoutEntry(service, "extends");
+  const ownKeys = withoutEntry(service, "extends");
   const base = node === undefined ? undefined : baseOf(scope, name, node, [...chain, `${scope.id}#${name}`]);
-  const merged = base === undefined ? own : mergeNodes(scope.keys, base, own, "services.*");
-  const result = merged.kind === "map" ? merged : own;
-  scope.done.set(name, result);
+  const merged = base === undefined ? ownKeys : mergeNodes(scope.keys, base, ownKeys, "services.*");
+  const result = merged.kind === "map" ? merged : ownKeys;
+  scope.resolved.set(name, result);
   return result;
 }
 
@@ -59,29 +67,33 @@ function baseOf(
   node: ComposeNode,
   chain: readonly string[],
 ): ComposeNode | undefined {
-  const complain = (message: string): undefined =>
-    scope.complain({ at: node.at, path: `services.${name}.extends`, message }) as undefined;
+  const report = (message: string): undefined =>
+    scope.report({ at: node.at, path: `services.${name}.extends`, message }) as undefined;
   const target = targetOf(node);
-  if (target === undefined) return complain("needs the name of a service, or service: and file:");
+  if (target === undefined) return report("needs the name of a service, or service: and file:");
   if (target.file !== undefined && isRemote(target.file))
-    return complain(`'${target.file}' is remote: download it and name the file`);
-  const from =
+    return report(`'${target.file}' is remote: download it and name the file`);
+  const baseScope =
     target.file === undefined
       ? scope
       : scope.open(absolutePath(target.file, scope.directory, scope.home), node.at, `services.${name}.extends`);
-  if (from === undefined) return undefined;
-  const where = target.file === undefined ? "" : ` in ${target.file}`;
-  const found = get(from.services, target.service) ?? get(from.earlier, target.service);
-  if (found === undefined) {
-    const near = nearest(target.service, [...(from.services?.entries.keys() ?? [])]);
-    const hint = near === undefined ? "" : `; did you mean ${near}?`;
-    return complain(`there is no service '${target.service}'${where}${hint}`);
+  if (baseScope === undefined) return undefined;
+  const inFile = target.file === undefined ? "" : ` in ${target.file}`;
+  const baseService = get(baseScope.services, target.service) ?? get(baseScope.earlier, target.service);
+  if (baseService === undefined) {
+    const suggestion = closestMatch(target.service, [...(baseScope.services?.entries.keys() ?? [])]);
+    const hint = suggestion === undefined ? "" : `; did you mean ${suggestion}?`;
+    return report(`there is no service '${target.service}'${inFile}${hint}`);
   }
-  if (found.kind !== "map") return complain(`service '${target.service}'${where} is empty`);
-  if (chain.includes(`${from.id}#${target.service}`))
-    return complain(`is circular: '${target.service}'${where} extends this service, directly or through others`);
-  if (chain.length > MAX_CHAIN) return complain(`is a chain of more than ${MAX_CHAIN} services`);
-  return rebaseService(extended(from, target.service, found, chain), from.directory, scope.directory);
+  if (baseService.kind !== "map") return report(`service '${target.service}'${inFile} is empty`);
+  if (chain.includes(`${baseScope.id}#${target.service}`))
+    return report(`is circular: '${target.service}'${inFile} extends this service, directly or through others`);
+  if (chain.length > MAX_CHAIN) return report(`is a chain of more than ${MAX_CHAIN} services`);
+  return rebaseService(
+    resolveExtends(baseScope, target.service, baseService, chain),
+    baseScope.directory,
+    scope.directory,
+  );
 }
 
 function targetOf(node: ComposeNode): { readonly service: string; readonly file: string | undefined } | undefined {

@@ -2,7 +2,7 @@
 // alternatives, required variables and nesting. $$ is a literal dollar sign, and any other use of $ is left unchanged.
 // Pure.
 
-import { type ComposeNode, placeKey, type Problem, type ScalarNode } from "./node.ts";
+import { type ComposeNode, locationKey, type Problem, type ScalarNode } from "./node.ts";
 
 export type Environment = Readonly<Record<string, string>>;
 
@@ -41,50 +41,50 @@ export function interpolateText(text: string, environment: Environment): Interpo
 function expand(text: string, environment: Environment, trace: Trace, depth: number): string {
   if (depth > MAX_NESTING) throw new InterpolationError(`variables nest deeper than ${MAX_NESTING}`);
   let result = "";
-  for (let at = 0; at < text.length;) {
-    const dollar = text.indexOf("$", at);
-    if (dollar === -1) return result + text.slice(at);
-    result += text.slice(at, dollar);
+  for (let index = 0; index < text.length;) {
+    const dollar = text.indexOf("$", index);
+    if (dollar === -1) return result + text.slice(index);
+    result += text.slice(index, dollar);
     if (result.length > MAX_LENGTH) throw new InterpolationError("the value is larger than 1 MiB after interpolation");
     const rest = text.slice(dollar + 1);
     if (rest.startsWith("$")) {
       result += "$";
-      at = dollar + 2;
+      index = dollar + 2;
     } else if (rest.startsWith("{")) {
-      const end = closing(text, dollar + 1);
-      result += braced(text.slice(dollar + 2, end), environment, trace, depth);
-      at = end + 1;
+      const end = findClosingBrace(text, dollar + 1);
+      result += expandBraces(text.slice(dollar + 2, end), environment, trace, depth);
+      index = end + 1;
     } else {
       const name = NAME.exec(rest)?.[0];
-      result += name === undefined ? "$" : plain(name, environment, trace);
-      at = dollar + 1 + (name?.length ?? 0);
+      result += name === undefined ? "$" : expandName(name, environment, trace);
+      index = dollar + 1 + (name?.length ?? 0);
     }
   }
   return result;
 }
 
-function closing(text: string, open: number): number {
+function findClosingBrace(text: string, open: number): number {
   let depth = 0;
-  for (let at = open; at < text.length; at++) {
-    if (text[at] === "{") depth += 1;
-    else if (text[at] === "}" && --depth === 0) return at;
+  for (let index = open; index < text.length; index++) {
+    if (text[index] === "{") depth += 1;
+    else if (text[index] === "}" && --depth === 0) return index;
   }
   throw new InterpolationError(`'${text.slice(Math.max(0, open - 1), open + 20)}' has no closing brace`);
 }
 
-function plain(name: string, environment: Environment, trace: Trace): string {
+function expandName(name: string, environment: Environment, trace: Trace): string {
   const value = valueOf(environment, name);
   trace.used.push(name);
   if (value === undefined) trace.missing.push(name);
   return value ?? "";
 }
 
-function braced(body: string, environment: Environment, trace: Trace, depth: number): string {
+function expandBraces(body: string, environment: Environment, trace: Trace, depth: number): string {
   const name = NAME.exec(body)?.[0];
   if (name === undefined)
     throw new InterpolationError(`'\${${body}}' does not begin with a variable's name; write $\${ for a literal one`);
   const rest = body.slice(name.length);
-  if (rest === "") return plain(name, environment, trace);
+  if (rest === "") return expandName(name, environment, trace);
   const operator = OPERATOR.exec(rest)?.[0];
   if (operator === undefined)
     throw new InterpolationError(`'\${${body}}': after the name, only :- - :? ? :+ + are allowed`);
@@ -122,10 +122,10 @@ export type VariableTrail = {
 };
 
 /** Collects problems and warnings. `growth` limits the total size of interpolated values. */
-export type Complaints = {
+export type Diagnostics = {
   readonly problems: Problem[];
   readonly warnings: Problem[];
-  readonly growth: Growth;
+  readonly growth: SizeBudget;
   readonly trail: VariableTrail;
 };
 
@@ -133,55 +133,62 @@ export type Complaints = {
  * Limits the total number of characters that interpolation produces. A large value that is used many times, by mistake
  * or as an attack, could exhaust memory.
  */
-export class Growth {
-  #left = 8 * 1024 * 1024;
+export class SizeBudget {
+  #remaining = 8 * 1024 * 1024;
 
   /** Throws when the limit is exceeded. */
-  take(text: string): void {
-    this.#left -= text.length;
-    if (this.#left < 0) throw new Error("the file is larger than 8 MiB after interpolation");
+  consume(text: string): void {
+    this.#remaining -= text.length;
+    if (this.#remaining < 0) throw new Error("the file is larger than 8 MiB after interpolation");
   }
 }
 
 /** Interpolates all values of a tree, but not its keys. Subtrees without variables are returned unchanged. */
-export function interpolate(node: ComposeNode, variables: Variables, to: Complaints, path = ""): ComposeNode {
+export function interpolate(node: ComposeNode, variables: Variables, diagnostics: Diagnostics, path = ""): ComposeNode {
   switch (node.kind) {
     case "scalar":
-      return typeof node.value === "string" && node.value.includes("$") ? fill(node, variables, to, path) : node;
+      return typeof node.value === "string" && node.value.includes("$")
+        ? interpolateScalar(node, variables, diagnostics, path)
+        : node;
     case "list": {
-      const items = node.items.map((item, at) => interpolate(item, variables, to, `${path}[${at}]`));
-      return items.every((item, at) => item === node.items[at]) ? node : { ...node, items };
+      const items = node.items.map((item, index) => interpolate(item, variables, diagnostics, `${path}[${index}]`));
+      return items.every((item, index) => item === node.items[index]) ? node : { ...node, items };
     }
     case "map": {
       let isChanged = false;
       const entries = new Map(node.entries);
       for (const [key, entry] of node.entries) {
-        const filled = interpolate(entry.node, variables, to, path === "" ? key : `${path}.${key}`);
-        if (filled === entry.node) continue;
+        const interpolated = interpolate(entry.node, variables, diagnostics, path === "" ? key : `${path}.${key}`);
+        if (interpolated === entry.node) continue;
         isChanged = true;
-        entries.set(key, { ...entry, node: filled });
+        entries.set(key, { ...entry, node: interpolated });
       }
       return isChanged ? { ...node, entries } : node;
     }
   }
 }
 
-function fill(node: ScalarNode, { values, origins }: Variables, to: Complaints, path: string): ScalarNode {
+function interpolateScalar(
+  node: ScalarNode,
+  { values, origins }: Variables,
+  diagnostics: Diagnostics,
+  path: string,
+): ScalarNode {
   const { at, text: written } = node;
   try {
     const { text, missing, used } = interpolateText(written, values);
-    to.growth.take(text);
-    if (missing.length > 0) to.trail.unset.set(placeKey(at), [...new Set(missing)]);
+    diagnostics.growth.consume(text);
+    if (missing.length > 0) diagnostics.trail.unset.set(locationKey(at), [...new Set(missing)]);
     for (const name of missing)
-      to.warnings.push({ at, path, message: `variable ${name} is not set: davit uses an empty string` });
+      diagnostics.warnings.push({ at, path, message: `variable ${name} is not set: davit uses an empty string` });
     const variables = Object.fromEntries(
       used.map((name) => [name, Object.hasOwn(origins, name) ? (origins[name] ?? "") : "not set"]),
     );
     return { ...node, value: text, text, origin: { written, variables } };
   } catch (error) {
     const problem = { at, path, message: error instanceof Error ? error.message : String(error) };
-    to.problems.push(problem);
-    to.trail.unfilled.add(problem);
+    diagnostics.problems.push(problem);
+    diagnostics.trail.unfilled.add(problem);
     return { ...node, value: "", text: "" };
   }
 }

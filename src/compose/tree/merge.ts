@@ -2,7 +2,7 @@
 // Mappings are merged, lists are appended, commands are replaced, and some lists are merged by key. The key table
 // assigns a rule to each key. Pure.
 
-import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, meaning, textNode } from "./node.ts";
+import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, canonicalForm, textNode } from "./node.ts";
 import { parsePortText } from "./port-text.ts";
 
 type Rule =
@@ -30,83 +30,83 @@ const RULES = {
   unique: { kind: "unique" },
   targets: { kind: "keyed", keyOf: targetOf },
   paths: { kind: "keyed", keyOf: (item) => (item.kind === "map" ? textOf(item, "path") : undefined) },
-  envFiles: { kind: "keyed", keyOf: (item) => (item.kind === "map" ? textOf(item, "path") : plainText(item)) },
+  envFiles: { kind: "keyed", keyOf: (item) => (item.kind === "map" ? textOf(item, "path") : scalarText(item)) },
   ports: { kind: "keyed", keyOf: portKey },
-  configs: { kind: "keyed", keyOf: (item) => sourceTarget(item, "/") },
-  secrets: { kind: "keyed", keyOf: (item) => sourceTarget(item, "/run/secrets/") },
+  configs: { kind: "keyed", keyOf: (item) => absoluteTarget(item, "/") },
+  secrets: { kind: "keyed", keyOf: (item) => absoluteTarget(item, "/run/secrets/") },
   build: { kind: "short", key: "context" },
   driver: { kind: "driver" },
 } as const satisfies Readonly<Record<string, Rule>>;
 export type MergeRule = keyof typeof RULES;
 
 /** The part of the key table that merging needs. */
-export type MergedKeys = {
+export type MergeRuleTable = {
   row(path: string): { readonly merge?: MergeRule } | undefined;
   pathOf(parent: string, key: string): string;
 };
 
 /** Merges `override` onto `base`. `pattern` is their path in the key table, with * for names: "", "services.*". */
-export function mergeNodes(keys: MergedKeys, base: ComposeNode, over: ComposeNode, pattern = ""): ComposeNode {
-  if (over.tag === "override") return cleaned(over);
-  if (over.kind === "scalar" && over.value === null) return base;
+export function mergeNodes(keys: MergeRuleTable, base: ComposeNode, override: ComposeNode, pattern = ""): ComposeNode {
+  if (override.tag === "override") return stripMergeTags(override);
+  if (override.kind === "scalar" && override.value === null) return base;
   const name = keys.row(pattern)?.merge;
   const rule: Rule | undefined = name === undefined ? undefined : RULES[name];
   switch (rule?.kind) {
     case "replace":
-      return over;
+      return override;
     case "named": {
-      const [left, right] = [asMap(base, rule.separator), asMap(over, rule.separator)];
-      return left === undefined || right === undefined ? over : mergeMaps(keys, left, right, pattern);
+      const [left, right] = [asMap(base, rule.separator), asMap(override, rule.separator)];
+      return left === undefined || right === undefined ? override : mergeMaps(keys, left, right, pattern);
     }
     case "texts":
-      return mergeLists(keys, asList(base), asList(over), plainText, pattern);
+      return mergeLists(keys, asList(base), asList(override), scalarText, pattern);
     case "keyed":
-      return mergeLists(keys, asList(base), asList(over), rule.keyOf, pattern);
+      return mergeLists(keys, asList(base), asList(override), rule.keyOf, pattern);
     case "unique":
-      return mergeLists(keys, asList(base), asList(over), meaning, pattern);
+      return mergeLists(keys, asList(base), asList(override), canonicalForm, pattern);
     case "short":
-      return mergePlain(keys, asLong(base, rule.key), asLong(over, rule.key), pattern);
+      return mergeDefault(keys, expandShortSyntax(base, rule.key), expandShortSyntax(override, rule.key), pattern);
     case "driver":
-      return isSameDriver(base, over) ? mergePlain(keys, base, over, pattern) : over;
+      return isSameDriver(base, override) ? mergeDefault(keys, base, override, pattern) : override;
     default:
-      return mergePlain(keys, base, over, pattern);
+      return mergeDefault(keys, base, override, pattern);
   }
 }
 
-function mergePlain(keys: MergedKeys, base: ComposeNode, over: ComposeNode, pattern: string): ComposeNode {
-  if (base.kind === "map" && over.kind === "map") return mergeMaps(keys, base, over, pattern);
-  if (base.kind === "list" && over.kind === "list")
-    return { ...base, items: [...base.items, ...over.items.map(cleaned)] };
-  return over;
+function mergeDefault(keys: MergeRuleTable, base: ComposeNode, override: ComposeNode, pattern: string): ComposeNode {
+  if (base.kind === "map" && override.kind === "map") return mergeMaps(keys, base, override, pattern);
+  if (base.kind === "list" && override.kind === "list")
+    return { ...base, items: [...base.items, ...override.items.map(stripMergeTags)] };
+  return override;
 }
 
-function mergeMaps(keys: MergedKeys, base: MapNode, over: MapNode, pattern: string): MapNode {
+function mergeMaps(keys: MergeRuleTable, base: MapNode, override: MapNode, pattern: string): MapNode {
   const entries = new Map<string, MapEntry>(base.entries);
-  for (const [key, entry] of over.entries) {
-    const known = entries.get(key);
+  for (const [key, entry] of override.entries) {
+    const existing = entries.get(key);
     if (entry.node.tag === "reset") entries.delete(key);
-    else if (known === undefined) entries.set(key, { ...entry, node: cleaned(entry.node) });
+    else if (existing === undefined) entries.set(key, { ...entry, node: stripMergeTags(entry.node) });
     else
       entries.set(key, {
         keyAt: entry.keyAt,
-        node: mergeNodes(keys, known.node, entry.node, keys.pathOf(pattern, key)),
+        node: mergeNodes(keys, existing.node, entry.node, keys.pathOf(pattern, key)),
       });
   }
   return { ...base, entries };
 }
 
 function mergeLists(
-  keys: MergedKeys,
+  keys: MergeRuleTable,
   base: ListNode,
-  over: ListNode,
+  override: ListNode,
   keyOf: (item: ComposeNode) => string | undefined,
   pattern: string,
 ): ListNode {
   const items = new Map<string, ComposeNode>();
-  for (const [at, item] of [...base.items, ...over.items.map(cleaned)].entries()) {
-    const key = keyOf(item) ?? `#${at}`;
-    const known = items.get(key);
-    items.set(key, known?.kind === "map" && item.kind === "map" ? mergeMaps(keys, known, item, pattern) : item);
+  for (const [index, item] of [...base.items, ...override.items.map(stripMergeTags)].entries()) {
+    const key = keyOf(item) ?? `#${index}`;
+    const existing = items.get(key);
+    items.set(key, existing?.kind === "map" && item.kind === "map" ? mergeMaps(keys, existing, item, pattern) : item);
   }
   return { ...base, items: [...items.values()] };
 }
@@ -115,20 +115,20 @@ function mergeLists(
  * Removes merge tags, and entries tagged !reset, from a tree that has nothing to merge with. Subtrees without tags are
  * returned unchanged.
  */
-export function cleaned(node: ComposeNode): ComposeNode {
+export function stripMergeTags(node: ComposeNode): ComposeNode {
   switch (node.kind) {
     case "scalar":
       return untagged(node);
     case "list": {
-      const items = node.items.map(cleaned);
-      return untagged(items.every((item, at) => item === node.items[at]) ? node : { ...node, items });
+      const items = node.items.map(stripMergeTags);
+      return untagged(items.every((item, index) => item === node.items[index]) ? node : { ...node, items });
     }
     case "map": {
       const entries = new Map<string, MapEntry>();
       let isChanged = false;
       for (const [key, entry] of node.entries) {
         if (entry.node.tag !== "reset") {
-          const child = cleaned(entry.node);
+          const child = stripMergeTags(entry.node);
           entries.set(key, child === entry.node ? entry : { ...entry, node: child });
           if (child === entry.node) continue;
         }
@@ -145,7 +145,7 @@ function untagged<Node extends ComposeNode>(node: Node): Node {
   return rest as Node;
 }
 
-function asLong(node: ComposeNode, key: string): ComposeNode {
+function expandShortSyntax(node: ComposeNode, key: string): ComposeNode {
   if (node.kind !== "scalar" || node.value === null) return node;
   return { kind: "map", at: node.at, entries: new Map([[key, { keyAt: node.at, node }]]) };
 }
@@ -165,31 +165,31 @@ function asMap(node: ComposeNode, separator: RegExp): MapNode | undefined {
   const entries = new Map<string, MapEntry>();
   for (const item of node.items) {
     if (item.kind !== "scalar") return undefined;
-    const cut = item.text.search(separator);
-    const key = cut === -1 ? item.text : item.text.slice(0, cut);
+    const splitIndex = item.text.search(separator);
+    const key = splitIndex === -1 ? item.text : item.text.slice(0, splitIndex);
     const value =
-      cut === -1
+      splitIndex === -1
         ? ({ kind: "scalar", at: item.at, value: null, text: "" } as const)
-        : textNode(item.text.slice(cut + 1), item.at);
+        : textNode(item.text.slice(splitIndex + 1), item.at);
     entries.set(key, { keyAt: item.at, node: item.origin === undefined ? value : { ...value, origin: item.origin } });
   }
   return { kind: "map", at: node.at, entries };
 }
 
-function isSameDriver(base: ComposeNode, over: ComposeNode): boolean {
-  if (base.kind !== "map" || over.kind !== "map") return false;
-  const driver = textOf(over, "driver");
+function isSameDriver(base: ComposeNode, override: ComposeNode): boolean {
+  if (base.kind !== "map" || override.kind !== "map") return false;
+  const driver = textOf(override, "driver");
   return driver === undefined || driver === textOf(base, "driver");
 }
 
 function targetOf(item: ComposeNode): string | undefined {
   if (item.kind === "map") return textOf(item, "target") ?? textOf(item, "source");
-  const parts = plainText(item)?.split(":");
+  const parts = scalarText(item)?.split(":");
   return parts?.[1] ?? parts?.[0];
 }
 
-function sourceTarget(item: ComposeNode, folder: string): string | undefined {
-  const target = item.kind === "map" ? (textOf(item, "target") ?? textOf(item, "source")) : plainText(item);
+function absoluteTarget(item: ComposeNode, folder: string): string | undefined {
+  const target = item.kind === "map" ? (textOf(item, "target") ?? textOf(item, "source")) : scalarText(item);
   return target === undefined || target.startsWith("/") ? target : `${folder}${target}`;
 }
 
@@ -201,13 +201,13 @@ function portKey(item: ComposeNode): string | undefined {
       textOf(item, "target"),
       textOf(item, "protocol") ?? "tcp",
     ].join("|");
-  const parsed = parsePortText(plainText(item) ?? "");
+  const parsed = parsePortText(scalarText(item) ?? "");
   return parsed === undefined
-    ? plainText(item)
+    ? scalarText(item)
     : [parsed.hostIp ?? "", parsed.published, parsed.target, parsed.protocol].join("|");
 }
 
-function plainText(item: ComposeNode): string | undefined {
+function scalarText(item: ComposeNode): string | undefined {
   return item.kind === "scalar" ? item.text : undefined;
 }
 

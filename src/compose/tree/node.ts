@@ -1,7 +1,7 @@
 // Defines the tree of a parsed Compose file, and helpers for it. Each node has a source location, so that problems can
 // name file, line and column. Pure.
 
-export type Place = { readonly file: string; readonly line: number; readonly column: number };
+export type SourceLocation = { readonly file: string; readonly line: number; readonly column: number };
 
 /** When files are merged, `!reset` removes a value and `!override` replaces it instead of merging. */
 export type MergeTag = "reset" | "override";
@@ -11,7 +11,7 @@ export type Origin = { readonly written: string; readonly variables: Readonly<Re
 
 export type ScalarNode = {
   readonly kind: "scalar";
-  readonly at: Place;
+  readonly at: SourceLocation;
   readonly tag?: MergeTag;
   readonly value: string | number | boolean | null;
   /** The value as text. It preserves spellings such as 012 or 1.10 where a string is expected. */
@@ -20,21 +20,21 @@ export type ScalarNode = {
 };
 export type ListNode = {
   readonly kind: "list";
-  readonly at: Place;
+  readonly at: SourceLocation;
   readonly tag?: MergeTag;
   readonly items: readonly ComposeNode[];
 };
-export type MapEntry = { readonly keyAt: Place; readonly node: ComposeNode };
+export type MapEntry = { readonly keyAt: SourceLocation; readonly node: ComposeNode };
 export type MapNode = {
   readonly kind: "map";
-  readonly at: Place;
+  readonly at: SourceLocation;
   readonly tag?: MergeTag;
   readonly entries: ReadonlyMap<string, MapEntry>;
 };
 export type ComposeNode = ScalarNode | ListNode | MapNode;
 
 export type Problem = {
-  readonly at: Place;
+  readonly at: SourceLocation;
   readonly path: string;
   readonly message: string;
   /** If set, the problem applies only while the stack has no volume for this folder. */
@@ -42,13 +42,13 @@ export type Problem = {
 };
 
 /** Formats a location as "file:line:column", also for use as a map key. */
-export function placeKey({ file, line, column }: Place): string {
+export function locationKey({ file, line, column }: SourceLocation): string {
   return `${file}:${line}:${column}`;
 }
 
 /** Formats a problem: "compose.yaml:14:7 services.web.ports[1]: '99999:80' is not a port range (1–65535)". */
 export function renderProblem({ at, path, message }: Problem): string {
-  return `${placeKey(at)} ${path === "" ? "" : `${path}: `}${message}`;
+  return `${locationKey(at)} ${path === "" ? "" : `${path}: `}${message}`;
 }
 
 /** Sorts by file, line, column and text, and removes duplicates. */
@@ -69,7 +69,7 @@ function compare(a: string, b: string): number {
 }
 
 /** Creates a string node at the given location. */
-export function textNode(text: string, at: Place): ScalarNode {
+export function textNode(text: string, at: SourceLocation): ScalarNode {
   return { kind: "scalar", at, value: text, text };
 }
 
@@ -96,15 +96,15 @@ export function withoutEntry(map: MapNode, key: string): MapNode {
 }
 
 /** Serializes a tree for comparison. The result does not depend on key order or source locations. */
-export function meaning(node: ComposeNode): string {
+export function canonicalForm(node: ComposeNode): string {
   switch (node.kind) {
     case "scalar":
       return JSON.stringify(node.text);
     case "list":
-      return `[${node.items.map(meaning).join(",")}]`;
+      return `[${node.items.map(canonicalForm).join(",")}]`;
     case "map":
       return `{${[...node.entries]
-        .map(([key, entry]) => `${JSON.stringify(key)}:${meaning(entry.node)}`)
+        .map(([key, entry]) => `${JSON.stringify(key)}:${canonicalForm(entry.node)}`)
         .sort()
         .join(",")}}`;
   }

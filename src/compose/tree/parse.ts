@@ -2,8 +2,8 @@
 // expansion, so that hostile input gives a problem instead of a crash. Pure.
 
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, parseAllDocuments, type Pair } from "yaml";
-import type { ComposeNode, MapEntry, MergeTag, Place, Problem, ScalarNode } from "./node.ts";
-import { oddSpaces } from "./odd-space.ts";
+import type { ComposeNode, MapEntry, MergeTag, SourceLocation, Problem, ScalarNode } from "./node.ts";
+import { findUnicodeSpaces } from "./odd-space.ts";
 
 /** Hand-written files are much smaller: the largest published examples are under 100 KB. */
 export const MAX_FILE_BYTES = 2 * 1024 * 1024;
@@ -24,21 +24,23 @@ export type ParsedFile = {
 };
 
 /** Parses one Compose file. `file` is the name used in problems. */
-export function parseFile(file: string, written: string): ParsedFile {
-  const start: Place = { file, line: 1, column: 1 };
-  const refuse = (message: string): ParsedFile => ({
+export function parseFile(file: string, rawText: string): ParsedFile {
+  const start: SourceLocation = { file, line: 1, column: 1 };
+  const failure = (message: string): ParsedFile => ({
     root: undefined,
     problems: [{ at: start, path: "", message }],
     nodes: 0,
     spaces: new Map(),
   });
   // The YAML library does not treat a bare CR as a line ending.
-  const text = written.replaceAll(/\r(?!\n)/g, "\n");
-  if (text.length > MAX_FILE_BYTES) return refuse(`the file is larger than ${MAX_FILE_BYTES / 1_048_576} MiB`);
-  if (text.includes("\0")) return refuse("the file contains a NUL byte: it is not a text file");
+  const text = rawText.replaceAll(/\r(?!\n)/g, "\n");
+  if (text.length > MAX_FILE_BYTES) return failure(`the file is larger than ${MAX_FILE_BYTES / 1_048_576} MiB`);
+  if (text.includes("\0")) return failure("the file contains a NUL byte: it is not a text file");
   if (/^\s*(```|~~~)/.test(text))
-    return refuse("the file starts with a code fence, as in Markdown: remove the first and the last line of the block");
-  const spaces = oddSpaces(text);
+    return failure(
+      "the file starts with a code fence, as in Markdown: remove the first and the last line of the block",
+    );
+  const spaces = findUnicodeSpaces(text);
   const lines = new LineCounter();
   const documents = parseAllDocuments(text, {
     lineCounter: lines,
@@ -52,58 +54,58 @@ export function parseFile(file: string, written: string): ParsedFile {
   });
   if (!Array.isArray(documents) || documents.length === 0) return { root: undefined, problems: [], nodes: 0, spaces };
   if (documents.length > 1)
-    return refuse(
+    return failure(
       "the file contains several YAML documents (---): put each in its own file, and pass them all with -f",
     );
   const [document] = documents;
-  const placeOf = (offset: number | undefined): Place => {
+  const locationOf = (offset: number | undefined): SourceLocation => {
     const { line, col } = lines.linePos(offset ?? 0);
     return { file, line, column: col };
   };
   const problems: Problem[] = (document?.errors ?? []).map((error) => ({
-    at: placeOf(error.pos[0]),
+    at: locationOf(error.pos[0]),
     path: "",
-    message: explain(error.code, error.message),
+    message: describeYamlError(error.code, error.message),
   }));
   if (problems.length > 0 || document === undefined) return { root: undefined, problems, nodes: 0, spaces };
-  const reader = new TreeReader(placeOf, problems);
+  const reader = new TreeReader(locationOf, problems);
   const root = reader.read(document.contents, 0);
-  return { root: reader.isOver ? undefined : root, problems, nodes: reader.count, spaces };
+  return { root: reader.isLimitExceeded ? undefined : root, problems, nodes: reader.count, spaces };
 }
 
-function explain(code: string, message: string): string {
+function describeYamlError(code: string, message: string): string {
   if (code === "TAB_AS_INDENT") return "a tab is used for indentation: YAML allows only spaces";
   return `not valid YAML: ${message.split("\n")[0]?.replace(/ at line.*$/, "") ?? message}`;
 }
 
 class TreeReader {
-  readonly #placeOf: (offset: number | undefined) => Place;
+  readonly #locationOf: (offset: number | undefined) => SourceLocation;
   readonly #problems: Problem[];
   readonly #anchors = new Map<string, Node>();
-  readonly #open = new Set<Node>();
+  readonly #ancestors = new Set<Node>();
   count = 0;
-  isOver = false;
+  isLimitExceeded = false;
 
-  constructor(placeOf: (offset: number | undefined) => Place, problems: Problem[]) {
-    this.#placeOf = placeOf;
+  constructor(locationOf: (offset: number | undefined) => SourceLocation, problems: Problem[]) {
+    this.#locationOf = locationOf;
     this.#problems = problems;
   }
 
   read(node: Node | null, depth: number): ComposeNode {
-    const at = this.#placeOf(node?.range?.[0]);
+    const at = this.#locationOf(node?.range?.[0]);
     if (node === null) return { kind: "scalar", at, value: null, text: "" };
     this.count += 1;
-    if (this.count > MAX_NODES || depth > MAX_DEPTH) return this.#stop(at);
+    if (this.count > MAX_NODES || depth > MAX_DEPTH) return this.#stopAtLimit(at);
     if (isAlias(node)) return this.#readAlias(node.source, at, depth);
     const { anchor } = node as { anchor?: string };
     if (anchor !== undefined) this.#anchors.set(anchor, node);
-    this.#open.add(node);
-    const read = this.#readPlain(node, at, depth);
-    this.#open.delete(node);
+    this.#ancestors.add(node);
+    const read = this.#readValue(node, at, depth);
+    this.#ancestors.delete(node);
     return read;
   }
 
-  #readPlain(node: Node, at: Place, depth: number): ComposeNode {
+  #readValue(node: Node, at: SourceLocation, depth: number): ComposeNode {
     const tag = this.#tagOf(node, at);
     const tagged = tag === undefined ? {} : { tag };
     if (isMap(node))
@@ -115,84 +117,85 @@ class TreeReader {
         items: node.items.map((item) => this.read(item as Node | null, depth + 1)),
         ...tagged,
       };
-    if (isScalar(node)) return { ...scalar(node.value, node.source, at), ...tagged };
+    if (isScalar(node)) return { ...toScalarNode(node.value, node.source, at), ...tagged };
     return { kind: "scalar", at, value: null, text: "" };
   }
 
-  #tagOf(node: Node, at: Place): MergeTag | undefined {
+  #tagOf(node: Node, at: SourceLocation): MergeTag | undefined {
     const { tag } = node as { tag?: string };
     if (tag === "!reset") return "reset";
     if (tag === "!override") return "override";
     if (tag !== undefined && !/^tag:yaml\.org,2002:(str|int|float|bool|null|map|seq)$/.test(tag))
-      this.#complain(at, `tag ${tag.replace("tag:yaml.org,2002:", "!!")} is not supported: use !reset or !override`);
+      this.#report(at, `tag ${tag.replace("tag:yaml.org,2002:", "!!")} is not supported: use !reset or !override`);
     return undefined;
   }
 
-  #readAlias(name: string, at: Place, depth: number): ComposeNode {
+  #readAlias(name: string, at: SourceLocation, depth: number): ComposeNode {
     const target = this.#anchors.get(name);
-    if (target === undefined) return this.#complain(at, `there is no anchor &${name} before this alias`);
-    if (this.#open.has(target)) return this.#complain(at, `alias *${name} is inside its own anchor`);
+    if (target === undefined) return this.#report(at, `there is no anchor &${name} before this alias`);
+    if (this.#ancestors.has(target)) return this.#report(at, `alias *${name} is inside its own anchor`);
     return this.read(target, depth + 1);
   }
 
   #readEntries(pairs: readonly Pair<Node, Node | null>[], depth: number): ReadonlyMap<string, MapEntry> {
-    const own = new Map<string, MapEntry>();
+    const explicit = new Map<string, MapEntry>();
     const merged = new Map<string, MapEntry>();
     for (const pair of pairs) {
-      const keyAt = this.#placeOf(pair.key?.range?.[0]);
+      const keyAt = this.#locationOf(pair.key?.range?.[0]);
       const key = isScalar(pair.key)
         ? typeof pair.key.value === "string"
           ? pair.key.value
           : (pair.key.source ?? String(pair.key.value))
         : undefined;
       if (key === undefined) {
-        this.#complain(keyAt, "a key must be a plain text");
+        this.#report(keyAt, "a key must be a plain text");
       } else if (key === "<<") {
         for (const [name, entry] of this.#readMerge(pair.value, depth)) if (!merged.has(name)) merged.set(name, entry);
-      } else if (own.has(key)) {
-        this.#complain(keyAt, `key '${key}' is there twice in the same mapping`);
+      } else if (explicit.has(key)) {
+        this.#report(keyAt, `key '${key}' is there twice in the same mapping`);
       } else {
-        own.set(key, { keyAt, node: this.read(pair.value, depth + 1) });
+        explicit.set(key, { keyAt, node: this.read(pair.value, depth + 1) });
       }
-      if (this.isOver) break;
+      if (this.isLimitExceeded) break;
     }
     // Explicit keys override merged ones. Merged keys come first in the order.
-    return new Map([...merged, ...own]);
+    return new Map([...merged, ...explicit]);
   }
 
   #readMerge(value: Node | null, depth: number): ReadonlyMap<string, MapEntry> {
-    const before = this.#problems.length;
+    const problemCount = this.#problems.length;
     const node = this.read(value, depth + 1);
     if (node.kind === "map") return node.entries;
     if (node.kind === "list") {
-      const all = new Map<string, MapEntry>();
+      const entries = new Map<string, MapEntry>();
       for (const item of node.items) {
-        if (item.kind === "map") for (const [name, entry] of item.entries) if (!all.has(name)) all.set(name, entry);
+        if (item.kind === "map")
+          for (const [name, entry] of item.entries) if (!entries.has(name)) entries.set(name, entry);
       }
-      return all;
+      return entries;
     }
     // An alias without an anchor has already been reported.
-    if (this.#problems.length === before) this.#complain(node.at, "<< needs a mapping, or a list of mappings");
+    if (this.#problems.length === problemCount) this.#report(node.at, "<< needs a mapping, or a list of mappings");
     return new Map();
   }
 
-  #complain(at: Place, message: string): ComposeNode {
+  #report(at: SourceLocation, message: string): ComposeNode {
     this.#problems.push({ at, path: "", message });
     return { kind: "scalar", at, value: null, text: "" };
   }
 
-  #stop(at: Place): ComposeNode {
-    if (!this.isOver)
-      this.#complain(
+  #stopAtLimit(at: SourceLocation): ComposeNode {
+    if (!this.isLimitExceeded)
+      this.#report(
         at,
         `the file grows to more than ${MAX_NODES} values, or nests deeper than ${MAX_DEPTH}, after its aliases are resolved`,
       );
-    this.isOver = true;
+    this.isLimitExceeded = true;
     return { kind: "scalar", at, value: null, text: "" };
   }
 }
 
-function scalar(value: unknown, source: string | undefined, at: Place): ScalarNode {
+function toScalarNode(value: unknown, source: string | undefined, at: SourceLocation): ScalarNode {
   if (typeof value === "string") return { kind: "scalar", at, value, text: value };
   // Normalize False and TRUE to false and true for programs that receive them as text. Numbers keep their spelling.
   if (typeof value === "boolean") return { kind: "scalar", at, value, text: String(value) };

@@ -23,7 +23,7 @@ export function absolutePath(path: string, directory: string, home: string | und
 }
 
 /** Converts a path relative to `from` into one relative to `to`. The result always starts with a dot. */
-export function rebased(path: string, from: string, to: string): string {
+export function rebasePath(path: string, from: string, to: string): string {
   const relative = posix.relative(to, posix.resolve(from, path));
   return relative.startsWith("..") ? relative : `./${relative}`;
 }
@@ -31,79 +31,89 @@ export function rebased(path: string, from: string, to: string): string {
 /** Rewrites the paths of a whole file in directory `from` to be relative to `to`. */
 export function rebaseFile(root: MapNode, from: string, to: string): MapNode {
   if (from === to) return root;
-  const move = mover(from, to);
+  const rebase = createRebaser(from, to);
   const service = (node: ComposeNode): ComposeNode => rebaseService(node, from, to);
-  const file = (node: ComposeNode): ComposeNode => atKey(node, "file", move);
+  const file = (node: ComposeNode): ComposeNode => updateKey(node, "file", rebase);
   const volume = (node: ComposeNode): ComposeNode =>
-    atKey(node, "driver_opts", (options) => (bindsFolder(options) ? atKey(options, "device", move) : options));
-  return each(each(each(each(root, "services", service), "configs", file), "secrets", file), "volumes", volume);
+    updateKey(node, "driver_opts", (options) =>
+      bindsFolder(options) ? updateKey(options, "device", rebase) : options,
+    );
+  return mapSection(
+    mapSection(mapSection(mapSection(root, "services", service), "configs", file), "secrets", file),
+    "volumes",
+    volume,
+  );
 }
 
 /** Checks whether `driver_opts` bind-mount a folder: { type: none, o: bind, device: ./data }. */
 export function bindsFolder(options: ComposeNode | undefined): options is MapNode {
-  const how = options?.kind === "map" ? get(options, "o") : undefined;
-  return how?.kind === "scalar" && how.text.split(",").includes("bind");
+  const mountOptions = options?.kind === "map" ? get(options, "o") : undefined;
+  return mountOptions?.kind === "scalar" && mountOptions.text.split(",").includes("bind");
 }
 
 /** Rewrites the paths of one service from a file in directory `from` to be relative to `to`. */
 export function rebaseService(node: ComposeNode, from: string, to: string): ComposeNode {
   if (from === to || node.kind !== "map") return node;
-  const move = mover(from, to);
+  const rebase = createRebaser(from, to);
   let map: MapNode = node;
-  const set = (key: string, change: (value: ComposeNode) => ComposeNode): void => {
+  const update = (key: string, change: (value: ComposeNode) => ComposeNode): void => {
     const value = written(get(map, key));
     if (value !== undefined) map = withEntry(map, key, change(value));
   };
-  set("env_file", (value) => eachItem(value, (item) => (item.kind === "map" ? atKey(item, "path", move) : move(item))));
-  set("label_file", (value) => eachItem(value, move));
-  set("volumes", (value) => eachItem(value, (item) => rebaseMount(item, move)));
-  set("x-davit", (own) =>
-    atKey(own, "function", (value) => (value.kind === "map" ? atKey(value, "file", move) : move(value))),
+  update("env_file", (value) =>
+    mapItems(value, (item) => (item.kind === "map" ? updateKey(item, "path", rebase) : rebase(item))),
   );
-  set("build", (value) => (value.kind === "map" ? atKey(value, "context", move) : move(value)));
+  update("label_file", (value) => mapItems(value, rebase));
+  update("volumes", (value) => mapItems(value, (item) => rebaseMount(item, rebase)));
+  update("x-davit", (extension) =>
+    updateKey(extension, "function", (value) =>
+      value.kind === "map" ? updateKey(value, "file", rebase) : rebase(value),
+    ),
+  );
+  update("build", (value) => (value.kind === "map" ? updateKey(value, "context", rebase) : rebase(value)));
   return map;
 }
 
-function rebaseMount(item: ComposeNode, move: (node: ComposeNode) => ComposeNode): ComposeNode {
+function rebaseMount(item: ComposeNode, rebase: (node: ComposeNode) => ComposeNode): ComposeNode {
   if (item.kind === "map") {
     const type = get(item, "type");
-    return type?.kind === "scalar" && type.text === "bind" ? atKey(item, "source", move) : item;
+    return type?.kind === "scalar" && type.text === "bind" ? updateKey(item, "source", rebase) : item;
   }
   if (item.kind !== "scalar" || !item.text.startsWith(".")) return item;
-  const cut = item.text.indexOf(":");
-  if (cut === -1) return item;
-  const moved = move(textNode(item.text.slice(0, cut), item.at));
-  const text = `${moved.kind === "scalar" ? moved.text : ""}${item.text.slice(cut)}`;
+  const splitIndex = item.text.indexOf(":");
+  if (splitIndex === -1) return item;
+  const rebasedSource = rebase(textNode(item.text.slice(0, splitIndex), item.at));
+  const text = `${rebasedSource.kind === "scalar" ? rebasedSource.text : ""}${item.text.slice(splitIndex)}`;
   return { ...item, value: text, text };
 }
 
-function mover(from: string, to: string): (node: ComposeNode) => ComposeNode {
+function createRebaser(from: string, to: string): (node: ComposeNode) => ComposeNode {
   return (node) => {
     if (node.kind !== "scalar" || node.value === null || !isRelative(node.text)) return node;
-    const text = rebased(node.text, from, to);
+    const text = rebasePath(node.text, from, to);
     return { ...node, value: text, text };
   };
 }
 
-function each(root: MapNode, key: string, change: (node: ComposeNode) => ComposeNode): MapNode {
+function mapSection(root: MapNode, key: string, change: (node: ComposeNode) => ComposeNode): MapNode {
   const map = get(root, key);
   if (map?.kind !== "map") return root;
   const entries = new Map([...map.entries].map(([name, entry]) => [name, { ...entry, node: change(entry.node) }]));
   return withEntry(root, key, { ...map, entries });
 }
 
-function eachItem(node: ComposeNode, change: (item: ComposeNode) => ComposeNode): ComposeNode {
+function mapItems(node: ComposeNode, change: (item: ComposeNode) => ComposeNode): ComposeNode {
   return node.kind === "list" ? { ...node, items: node.items.map(change) } : change(node);
 }
 
-function atKey(node: ComposeNode, key: string, change: (value: ComposeNode) => ComposeNode): ComposeNode {
+function updateKey(node: ComposeNode, key: string, change: (value: ComposeNode) => ComposeNode): ComposeNode {
   const value = node.kind === "map" ? written(get(node, key)) : undefined;
   return node.kind !== "map" || value === undefined ? node : withEntry(node, key, change(value));
 }
 
-const FROM_HERE = /^\$(?:PWD|HOME)\b|^\$\{(?:PWD|HOME)\}/;
+const LOCAL_VARIABLE = /^\$(?:PWD|HOME)\b|^\$\{(?:PWD|HOME)\}/;
 
 /** Checks whether the value starts with ${PWD} or ${HOME} in the source, which makes it a path on the local machine. */
-export function isOfThisMachine(node: ComposeNode | undefined): boolean {
-  return node?.kind === "scalar" && node.origin !== undefined && FROM_HERE.test(node.origin.written);
+export function startsWithLocalVariable(node: ComposeNode | undefined): boolean {
+  return node?.kind === "scalar" && node.origin !== undefined && LOCAL_VARIABLE.test(node.origin.written);
 }

@@ -9,12 +9,12 @@ export type PortText = {
   readonly protocol: string;
 };
 
-const SHORT =
+const SHORT_SYNTAX =
   /^(?:(?<ip>\[[0-9a-fA-F:.]+\]|\d+\.\d+\.\d+\.\d+|):)?(?:(?<published>[0-9-]*):)?(?<target>[0-9-]+)(?:\/(?<protocol>\w+))?$/;
 
 /** Parses "127.0.0.1:8080:80/udp", "[::1]:80:80", "3000-3005" or "80". Returns undefined for other formats. */
 export function parsePortText(text: string): PortText | undefined {
-  const groups = SHORT.exec(text)?.groups;
+  const groups = SHORT_SYNTAX.exec(text)?.groups;
   if (groups === undefined) return undefined;
   const { ip, published = "", target = "", protocol = "tcp" } = groups;
   // An empty address, as in ":8080:80", means any address.

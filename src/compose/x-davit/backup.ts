@@ -2,48 +2,50 @@
 // container before and after a backup.
 
 import { parseRepository, REPOSITORY_FORMS } from "../../core/model/backup-repository.ts";
-import type { JobSchedule, NextTick } from "../../core/model/job.ts";
+import type { JobSchedule, NextRunTime } from "../../core/model/job.ts";
 import type { BackupSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
-import { type KeyTable, under, v } from "../keys/row.ts";
+import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 import { readSchedule } from "./job.ts";
 
 const PATTERN = "volumes.*.x-davit.backup";
 
 export const BACKUP_KEYS: KeyTable = {
-  [PATTERN]: v("davit", "see docs/volume-backups.md"),
-  [`${PATTERN}.repository`]: v("davit", `one of ${REPOSITORY_FORMS}`),
-  [`${PATTERN}.schedule`]: v("davit", "a cron expression; without it only davit volume backup makes backups"),
-  [`${PATTERN}.verify`]: v(
+  [PATTERN]: keyRow("davit", "see docs/volume-backups.md"),
+  [`${PATTERN}.repository`]: keyRow("davit", `one of ${REPOSITORY_FORMS}`),
+  [`${PATTERN}.schedule`]: keyRow("davit", "a cron expression; without it only davit volume backup makes backups"),
+  [`${PATTERN}.verify`]: keyRow(
     "davit",
     "when the newest backup is restored for trial; default: monthly, if there is a schedule; false: never",
   ),
-  ...under(`${PATTERN}.schedule`, v("davit"), "cron"),
-  ...under(`${PATTERN}.verify`, v("davit"), "cron"),
-  [`${PATTERN}.schedule.timezone`]: v("davit", "default: UTC"),
-  [`${PATTERN}.verify.timezone`]: v("davit", "default: UTC"),
-  [`${PATTERN}.keep`]: v("davit", "how many backups are kept; default: all"),
-  ...under(`${PATTERN}.keep`, v("davit"), "last daily weekly monthly"),
-  [`${PATTERN}.before`]: v("davit", "runs in the container before the copying; a text is run by its shell", {
+  ...rowsUnder(`${PATTERN}.schedule`, keyRow("davit"), "cron"),
+  ...rowsUnder(`${PATTERN}.verify`, keyRow("davit"), "cron"),
+  [`${PATTERN}.schedule.timezone`]: keyRow("davit", "default: UTC"),
+  [`${PATTERN}.verify.timezone`]: keyRow("davit", "default: UTC"),
+  [`${PATTERN}.keep`]: keyRow("davit", "how many backups are kept; default: all"),
+  ...rowsUnder(`${PATTERN}.keep`, keyRow("davit"), "last daily weekly monthly"),
+  [`${PATTERN}.before`]: keyRow("davit", "runs in the container before the copying; a text is run by its shell", {
     merge: "replace",
   }),
-  [`${PATTERN}.after`]: v("davit", "runs in the container after the copying, whatever ended it", { merge: "replace" }),
-  [`${PATTERN}.service`]: v("davit", "whose container it is; default: any that has the volume"),
-  [`${PATTERN}.password`]: v("davit", "the secret with the repository's password; default: one that davit makes"),
-  [`${PATTERN}.secret_env`]: v("davit", "variables for restic, with the names of their secrets"),
-  [`${PATTERN}.ssh_key`]: v("davit", "the secret with the private key for an SFTP server"),
+  [`${PATTERN}.after`]: keyRow("davit", "runs in the container after the copying, whatever ended it", {
+    merge: "replace",
+  }),
+  [`${PATTERN}.service`]: keyRow("davit", "whose container it is; default: any that has the volume"),
+  [`${PATTERN}.password`]: keyRow("davit", "the secret with the repository's password; default: one that davit makes"),
+  [`${PATTERN}.secret_env`]: keyRow("davit", "variables for restic, with the names of their secrets"),
+  [`${PATTERN}.ssh_key`]: keyRow("davit", "the secret with the private key for an SFTP server"),
 };
 
 /** The default verification schedule: 05:00 on the first of each month, when load is usually low. */
 const MONTHLY = "0 5 1 * *";
 const COUNT = { min: 0, max: 10_000, whole: true } as const;
 
-export type BackupReading = { readonly reader: Reader; readonly nextTick: NextTick };
+export type BackupContext = { readonly reader: Reader; readonly nextRunTime: NextRunTime };
 
 /** `root` is the whole Compose file, used to look up services. */
 export function readBackup(
-  context: BackupReading,
+  context: BackupContext,
   node: ComposeNode | undefined,
   path: string,
   { root, stack }: { readonly root: MapNode; readonly stack: string },
@@ -57,7 +59,7 @@ export function readBackup(
     return reader.problem(map.at, path, "lacks repository, such as n2:/srv/backups: NODE:/PATH");
   if (parseRepository(repository) === undefined)
     reader.problem(map.at, `${path}.repository`, `'${repository}' is not one of ${REPOSITORY_FORMS}`);
-  const schedule = scheduleAt(context, map, path, "schedule");
+  const schedule = readOptionalSchedule(context, map, path, "schedule");
   const service = text("service");
   const services = get(root, "services");
   if (service !== undefined && services?.kind === "map" && !services.entries.has(service))
@@ -69,8 +71,8 @@ export function readBackup(
   const spec = {
     repository,
     schedule,
-    verify: verifyAt(context, map, path, schedule),
-    keep: readKeep(reader, get(map, "keep"), `${path}.keep`),
+    verify: readVerifySchedule(context, map, path, schedule),
+    keep: readRetention(reader, get(map, "keep"), `${path}.keep`),
     service: service === undefined ? undefined : `${stack}_${service}`,
     before: readCommand(reader, get(map, "before"), `${path}.before`),
     after: readCommand(reader, get(map, "after"), `${path}.after`),
@@ -81,26 +83,31 @@ export function readBackup(
   return Object.fromEntries(Object.entries(spec).filter(([, value]) => value !== undefined)) as BackupSpec;
 }
 
-function scheduleAt(context: BackupReading, map: MapNode, path: string, key: string): JobSchedule | undefined {
+function readOptionalSchedule(
+  context: BackupContext,
+  map: MapNode,
+  path: string,
+  key: string,
+): JobSchedule | undefined {
   const node = get(map, key);
   return node === undefined || written(node) === undefined
     ? undefined
     : readSchedule(context, node, `${path}.${key}`, `${PATTERN}.${key}`);
 }
 
-function verifyAt(
-  context: BackupReading,
+function readVerifySchedule(
+  context: BackupContext,
   map: MapNode,
   path: string,
   schedule: JobSchedule | undefined,
 ): JobSchedule | undefined {
   const node = get(map, "verify");
   if (node?.kind === "scalar" && /^(false|no|off)$/i.test(node.text)) return undefined;
-  const usual = schedule === undefined ? undefined : { cron: MONTHLY, timezone: schedule.timezone };
-  return node === undefined ? usual : scheduleAt(context, map, path, "verify");
+  const defaultSchedule = schedule === undefined ? undefined : { cron: MONTHLY, timezone: schedule.timezone };
+  return node === undefined ? defaultSchedule : readOptionalSchedule(context, map, path, "verify");
 }
 
-function readKeep(reader: Reader, node: ComposeNode | undefined, path: string): BackupSpec["keep"] {
+function readRetention(reader: Reader, node: ComposeNode | undefined, path: string): BackupSpec["keep"] {
   const map = reader.section(node, path, `${PATTERN}.keep`);
   if (map === undefined) return undefined;
   const counts = ["last", "daily", "weekly", "monthly"].flatMap((key) => {

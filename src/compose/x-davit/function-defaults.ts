@@ -6,10 +6,10 @@ import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, written } from "../tree/node.ts";
 
 /** The default is skipped if the file sets `path` or any of the paths in `unless`. */
-type Default = readonly [path: string, value: string, ...unless: string[]];
+type KeyDefault = readonly [path: string, value: string, ...unless: string[]];
 
-const REFUSED = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
-const OF_ALL: readonly Default[] = [
+const FORBIDDEN_KEYS = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
+const COMMON_DEFAULTS: readonly KeyDefault[] = [
   ["image", FUNCTION_IMAGE],
   ["user", "65534:65534"],
   ["read_only", "true"],
@@ -21,9 +21,9 @@ const OF_ALL: readonly Default[] = [
  * Defaults for functions that serve requests. All new tasks start at once, and an old task stops only when its
  * replacement is ready.
  */
-const OF_SERVERS: readonly Default[] = [
+const SERVER_DEFAULTS: readonly KeyDefault[] = [
   ["expose", String(FUNCTION_PORT)],
-  ...["update", "rollback"].flatMap((key): readonly Default[] => [
+  ...["update", "rollback"].flatMap((key): readonly KeyDefault[] => [
     [`deploy.${key}_config.parallelism`, "0", `x-davit.${key}.parallelism`, `deploy.${key}_config`],
     [`deploy.${key}_config.order`, "start-first"],
   ]),
@@ -33,7 +33,7 @@ const OF_SERVERS: readonly Default[] = [
 export function withFunctionDefaults(reader: Reader, key: string, map: MapNode): MapNode {
   const extension = get(map, "x-davit");
   if (extension?.kind !== "map" || nodeAt(extension, "function") === undefined) return map;
-  for (const name of REFUSED) {
+  for (const name of FORBIDDEN_KEYS) {
     const node = nodeAt(map, name);
     if (node !== undefined)
       reader.problem(
@@ -43,15 +43,15 @@ export function withFunctionDefaults(reader: Reader, key: string, map: MapNode):
       );
   }
   const mode = nodeAt(map, "deploy.mode");
-  if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return OF_ALL.reduce(withDefault, map);
+  if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return COMMON_DEFAULTS.reduce(withDefault, map);
   // These keys apply to the function's separate job, not to the service.
-  const own = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
-  return [...OF_ALL, ...OF_SERVERS].reduce(withDefault, withEntry(map, "x-davit", own));
+  const serviceExtension = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
+  return [...COMMON_DEFAULTS, ...SERVER_DEFAULTS].reduce(withDefault, withEntry(map, "x-davit", serviceExtension));
 }
 
 /** Returns the value at a dotted path such as `deploy.mode`. */
-export function nodeAt(from: ComposeNode | undefined, path: string): ComposeNode | undefined {
-  return path.split(".").reduce((node, key) => (node?.kind === "map" ? written(get(node, key)) : undefined), from);
+export function nodeAt(root: ComposeNode | undefined, path: string): ComposeNode | undefined {
+  return path.split(".").reduce((node, key) => (node?.kind === "map" ? written(get(node, key)) : undefined), root);
 }
 
 function withRoutePorts(extension: MapNode): MapNode {
@@ -63,8 +63,8 @@ function withRoutePorts(extension: MapNode): MapNode {
   return withEntry(extension, "ingress", { ...routes, items });
 }
 
-function withDefault(map: MapNode, [path, value, ...unless]: Default): MapNode {
-  if ([path, ...unless].some((each) => nodeAt(map, each) !== undefined)) return map;
+function withDefault(map: MapNode, [path, value, ...unless]: KeyDefault): MapNode {
+  if ([path, ...unless].some((candidate) => nodeAt(map, candidate) !== undefined)) return map;
   const [key = "", ...rest] = path.split(".");
   if (rest.length === 0) return withEntry(map, key, textNode(value, map.at));
   const inner = nodeAt(map, key) ?? { kind: "map", at: map.at, entries: new Map() };

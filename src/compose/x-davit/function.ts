@@ -3,34 +3,34 @@
 // scheduled time, independently of the replicas. Pure.
 
 import { posix } from "node:path";
-import { FOLDER_ITSELF } from "../../core/model/folder-contents.ts";
+import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
 import { BUNDLE_FOLDER, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import type { FolderMount } from "../../core/model/mounts.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { DEFAULT_UPDATE } from "../../core/model/update-policy.ts";
-import { type KeyTable, v } from "../keys/row.ts";
+import { type KeyTable, keyRow } from "../keys/row.ts";
 import type { ServiceContext } from "../spec/service.ts";
-import { type ComposeNode, get, type MapNode, type Place } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { nodeAt } from "./function-defaults.ts";
-import { asksForJob, JOB_RESTART, type JobKeys, jobKeys, readJob, readJobMode } from "./job.ts";
+import { hasJobKeys, JOB_RESTART, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
 
 const PATTERN = "services.*.x-davit.function";
-const TIMEOUT_MS = { min: 100, max: 3_600_000 } as const;
+const TIMEOUT_RANGE_MS = { min: 100, max: 3_600_000 } as const;
 /** The default timeout of a scheduled run. Without it, one hanging run would make davit skip all later ones. */
 const RUN_TIMEOUT_MS = 900_000;
 
 export const FUNCTION_KEYS: KeyTable = {
-  [PATTERN]: v(
+  [PATTERN]: keyRow(
     "davit",
     "a TypeScript or JavaScript file that runs in the place of an image: [functions.md](functions.md)",
   ),
-  [`${PATTERN}.file`]: v("davit"),
-  [`${PATTERN}.timeout`]: v("davit", "a request without an answer after this time gets status 504; default: 30s"),
+  [`${PATTERN}.file`]: keyRow("davit"),
+  [`${PATTERN}.timeout`]: keyRow("davit", "a request without an answer after this time gets status 504; default: 30s"),
 };
 
 /** An error or warning from the bundler. `at` is its location in a source file. */
-export type BundleMessage = { readonly at?: Place; readonly message: string };
+export type BundleMessage = { readonly at?: SourceLocation; readonly message: string };
 
 export type Bundle = {
   /** Compressed files by name. Empty if there are problems. */
@@ -48,28 +48,28 @@ type Context = ServiceContext & { readonly bundle: FindBundle | undefined };
 export function withFunctions(
   context: Context,
   specs: readonly ServiceSpec[],
-  chosen: readonly (readonly [string, MapNode])[],
+  active: readonly (readonly [string, MapNode])[],
 ): readonly ServiceSpec[] {
-  const groups = specs.map((spec, at) => {
-    const [key, map] = chosen[at] ?? ["", undefined];
+  const groups = specs.map((spec, index) => {
+    const [key, map] = active[index] ?? ["", undefined];
     const extension = nodeAt(map, "x-davit");
     const node = nodeAt(extension, "function");
     if (node === undefined || extension?.kind !== "map") return [spec];
     const path = `services.${key}`;
-    const whole = withCode(context, spec, node, `${path}.x-davit.function`);
-    const keys = jobKeys(context.reader, extension, path);
-    if (spec.job !== undefined || !asksForJob(keys)) return [whole];
-    const job = jobOf(context, whole, keys, path);
+    const specWithCode = withCode(context, spec, node, `${path}.x-davit.function`);
+    const keys = readJobKeys(context.reader, extension, path);
+    if (spec.job !== undefined || !hasJobKeys(keys)) return [specWithCode];
+    const job = scheduledJob(context, specWithCode, keys, path);
     if (specs.some(({ name }) => name === job.name))
       context.reader.problem(
         node.at,
         path,
         `needs the name ${key}${SCHEDULED_SUFFIX} for its schedule: rename the service that has it`,
       );
-    return [withVariable(whole, RUNTIME_VARIABLES.hasSchedule, "1"), job];
+    return [withVariable(specWithCode, RUNTIME_VARIABLES.hasSchedule, "1"), job];
   });
   const scheduled = new Set(groups.flatMap(([service, job]) => (job === undefined ? [] : (service?.name ?? []))));
-  return groups.flat().map((spec) => admitJobs(spec, scheduled));
+  return groups.flat().map((spec) => allowScheduledJobs(spec, scheduled));
 }
 
 function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: string): ServiceSpec {
@@ -77,7 +77,7 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const map = node.kind === "map" ? reader.section(node, path, PATTERN) : undefined;
   const file = reader.text(map === undefined ? node : get(map, "file"), path) ?? "";
   const timeoutMs = reader.duration(get(map, "timeout"), `${path}.timeout`);
-  if (timeoutMs !== undefined && (timeoutMs < TIMEOUT_MS.min || timeoutMs > TIMEOUT_MS.max))
+  if (timeoutMs !== undefined && (timeoutMs < TIMEOUT_RANGE_MS.min || timeoutMs > TIMEOUT_RANGE_MS.max))
     reader.problem(node.at, `${path}.timeout`, "must be between 100ms and 1h");
   const { template } = spec;
   const { mounts } = template.container;
@@ -86,26 +86,30 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const code =
     file === ""
       ? reader.problem(node.at, path, "needs a file, such as ./hello.ts")
-      : mountOf(context, file, node.at, path);
+      : bundleMount(context, file, node.at, path);
   if (code === undefined) return spec;
-  const temporary = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
-  const container = { ...template.container, mounts: [code, ...temporary, ...mounts] };
-  const whole = { ...spec, template: { ...template, container } };
-  return timeoutMs === undefined ? whole : withVariable(whole, RUNTIME_VARIABLES.timeoutMs, String(timeoutMs));
+  const tmpMounts = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
+  const container = { ...template.container, mounts: [code, ...tmpMounts, ...mounts] };
+  const specWithCode = { ...spec, template: { ...template, container } };
+  return timeoutMs === undefined
+    ? specWithCode
+    : withVariable(specWithCode, RUNTIME_VARIABLES.timeoutMs, String(timeoutMs));
 }
 
-function mountOf(context: Context, file: string, at: Place, path: string): FolderMount | undefined {
+function bundleMount(context: Context, file: string, at: SourceLocation, path: string): FolderMount | undefined {
   const { reader, configs, directory, environment } = context;
   const bundle = context.bundle?.(absolutePath(file, directory, environment["HOME"]));
   if (bundle === undefined) return reader.problem(at, path, `'${file}' was not bundled`);
-  for (const said of bundle.warnings) reader.warning(said.at ?? at, said.at === undefined ? path : "", said.message);
-  for (const said of bundle.problems) reader.problem(said.at ?? at, said.at === undefined ? path : "", said.message);
+  for (const diagnostic of bundle.warnings)
+    reader.warning(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
+  for (const diagnostic of bundle.problems)
+    reader.problem(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
   const name = posix.basename(file);
   const files = [...bundle.files].map(
-    ([each, bytes]) =>
-      ({ kind: "file", path: each, data: Buffer.from(bytes).toString("base64"), mode: 0o444 }) as const,
+    ([fileName, bytes]) =>
+      ({ kind: "file", path: fileName, data: Buffer.from(bytes).toString("base64"), mode: 0o444 }) as const,
   );
-  const parts = configs.keepFolder(at, path, name, [{ kind: "directory", path: FOLDER_ITSELF, mode: 0o755 }, ...files]);
+  const parts = configs.storeFolder(at, path, name, [{ kind: "directory", path: FOLDER_ROOT, mode: 0o755 }, ...files]);
   return parts === undefined ? undefined : { kind: "folder", name, target: BUNDLE_FOLDER, parts };
 }
 
@@ -119,7 +123,7 @@ function withVariable(spec: ServiceSpec, name: string, value: string): ServiceSp
  * Builds the job for scheduled runs. It has the function's code, variables, mounts and networks, but no ports, aliases
  * or replica settings. A failed run is not retried.
  */
-function jobOf(context: Context, spec: ServiceSpec, keys: JobKeys, path: string): ServiceSpec {
+function scheduledJob(context: Context, spec: ServiceSpec, keys: JobKeys, path: string): ServiceSpec {
   const { name, labels, links, template } = spec;
   const { constraints, platforms } = template.placement;
   const job = readJob(context, keys, path);
@@ -144,7 +148,7 @@ function jobOf(context: Context, spec: ServiceSpec, keys: JobKeys, path: string)
 }
 
 /** A network policy that allows a function also allows its scheduled runs. */
-function admitJobs(spec: ServiceSpec, scheduled: ReadonlySet<string>): ServiceSpec {
+function allowScheduledJobs(spec: ServiceSpec, scheduled: ReadonlySet<string>): ServiceSpec {
   const policy = spec.reach?.policy?.flatMap((caller) =>
     scheduled.has(caller.from) ? [caller, { ...caller, from: `${caller.from}${SCHEDULED_SUFFIX}` }] : caller,
   );

@@ -3,7 +3,7 @@
 // are interval, timeout, retries, start_period and start_interval.
 
 import type { Probe } from "../../core/model/service-spec.ts";
-import { type KeyTable, under, v } from "../keys/row.ts";
+import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
@@ -11,26 +11,26 @@ const PATTERN = "services.*.x-davit.health";
 const PORT = { min: 1, max: 65_535, whole: true } as const;
 
 /** One probe type: its keys (separated by spaces) and the function that reads them. */
-type Kind = {
+type ProbeReader = {
   readonly keys: string;
   readonly read: (reader: Reader, map: MapNode, path: string) => Probe | undefined;
 };
 
-const KINDS: Readonly<Record<string, Kind>> = {
+const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
   http: {
     keys: "port path",
     read(reader, map, path) {
       const port = readPort(reader, map, path);
       const target = reader.text(get(map, "path"), `${path}.path`) ?? "/";
       if (!target.startsWith("/")) return reader.problem(map.at, `${path}.path`, `'${target}' must begin with /`);
-      return port === undefined ? lacksPort(reader, map, path) : { kind: "http", port, path: target };
+      return port === undefined ? reportMissingPort(reader, map, path) : { kind: "http", port, path: target };
     },
   },
   tcp: {
     keys: "port",
     read(reader, map, path) {
       const port = readPort(reader, map, path);
-      return port === undefined ? lacksPort(reader, map, path) : { kind: "tcp", port };
+      return port === undefined ? reportMissingPort(reader, map, path) : { kind: "tcp", port };
     },
   },
   grpc: {
@@ -38,30 +38,33 @@ const KINDS: Readonly<Record<string, Kind>> = {
     read(reader, map, path) {
       const port = readPort(reader, map, path);
       const service = reader.text(get(map, "service"), `${path}.service`) ?? "";
-      return port === undefined ? lacksPort(reader, map, path) : { kind: "grpc", port, service };
+      return port === undefined ? reportMissingPort(reader, map, path) : { kind: "grpc", port, service };
     },
   },
 };
 
-const davit = v("davit");
+const davit = keyRow("davit");
 
 export const HEALTH_KEYS: KeyTable = {
-  [PATTERN]: v("davit", "a health check over HTTP, TCP or gRPC, made by the node's agent"),
-  ...under(PATTERN, davit, Object.keys(KINDS).join(" ")),
-  ...under(PATTERN, davit, "interval timeout retries start_period start_interval"),
-  ...Object.assign({}, ...Object.entries(KINDS).map(([kind, { keys }]) => under(`${PATTERN}.${kind}`, davit, keys))),
+  [PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, made by the node's agent"),
+  ...rowsUnder(PATTERN, davit, Object.keys(PROBE_READERS).join(" ")),
+  ...rowsUnder(PATTERN, davit, "interval timeout retries start_period start_interval"),
+  ...Object.assign(
+    {},
+    ...Object.entries(PROBE_READERS).map(([kind, { keys }]) => rowsUnder(`${PATTERN}.${kind}`, davit, keys)),
+  ),
 };
 
 export function readProbe(reader: Reader, node: ComposeNode | undefined, path: string): Probe | undefined {
   const map = reader.section(node, path, PATTERN);
   if (map === undefined) return undefined;
-  const chosen = Object.entries(KINDS).flatMap(([name, kind]) => {
+  const configured = Object.entries(PROBE_READERS).flatMap(([name, kind]) => {
     const section = reader.section(get(map, name), `${path}.${name}`, `${PATTERN}.${name}`);
     return section === undefined ? [] : [{ name, kind, section }];
   });
-  const [first, second] = chosen;
+  const [first, second] = configured;
   if (first === undefined || second !== undefined) {
-    const forms = Object.entries(KINDS).map(([name, { keys }]) => `${name}: {${keys.replaceAll(" ", ", ")}}`);
+    const forms = Object.entries(PROBE_READERS).map(([name, { keys }]) => `${name}: {${keys.replaceAll(" ", ", ")}}`);
     return reader.problem(map.at, path, `needs either ${forms.join(" or ")}`);
   }
   return first.kind.read(reader, first.section, `${path}.${first.name}`);
@@ -71,6 +74,6 @@ function readPort(reader: Reader, map: MapNode, path: string): number | undefine
   return reader.number(get(map, "port"), `${path}.port`, PORT);
 }
 
-function lacksPort(reader: Reader, map: MapNode, path: string): undefined {
+function reportMissingPort(reader: Reader, map: MapNode, path: string): undefined {
   return reader.problem(map.at, path, "needs port, the port inside the container");
 }

@@ -14,40 +14,44 @@ import {
   tcpProblems,
 } from "../../core/model/ingress.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { type KeyTable, under, v } from "../keys/row.ts";
+import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 
 const PATTERN = "services.*.x-davit.ingress";
 
 export const INGRESS_KEYS: KeyTable = {
-  [PATTERN]: v("davit", "host names and paths that every node routes to the service; see docs/ingress.md"),
-  ...under(PATTERN, v("davit"), "host port"),
-  [`${PATTERN}.path`]: v("davit", "default: /; matches the path and everything below it"),
-  [`${PATTERN}.tls`]: v("davit", "auto (default), internal, off or {certificate: NAME}"),
-  [`${PATTERN}.tls.certificate`]: v("davit", "a name given to davit certificate add"),
-  [`${PATTERN}.http`]: v("davit", "redirect (default): redirect HTTP to HTTPS; serve: answer HTTP too"),
-  [`${PATTERN}.protocol`]: v(
+  [PATTERN]: keyRow("davit", "host names and paths that every node routes to the service; see docs/ingress.md"),
+  ...rowsUnder(PATTERN, keyRow("davit"), "host port"),
+  [`${PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
+  [`${PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
+  [`${PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
+  [`${PATTERN}.http`]: keyRow("davit", "redirect (default): redirect HTTP to HTTPS; serve: answer HTTP too"),
+  [`${PATTERN}.protocol`]: keyRow(
     "davit",
     "protocol of the containers: http (default); h2c, for gRPC; tcp, with their own TLS, routed by SNI",
   ),
-  [`${PATTERN}.sticky`]: v("davit", "a cookie keeps each client on the same task"),
-  [`${PATTERN}.strip_path`]: v("davit", "removes the path from requests to the container"),
-  [`${PATTERN}.timeout`]: v("davit", "how long a container may send nothing; default: 60s"),
-  [`${PATTERN}.tunnel_timeout`]: v("davit", "how long a WebSocket may be idle; default: 1h"),
-  [`${PATTERN}.max_body`]: v("davit", "larger request bodies are refused with status 413"),
-  [`${PATTERN}.users`]: v("davit", "NAME:HASH for basic authentication"),
-  ...under(PATTERN, v("davit", "name: value; an empty value removes the header"), "request_headers response_headers"),
-  [`${PATTERN}.rate_limit`]: v(
+  [`${PATTERN}.sticky`]: keyRow("davit", "a cookie keeps each client on the same task"),
+  [`${PATTERN}.strip_path`]: keyRow("davit", "removes the path from requests to the container"),
+  [`${PATTERN}.timeout`]: keyRow("davit", "how long a container may send nothing; default: 60s"),
+  [`${PATTERN}.tunnel_timeout`]: keyRow("davit", "how long a WebSocket may be idle; default: 1h"),
+  [`${PATTERN}.max_body`]: keyRow("davit", "larger request bodies are refused with status 413"),
+  [`${PATTERN}.users`]: keyRow("davit", "NAME:HASH for basic authentication"),
+  ...rowsUnder(
+    PATTERN,
+    keyRow("davit", "name: value; an empty value removes the header"),
+    "request_headers response_headers",
+  ),
+  [`${PATTERN}.rate_limit`]: keyRow(
     "davit",
     "{requests: 100, per: 10s} for each client address; more requests are refused with status 429",
   ),
-  ...under(`${PATTERN}.rate_limit`, v("davit"), "requests per"),
-  ...under(PATTERN, v("davit", "IPv4 addresses or networks"), "allow deny"),
-  [`${PATTERN}.maintenance_page`]: v("davit", "HTML page for davit service maintenance on"),
-  [`${PATTERN}.error_pages`]: v("davit", "HTML page for each status code"),
-  [`${PATTERN}.error_pages.*`]: v("davit"),
-  ...under(PATTERN, v("davit"), "request_headers.* response_headers.*"),
-  [`${PATTERN}.access_log`]: v("davit", "writes a line for each request to the node's journal"),
+  ...rowsUnder(`${PATTERN}.rate_limit`, keyRow("davit"), "requests per"),
+  ...rowsUnder(PATTERN, keyRow("davit", "IPv4 addresses or networks"), "allow deny"),
+  [`${PATTERN}.maintenance_page`]: keyRow("davit", "HTML page for davit service maintenance on"),
+  [`${PATTERN}.error_pages`]: keyRow("davit", "HTML page for each status code"),
+  [`${PATTERN}.error_pages.*`]: keyRow("davit"),
+  ...rowsUnder(PATTERN, keyRow("davit"), "request_headers.* response_headers.*"),
+  [`${PATTERN}.access_log`]: keyRow("davit", "writes a line for each request to the node's journal"),
 };
 const PORT = { min: 1, max: 65_535, whole: true } as const;
 const COUNT = { min: 1, max: 1_000_000, whole: true } as const;
@@ -63,46 +67,48 @@ export function readIngress(
   ports: readonly number[],
 ): readonly IngressSpec[] | undefined {
   const routes = new Map<string, IngressSpec>();
-  for (const [at, item] of reader.list(node, path).entries()) {
-    const where = `${path}[${at}]`;
-    const map = reader.section(item, where, PATTERN);
-    const route = map === undefined ? undefined : readRoute(reader, map, where, ports);
+  for (const [index, item] of reader.list(node, path).entries()) {
+    const keyPath = `${path}[${index}]`;
+    const map = reader.section(item, keyPath, PATTERN);
+    const route = map === undefined ? undefined : readRoute(reader, map, keyPath, ports);
     if (route === undefined) continue;
-    if (routes.has(routeKey(route))) reader.problem(item.at, where, `routes ${route.host}${route.path} a second time`);
+    if (routes.has(routeKey(route)))
+      reader.problem(item.at, keyPath, `routes ${route.host}${route.path} a second time`);
     routes.set(routeKey(route), route);
   }
   if (routes.size === 0) return undefined;
   return [...routes].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, route]) => route);
 }
 
-function readRoute(reader: Reader, map: MapNode, where: string, ports: readonly number[]): IngressSpec | undefined {
-  const host = reader.text(get(map, "host"), `${where}.host`);
-  const port = reader.number(get(map, "port"), `${where}.port`, PORT);
-  if (get(map, "host") === undefined) return reader.problem(map.at, where, "needs host, such as shop.example.com");
-  if (get(map, "port") === undefined) return reader.problem(map.at, where, "needs port, the port inside the container");
-  const route = (reader.text(get(map, "path"), `${where}.path`) ?? "/").replace(/(?<=.)\/+$/, "");
+function readRoute(reader: Reader, map: MapNode, keyPath: string, ports: readonly number[]): IngressSpec | undefined {
+  const host = reader.text(get(map, "host"), `${keyPath}.host`);
+  const port = reader.number(get(map, "port"), `${keyPath}.port`, PORT);
+  if (get(map, "host") === undefined) return reader.problem(map.at, keyPath, "needs host, such as shop.example.com");
+  if (get(map, "port") === undefined)
+    return reader.problem(map.at, keyPath, "needs port, the port inside the container");
+  const routePath = (reader.text(get(map, "path"), `${keyPath}.path`) ?? "/").replace(/(?<=.)\/+$/, "");
   if (host === undefined || port === undefined) return undefined;
-  const wrong = hostProblem(host) ?? pathProblem(route);
-  if (wrong !== undefined) return reader.problem(get(map, "host")?.at ?? map.at, where, wrong);
+  const invalidReason = hostProblem(host) ?? pathProblem(routePath);
+  if (invalidReason !== undefined) return reader.problem(get(map, "host")?.at ?? map.at, keyPath, invalidReason);
   if (ports.length > 0 && !ports.includes(port))
     return reader.problem(
       get(map, "port")?.at ?? map.at,
-      `${where}.port`,
+      `${keyPath}.port`,
       `${port} is not a port of the containers (${ports.join(", ")}): correct it, or add it to expose`,
     );
-  const options = readOptions(reader, map, where);
-  const word = reader.word(get(map, "http"), `${where}.http`, ["redirect", "serve"]);
-  const tls = readTls(reader, get(map, "tls"), `${where}.tls`);
+  const options = readOptions(reader, map, keyPath);
+  const httpMode = reader.word(get(map, "http"), `${keyPath}.http`, ["redirect", "serve"]);
+  const tls = readTls(reader, get(map, "tls"), `${keyPath}.tls`);
   const isTcp = options.protocol === "tcp" && get(map, "tls") === undefined;
   const spec: IngressSpec = {
     host,
-    path: route,
+    path: routePath,
     port,
     tls: isTcp ? "off" : tls,
-    ...(word === "serve" ? { plainHttp: true } : {}),
+    ...(httpMode === "serve" ? { plainHttp: true } : {}),
     ...options,
   };
-  for (const problem of [...optionsProblems(options), ...tcpProblems(spec)]) reader.problem(map.at, where, problem);
+  for (const problem of [...optionsProblems(options), ...tcpProblems(spec)]) reader.problem(map.at, keyPath, problem);
   return spec;
 }
 
@@ -121,51 +127,51 @@ function readTls(reader: Reader, node: ComposeNode | undefined, path: string): I
   return { certificate };
 }
 
-function readOptions(reader: Reader, map: MapNode, where: string): IngressOptions {
-  const at = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${where}.${key}`];
-  const protocol = reader.word(...at("protocol"), ["http", "h2c", "tcp"]);
-  const rate = reader.section(...at("rate_limit"), `${PATTERN}.rate_limit`);
-  const responseTimeoutMs = reader.duration(...at("timeout"));
-  const tunnelTimeoutMs = reader.duration(...at("tunnel_timeout"));
+function readOptions(reader: Reader, map: MapNode, keyPath: string): IngressOptions {
+  const field = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${keyPath}.${key}`];
+  const protocol = reader.word(...field("protocol"), ["http", "h2c", "tcp"]);
+  const rate = reader.section(...field("rate_limit"), `${PATTERN}.rate_limit`);
+  const responseTimeoutMs = reader.duration(...field("timeout"));
+  const tunnelTimeoutMs = reader.duration(...field("tunnel_timeout"));
   const options: Record<keyof IngressOptions, unknown> = {
     protocol: protocol === "http" ? undefined : protocol,
-    sticky: reader.bool(...at("sticky")) === true ? true : undefined,
-    stripPath: reader.bool(...at("strip_path")) === true ? true : undefined,
+    sticky: reader.bool(...field("sticky")) === true ? true : undefined,
+    stripPath: reader.bool(...field("strip_path")) === true ? true : undefined,
     responseTimeoutMs: responseTimeoutMs === DEFAULT_RESPONSE_TIMEOUT_MS ? undefined : responseTimeoutMs,
     tunnelTimeoutMs: tunnelTimeoutMs === DEFAULT_TUNNEL_TIMEOUT_MS ? undefined : tunnelTimeoutMs,
-    maxBodyBytes: reader.bytes(...at("max_body")),
-    users: readUsers(reader, ...at("users")),
-    requestHeaders: someOf(reader.textMap(...at("request_headers"))),
-    responseHeaders: someOf(reader.textMap(...at("response_headers"))),
-    rateLimit: rate === undefined ? undefined : readRate(reader, rate, `${where}.rate_limit`),
-    allow: listOf(reader.texts(...at("allow"))),
-    deny: listOf(reader.texts(...at("deny"))),
-    maintenancePage: reader.text(...at("maintenance_page")),
-    errorPages: someOf(reader.textMap(...at("error_pages"))),
-    accessLog: reader.bool(...at("access_log")) === true ? true : undefined,
+    maxBodyBytes: reader.bytes(...field("max_body")),
+    users: readUsers(reader, ...field("users")),
+    requestHeaders: nonEmptyMap(reader.textMap(...field("request_headers"))),
+    responseHeaders: nonEmptyMap(reader.textMap(...field("response_headers"))),
+    rateLimit: rate === undefined ? undefined : readRateLimit(reader, rate, `${keyPath}.rate_limit`),
+    allow: nonEmptyList(reader.texts(...field("allow"))),
+    deny: nonEmptyList(reader.texts(...field("deny"))),
+    maintenancePage: reader.text(...field("maintenance_page")),
+    errorPages: nonEmptyMap(reader.textMap(...field("error_pages"))),
+    accessLog: reader.bool(...field("access_log")) === true ? true : undefined,
   };
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
 function readUsers(reader: Reader, node: ComposeNode | undefined, path: string): IngressOptions["users"] {
   const users = reader.texts(node, path).map((text) => {
-    const cut = text.indexOf(":");
-    return { name: text.slice(0, Math.max(cut, 0)), hash: text.slice(cut + 1) };
+    const splitIndex = text.indexOf(":");
+    return { name: text.slice(0, Math.max(splitIndex, 0)), hash: text.slice(splitIndex + 1) };
   });
-  return listOf(users);
+  return nonEmptyList(users);
 }
 
-function readRate(reader: Reader, map: MapNode, path: string): IngressOptions["rateLimit"] {
+function readRateLimit(reader: Reader, map: MapNode, path: string): IngressOptions["rateLimit"] {
   const requests = reader.number(get(map, "requests"), `${path}.requests`, COUNT);
   const perMs = reader.duration(get(map, "per"), `${path}.per`) ?? 1_000;
   if (requests === undefined) return reader.problem(map.at, path, "must be {requests: 100, per: 10s}");
   return { requests, perMs };
 }
 
-function someOf(map: Readonly<Record<string, string>>): Readonly<Record<string, string>> | undefined {
+function nonEmptyMap(map: Readonly<Record<string, string>>): Readonly<Record<string, string>> | undefined {
   return Object.keys(map).length === 0 ? undefined : map;
 }
 
-function listOf<Item>(items: readonly Item[]): readonly Item[] | undefined {
+function nonEmptyList<Item>(items: readonly Item[]): readonly Item[] | undefined {
   return items.length === 0 ? undefined : items;
 }

@@ -2,38 +2,41 @@
 // if it has one of these keys, or if `deploy.mode` is replicated-job or global-job.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { type JobSchedule, type JobSpec, MAX_KEPT_RUNS, type NextTick } from "../../core/model/job.ts";
+import { type JobSchedule, type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "../../core/model/job.ts";
 import type { RestartPolicy, ServiceMode } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type Place } from "../tree/node.ts";
-import { type KeyTable, under, v } from "../keys/row.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
+import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 
 const PATTERN = "services.*.x-davit";
 
 export const JOB_KEYS: KeyTable = {
-  [`${PATTERN}.schedule`]: v(
+  [`${PATTERN}.schedule`]: keyRow(
     "davit",
     "a cron expression with five fields, or six with seconds first; makes the service a job",
   ),
-  ...under(`${PATTERN}.schedule`, v("davit"), "cron"),
-  [`${PATTERN}.schedule.timezone`]: v("davit", "default: UTC"),
-  [`${PATTERN}.after`]: v("davit", "runs each time after these jobs have succeeded; makes the service a job"),
-  [`${PATTERN}.job`]: v("davit", "options of its runs; makes the service a job"),
-  [`${PATTERN}.job.completions`]: v("davit", "how many tasks must succeed; deploy.replicas is how many run at once"),
-  [`${PATTERN}.job.overlap`]: v(
+  ...rowsUnder(`${PATTERN}.schedule`, keyRow("davit"), "cron"),
+  [`${PATTERN}.schedule.timezone`]: keyRow("davit", "default: UTC"),
+  [`${PATTERN}.after`]: keyRow("davit", "runs each time after these jobs have succeeded; makes the service a job"),
+  [`${PATTERN}.job`]: keyRow("davit", "options of its runs; makes the service a job"),
+  [`${PATTERN}.job.completions`]: keyRow(
+    "davit",
+    "how many tasks must succeed; deploy.replicas is how many run at once",
+  ),
+  [`${PATTERN}.job.overlap`]: keyRow(
     "davit",
     "what to do if a run is due while another one runs: forbid (default), allow or replace",
   ),
-  [`${PATTERN}.job.starting_deadline`]: v("davit", "how late a run may start; default: 1h"),
-  [`${PATTERN}.job.timeout`]: v("davit", "a run that takes longer fails; default: no limit"),
-  [`${PATTERN}.job.history`]: v("davit", "how many ended runs are kept with their logs; default: 10"),
+  [`${PATTERN}.job.starting_deadline`]: keyRow("davit", "how late a run may start; default: 1h"),
+  [`${PATTERN}.job.timeout`]: keyRow("davit", "a run that takes longer fails; default: no limit"),
+  [`${PATTERN}.job.history`]: keyRow("davit", "how many ended runs are kept with their logs; default: 10"),
 };
 const COUNT = { min: 1, max: 10_000, whole: true } as const;
-const KEPT = { min: 1, max: MAX_KEPT_RUNS, whole: true } as const;
+const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, whole: true } as const;
 
 /** A nightly run is still useful if it starts an hour late. */
 const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
-const DEFAULT_KEPT_RUNS = 10;
+const DEFAULT_RUN_HISTORY_LIMIT = 10;
 const DEFAULT_TIMEZONE = "UTC";
 /** The default restart policy of jobs. A task that has failed six times is unlikely to succeed. */
 export const JOB_RESTART: RestartPolicy = { condition: "on-failure", delayMs: 1_000, maxAttempts: 5, windowMs: 0 };
@@ -45,7 +48,7 @@ export type JobKeys = {
 };
 
 /** Extracts the x-davit keys that make a service a job. */
-export function jobKeys(reader: Reader, extension: MapNode | undefined, path: string): JobKeys {
+export function readJobKeys(reader: Reader, extension: MapNode | undefined, path: string): JobKeys {
   return {
     schedule: get(extension, "schedule"),
     after: get(extension, "after"),
@@ -53,7 +56,7 @@ export function jobKeys(reader: Reader, extension: MapNode | undefined, path: st
   };
 }
 
-export function asksForJob({ schedule, after, job }: JobKeys): boolean {
+export function hasJobKeys({ schedule, after, job }: JobKeys): boolean {
   return schedule !== undefined || after !== undefined || job !== undefined;
 }
 
@@ -64,39 +67,41 @@ export function readJobMode(reader: Reader, { job }: JobKeys, replicas: number |
   return { kind: "replicated-job", completions, concurrency: Math.min(replicas ?? 1, completions) };
 }
 
-export type JobReading = {
+export type JobContext = {
   readonly reader: Reader;
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
   /** Returns the full name of a service in this file. Other names are returned unchanged. */
   readonly serviceName: (key: string) => string;
 };
 
 /** Reads the triggers of a job and the options of its runs. */
-export function readJob(context: JobReading, keys: JobKeys, path: string): JobSpec {
+export function readJob(context: JobContext, keys: JobKeys, path: string): JobSpec {
   const { reader, serviceName } = context;
-  const where = `${path}.x-davit`;
+  const keyPath = `${path}.x-davit`;
   const { job } = keys;
-  const schedule = keys.schedule === undefined ? undefined : readSchedule(context, keys.schedule, `${where}.schedule`);
+  const schedule =
+    keys.schedule === undefined ? undefined : readSchedule(context, keys.schedule, `${keyPath}.schedule`);
   if (schedule !== undefined && keys.after !== undefined)
     reader.problem(
       keys.after.at,
-      `${where}.after`,
+      `${keyPath}.after`,
       "cannot be combined with schedule: a job runs on a schedule or after other jobs",
     );
   return {
-    after: reader.texts(keys.after, `${where}.after`).map(serviceName).toSorted(),
-    overlap: reader.word(get(job, "overlap"), `${where}.job.overlap`, ["forbid", "allow", "replace"]) ?? "forbid",
+    after: reader.texts(keys.after, `${keyPath}.after`).map(serviceName).toSorted(),
+    overlap: reader.word(get(job, "overlap"), `${keyPath}.job.overlap`, ["forbid", "allow", "replace"]) ?? "forbid",
     startingDeadlineMs:
-      reader.duration(get(job, "starting_deadline"), `${where}.job.starting_deadline`) ?? DEFAULT_STARTING_DEADLINE_MS,
-    timeoutMs: reader.duration(get(job, "timeout"), `${where}.job.timeout`) ?? 0,
-    keptRuns: reader.number(get(job, "history"), `${where}.job.history`, KEPT) ?? DEFAULT_KEPT_RUNS,
+      reader.duration(get(job, "starting_deadline"), `${keyPath}.job.starting_deadline`) ??
+      DEFAULT_STARTING_DEADLINE_MS,
+    timeoutMs: reader.duration(get(job, "timeout"), `${keyPath}.job.timeout`) ?? 0,
+    keptRuns: reader.number(get(job, "history"), `${keyPath}.job.history`, HISTORY_RANGE) ?? DEFAULT_RUN_HISTORY_LIMIT,
     ...(schedule === undefined ? {} : { schedule }),
   };
 }
 
 /** Reads a cron expression such as "0 3 * * *", or a mapping {cron, timezone}. */
 export function readSchedule(
-  context: Pick<JobReading, "reader" | "nextTick">,
+  context: Pick<JobContext, "reader" | "nextRunTime">,
   node: ComposeNode,
   path: string,
   pattern = `${PATTERN}.schedule`,
@@ -108,18 +113,18 @@ export function readSchedule(
   const cron = reader.text(cronNode, map === undefined ? path : `${path}.cron`)?.trim();
   const timezone = reader.text(get(map, "timezone"), `${path}.timezone`) ?? DEFAULT_TIMEZONE;
   if (cron === undefined) return undefined;
-  checkFires(context, cronNode.at, path, { cron, timezone });
+  checkScheduleFires(context, cronNode.at, path, { cron, timezone });
   return { cron, timezone };
 }
 
-function checkFires(
-  { reader, nextTick }: Pick<JobReading, "reader" | "nextTick">,
-  at: Place,
+function checkScheduleFires(
+  { reader, nextRunTime }: Pick<JobContext, "reader" | "nextRunTime">,
+  at: SourceLocation,
   path: string,
   schedule: JobSchedule,
 ): void {
   try {
-    if (nextTick(schedule, 0) === undefined)
+    if (nextRunTime(schedule, 0) === undefined)
       reader.problem(at, path, `'${schedule.cron}' never fires: there is no such date`);
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;

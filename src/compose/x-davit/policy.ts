@@ -1,19 +1,19 @@
 // Reads `x-davit.policy`, which lists the services that may connect to a service, and on which ports. Without it, all
 // services on a common network may connect to every port.
 
-import type { AllowedCaller, PortProtocol, ReachSpec } from "../../core/model/service-spec.ts";
-import { type KeyTable, under, v } from "../keys/row.ts";
+import type { AllowedCaller, PortProtocol, EndpointSpec } from "../../core/model/service-spec.ts";
+import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
 
 const PATTERN = "services.*.x-davit.policy";
 
 export const POLICY_KEYS: KeyTable = {
-  [PATTERN]: v(
+  [PATTERN]: keyRow(
     "davit",
     "which services may connect to which ports; default: all services on a common network, all ports",
   ),
-  ...under(PATTERN, v("davit"), "from ports"),
+  ...rowsUnder(PATTERN, keyRow("davit"), "from ports"),
 };
 type Port = AllowedCaller["ports"][number];
 
@@ -26,21 +26,21 @@ export function readPolicy(
   node: ComposeNode | undefined,
   path: string,
   fullName: (name: string) => string,
-): Pick<ReachSpec, "policy"> {
+): Pick<EndpointSpec, "policy"> {
   if (node === undefined) return {};
   const callers = new Map<string, AllowedCaller>();
-  for (const [at, item] of reader.list(node, path).entries()) {
-    const where = `${path}[${at}]`;
-    const map = reader.section(item, where, PATTERN);
-    const name = reader.text(get(map, "from"), `${where}.from`);
+  for (const [index, item] of reader.list(node, path).entries()) {
+    const keyPath = `${path}[${index}]`;
+    const map = reader.section(item, keyPath, PATTERN);
+    const name = reader.text(get(map, "from"), `${keyPath}.from`);
     if (map === undefined) continue;
-    const ports = readPorts(reader, get(map, "ports"), `${where}.ports`);
+    const ports = readPorts(reader, get(map, "ports"), `${keyPath}.ports`);
     if (name === undefined || name === "" || ports.length === 0) {
-      reader.problem(item.at, where, "must be {from: SERVICE, ports: [8080, 53/udp]}");
+      reader.problem(item.at, keyPath, "must be {from: SERVICE, ports: [8080, 53/udp]}");
       continue;
     }
     const from = fullName(name);
-    if (callers.has(from)) reader.problem(item.at, where, `names ${name} twice`);
+    if (callers.has(from)) reader.problem(item.at, keyPath, `names ${name} twice`);
     callers.set(from, { from, ports });
   }
   return { policy: [...callers.values()].toSorted((a, b) => (a.from < b.from ? -1 : 1)) };

@@ -14,7 +14,7 @@ import {
   type ServiceMode,
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
-import { type KeyTable, under, v } from "../keys/row.ts";
+import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import { durationOf } from "../spec/fields.ts";
 import type { Reader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
@@ -29,33 +29,33 @@ const PATTERN = "services.*.x-davit";
 
 export const X_DAVIT_KEYS: KeyTable = {
   ...HEALTH_KEYS,
-  [`${PATTERN}.settle`]: v(
+  [`${PATTERN}.settle`]: keyRow(
     "davit",
     "a task without a health check is ready after this time; default, and with 1s: when it listens on its ports",
     {
       template: ["settleMs", durationOf],
     },
   ),
-  [`${PATTERN}.on_lease_lost`]: v("davit", "keep; stop is not supported yet"),
-  [`${PATTERN}.affinity`]: v(
+  [`${PATTERN}.on_lease_lost`]: keyRow("davit", "keep; stop is not supported yet"),
+  [`${PATTERN}.affinity`]: keyRow(
     "davit",
     "prefer nodes with tasks of these services; with required: true, use only such nodes",
   ),
-  [`${PATTERN}.anti_affinity`]: v(
+  [`${PATTERN}.anti_affinity`]: keyRow(
     "davit",
     "prefer nodes without tasks of these services; with required: true, use only such nodes",
   ),
-  ...under(`${PATTERN}.affinity`, v("davit"), "service required"),
-  ...under(`${PATTERN}.anti_affinity`, v("davit"), "service required"),
-  [`${PATTERN}.with`]: v("davit", "run each replica on the node of that service's replica with the same number"),
-  [`${PATTERN}.priority`]: v("davit", "0–1000, default: 0; services with a higher priority are placed first"),
-  [`${PATTERN}.preempt`]: v("davit", "waiting tasks may stop tasks with a lower priority"),
-  [`${PATTERN}.rebalance`]: v(
+  ...rowsUnder(`${PATTERN}.affinity`, keyRow("davit"), "service required"),
+  ...rowsUnder(`${PATTERN}.anti_affinity`, keyRow("davit"), "service required"),
+  [`${PATTERN}.with`]: keyRow("davit", "run each replica on the node of that service's replica with the same number"),
+  [`${PATTERN}.priority`]: keyRow("davit", "0–1000, default: 0; services with a higher priority are placed first"),
+  [`${PATTERN}.preempt`]: keyRow("davit", "waiting tasks may stop tasks with a lower priority"),
+  [`${PATTERN}.rebalance`]: keyRow(
     "davit",
     "true (default): if all tasks run on one node and others have had room for 5m, some move; false: running tasks stay on their node",
     { spec: ["rebalance", (reader, node, path) => (reader.bool(node, path) === false ? false : undefined)] },
   ),
-  [`${PATTERN}.strategy`]: v(
+  [`${PATTERN}.strategy`]: keyRow(
     "davit",
     "spread (default): the emptiest node; binpack: the fullest node with enough room",
     {
@@ -65,10 +65,10 @@ export const X_DAVIT_KEYS: KeyTable = {
   ...UPDATE_KEYS,
   ...JOB_KEYS,
   ...FUNCTION_KEYS,
-  [`${PATTERN}.balance`]: v("davit", "random (default); client: the same client always reaches the same task", {
+  [`${PATTERN}.balance`]: keyRow("davit", "random (default); client: the same client always reaches the same task", {
     reach: ["balance", readBalance],
   }),
-  [`${PATTERN}.drain`]: v(
+  [`${PATTERN}.drain`]: keyRow(
     "davit",
     "how long open connections may continue when a task is stopped; default: 30s, maximum: 1h; the last task that serves waits only if this is set",
     {
@@ -77,21 +77,21 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   ...POLICY_KEYS,
   ...INGRESS_KEYS,
-  [`${PATTERN}.lease`]: v("davit", "belongs to on_lease_lost: stop, which is not supported yet"),
-  [`${PATTERN}.replace_after`]: v(
+  [`${PATTERN}.lease`]: keyRow("davit", "belongs to on_lease_lost: stop, which is not supported yet"),
+  [`${PATTERN}.replace_after`]: keyRow(
     "davit",
     "how long a node may be silent before its tasks are replaced on other nodes; default: 6s",
     { spec: ["replaceAfterMs", durationOf] },
   ),
-  [`${PATTERN}.secret_env`]: v("davit", "{PASSWORD: db}: the variable PASSWORD has the value of the secret db", {
+  [`${PATTERN}.secret_env`]: keyRow("davit", "{PASSWORD: db}: the variable PASSWORD has the value of the secret db", {
     merge: "named",
   }),
-  [`${PATTERN}.scale`]: v(
+  [`${PATTERN}.scale`]: keyRow(
     "davit",
     "{min: 0, idle: 5m}: after 5m without connections davit keeps only min tasks; the next connection starts the others again",
   ),
-  ...under(`${PATTERN}.scale`, v("davit"), "min idle"),
-  "x-davit.ingress": v("not yet"),
+  ...rowsUnder(`${PATTERN}.scale`, keyRow("davit"), "min idle"),
+  "x-davit.ingress": keyRow("not yet"),
 };
 
 export type PlacementOptions = Pick<
@@ -107,7 +107,7 @@ export function readPlacementOptions(
   reader: Reader,
   extension: MapNode | undefined,
   path: string,
-  own: string,
+  ownName: string,
   fullName: (name: string) => string,
 ): PlacementOptions {
   const affinity = readAffinities(reader, get(extension, "affinity"), `${path}.affinity`, "affinity", fullName);
@@ -118,11 +118,11 @@ export function readPlacementOptions(
     "anti_affinity",
     fullName,
   );
-  const partner = readWith(reader, get(extension, "with"), `${path}.with`, own, fullName);
+  const colocatedService = readColocation(reader, get(extension, "with"), `${path}.with`, ownName, fullName);
   return {
     ...(affinity === undefined ? {} : { affinity }),
     ...(antiAffinity === undefined ? {} : { antiAffinity }),
-    ...(partner === undefined ? {} : { with: partner }),
+    ...(colocatedService === undefined ? {} : { with: colocatedService }),
     ...readPriority(reader, extension, path),
   };
 }
@@ -135,38 +135,39 @@ function readAffinities(
   key: "affinity" | "anti_affinity",
   fullName: (name: string) => string,
 ): readonly Affinity[] | undefined {
-  const seen = new Map<string, Affinity>();
-  for (const [at, item] of reader.list(node, path).entries()) {
-    const where = `${path}[${at}]`;
-    const map = item.kind === "map" ? reader.section(item, where, `${PATTERN}.${key}`) : undefined;
-    const name = map === undefined ? reader.text(item, where) : reader.text(get(map, "service"), `${where}.service`);
+  const affinities = new Map<string, Affinity>();
+  for (const [index, item] of reader.list(node, path).entries()) {
+    const keyPath = `${path}[${index}]`;
+    const map = item.kind === "map" ? reader.section(item, keyPath, `${PATTERN}.${key}`) : undefined;
+    const name =
+      map === undefined ? reader.text(item, keyPath) : reader.text(get(map, "service"), `${keyPath}.service`);
     if (name === undefined || name === "") {
-      if (item.kind !== "list") reader.problem(item.at, where, "must be {service: NAME, required: true or false}");
+      if (item.kind !== "list") reader.problem(item.at, keyPath, "must be {service: NAME, required: true or false}");
       continue;
     }
     const service = fullName(name);
-    if (seen.has(service)) reader.problem(item.at, where, `names ${name} twice`);
-    seen.set(service, { service, required: reader.bool(get(map, "required"), `${where}.required`) ?? false });
+    if (affinities.has(service)) reader.problem(item.at, keyPath, `names ${name} twice`);
+    affinities.set(service, { service, required: reader.bool(get(map, "required"), `${keyPath}.required`) ?? false });
   }
-  if (seen.size === 0) return undefined;
-  return [...seen.values()].toSorted((a, b) => (a.service < b.service ? -1 : 1));
+  if (affinities.size === 0) return undefined;
+  return [...affinities.values()].toSorted((a, b) => (a.service < b.service ? -1 : 1));
 }
 
 /**
  * Reads `x-davit.with` and returns the full name of that service. Each replica runs on the node of that service's
  * replica with the same number.
  */
-function readWith(
+function readColocation(
   reader: Reader,
   node: ComposeNode | undefined,
   path: string,
-  own: string,
+  ownName: string,
   fullName: (name: string) => string,
 ): string | undefined {
   const name = reader.text(node, path);
   if (name === undefined || node === undefined) return undefined;
   const service = fullName(name);
-  return service === own ? reader.problem(node.at, path, "must be another service") : service;
+  return service === ownName ? reader.problem(node.at, path, "must be another service") : service;
 }
 
 /** The default priority 0 is omitted from the spec. */
@@ -177,10 +178,10 @@ function readPriority(
 ): { readonly priority?: number; readonly preempt?: true } {
   const node: ComposeNode | undefined = get(extension, "priority");
   const preemptNode = get(extension, "preempt");
-  const given = reader.number(node, `${path}.priority`, { min: 0, max: MAX_PRIORITY, whole: true });
-  const priority = given ?? 0;
+  const declaredPriority = reader.number(node, `${path}.priority`, { min: 0, max: MAX_PRIORITY, whole: true });
+  const priority = declaredPriority ?? 0;
   const preempt = reader.bool(preemptNode, `${path}.preempt`) ?? false;
-  if (preempt && (node === undefined || given === 0) && preemptNode !== undefined)
+  if (preempt && (node === undefined || declaredPriority === 0) && preemptNode !== undefined)
     reader.problem(
       preemptNode.at,
       `${path}.preempt`,
@@ -191,7 +192,7 @@ function readPriority(
 
 /** The default `spread` is omitted from the spec. */
 function readStrategy(reader: Reader, node: ComposeNode, path: string): PlacementStrategy | undefined {
-  if (node.kind === "scalar" && UPDATE_STRATEGIES.some((word) => word === node.text))
+  if (node.kind === "scalar" && UPDATE_STRATEGIES.some((name) => name === node.text))
     return reader.problem(
       node.at,
       path,

@@ -2,8 +2,8 @@
 // canary and blue-green strategies, percentages, and a progress deadline. Unset options are omitted, so that they do
 // not change the spec hash.
 
-import type { Share, UpdatePolicy, UpdateStrategy } from "../../core/model/update-policy.ts";
-import { type KeyTable, v } from "../keys/row.ts";
+import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "../../core/model/update-policy.ts";
+import { type KeyTable, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 import { parseDuration } from "../spec/values.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
@@ -11,35 +11,38 @@ import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 const PATTERN = "services.*.x-davit";
 
 export const UPDATE_KEYS: KeyTable = {
-  [`${PATTERN}.update`]: v("davit", "options that deploy.update_config does not have"),
-  [`${PATTERN}.update.strategy`]: v("davit", "rolling (default), canary or blue-green"),
-  [`${PATTERN}.update.parallelism`]: v(
+  [`${PATTERN}.update`]: keyRow("davit", "options that deploy.update_config does not have"),
+  [`${PATTERN}.update.strategy`]: keyRow("davit", "rolling (default), canary or blue-green"),
+  [`${PATTERN}.update.parallelism`]: keyRow(
     "davit",
     "a number, or a percentage of the tasks such as 25%; rounded down, at least one",
   ),
-  [`${PATTERN}.update.progress_deadline`]: v(
+  [`${PATTERN}.update.progress_deadline`]: keyRow(
     "davit",
     "how long an update may make no progress before it fails; default: 10m",
   ),
-  [`${PATTERN}.update.canaries`]: v(
+  [`${PATTERN}.update.canaries`]: keyRow(
     "davit",
     "how many tasks are updated first, as a number or a percentage; default: 1",
   ),
-  [`${PATTERN}.update.weight`]: v(
+  [`${PATTERN}.update.weight`]: keyRow(
     "davit",
     "load-balancing weight of each canary, 0–100; other tasks have 100; default: 100",
   ),
-  [`${PATTERN}.update.hold`]: v(
+  [`${PATTERN}.update.hold`]: keyRow(
     "davit",
     "how long all new tasks must be healthy before the update continues, or until-promoted; default: until-promoted for canaries, 0s for blue-green",
   ),
-  [`${PATTERN}.update.keep`]: v(
+  [`${PATTERN}.update.keep`]: keyRow(
     "davit",
     "how long a blue-green update keeps the old tasks for a fast rollback; default: 10m",
   ),
-  [`${PATTERN}.rollback`]: v("davit", "options that deploy.rollback_config does not have; a rollback has no canaries"),
-  [`${PATTERN}.rollback.parallelism`]: v("davit", "as for updates"),
-  [`${PATTERN}.rollback.progress_deadline`]: v("davit", "as for updates"),
+  [`${PATTERN}.rollback`]: keyRow(
+    "davit",
+    "options that deploy.rollback_config does not have; a rollback has no canaries",
+  ),
+  [`${PATTERN}.rollback.parallelism`]: keyRow("davit", "as for updates"),
+  [`${PATTERN}.rollback.progress_deadline`]: keyRow("davit", "as for updates"),
 };
 export const UPDATE_STRATEGIES = ["rolling", "canary", "blue-green"] as const;
 /** The value of `hold` for manual promotion. */
@@ -50,7 +53,7 @@ const DEFAULT_KEEP_MS = 600_000;
 const WEIGHT = { min: 0, max: 100, whole: true } as const;
 
 /** Keys that are valid only with certain strategies. */
-const ONLY_WITH: Readonly<Record<string, readonly string[]>> = {
+const STRATEGIES_BY_KEY: Readonly<Record<string, readonly string[]>> = {
   canaries: ["canary"],
   weight: ["canary"],
   hold: ["canary", "blue-green"],
@@ -69,52 +72,52 @@ export function readUpdateExtension(
   key: "update" | "rollback",
   path: string,
 ): UpdatePolicy {
-  const where = `${path}.x-davit.${key}`;
-  const map = reader.section(get(extension, key), where, `${PATTERN}.${key}`);
+  const keyPath = `${path}.x-davit.${key}`;
+  const map = reader.section(get(extension, key), keyPath, `${PATTERN}.${key}`);
   if (map === undefined) return base;
-  const inDeploy = get(deploy, `${key}_config`);
-  const said = inDeploy?.kind === "map" ? get(inDeploy, "parallelism") : undefined;
+  const deployConfig = get(deploy, `${key}_config`);
+  const deployParallelism = deployConfig?.kind === "map" ? get(deployConfig, "parallelism") : undefined;
   const node = get(map, "parallelism");
-  if (said !== undefined && node !== undefined)
-    reader.problem(node.at, `${where}.parallelism`, `is also set in deploy.${key}_config: remove one of them`);
-  const share = readShare(reader, node, `${where}.parallelism`);
-  const deadlineMs = reader.duration(get(map, "progress_deadline"), `${where}.progress_deadline`);
-  const strategy = key === "rollback" ? undefined : readStrategy(reader, map, where);
+  if (deployParallelism !== undefined && node !== undefined)
+    reader.problem(node.at, `${keyPath}.parallelism`, `is also set in deploy.${key}_config: remove one of them`);
+  const parallelism = readIntOrPercent(reader, node, `${keyPath}.parallelism`);
+  const deadlineMs = reader.duration(get(map, "progress_deadline"), `${keyPath}.progress_deadline`);
+  const strategy = key === "rollback" ? undefined : readStrategy(reader, map, keyPath);
   return {
     ...base,
-    ...(share !== undefined && "tasks" in share ? { parallelism: share.tasks } : {}),
-    ...(share !== undefined && "percent" in share ? { parallelismPercent: share.percent } : {}),
+    ...(parallelism !== undefined && "tasks" in parallelism ? { parallelism: parallelism.tasks } : {}),
+    ...(parallelism !== undefined && "percent" in parallelism ? { parallelismPercent: parallelism.percent } : {}),
     ...(deadlineMs === undefined ? {} : { progressDeadlineMs: deadlineMs }),
     ...(strategy === undefined ? {} : { strategy }),
   };
 }
 
-function readStrategy(reader: Reader, map: MapNode, where: string): UpdateStrategy | undefined {
-  const word = reader.word(get(map, "strategy"), `${where}.strategy`, UPDATE_STRATEGIES) ?? "rolling";
-  for (const [key, strategies] of Object.entries(ONLY_WITH)) {
+function readStrategy(reader: Reader, map: MapNode, keyPath: string): UpdateStrategy | undefined {
+  const kind = reader.word(get(map, "strategy"), `${keyPath}.strategy`, UPDATE_STRATEGIES) ?? "rolling";
+  for (const [key, strategies] of Object.entries(STRATEGIES_BY_KEY)) {
     const node = get(map, key);
-    if (node !== undefined && !strategies.includes(word))
+    if (node !== undefined && !strategies.includes(kind))
       reader.problem(
         node.at,
-        `${where}.${key}`,
-        `works only with strategy: ${strategies.join(" or ")}, not with ${word}`,
+        `${keyPath}.${key}`,
+        `works only with strategy: ${strategies.join(" or ")}, not with ${kind}`,
       );
   }
-  switch (word) {
+  switch (kind) {
     case "rolling":
       return undefined;
     case "canary":
       return {
         kind: "canary",
-        canaries: readShare(reader, get(map, "canaries"), `${where}.canaries`) ?? DEFAULT_CANARIES,
-        weight: reader.number(get(map, "weight"), `${where}.weight`, WEIGHT) ?? DEFAULT_WEIGHT,
-        ...readHold(reader, get(map, "hold"), `${where}.hold`, {}),
+        canaries: readIntOrPercent(reader, get(map, "canaries"), `${keyPath}.canaries`) ?? DEFAULT_CANARIES,
+        weight: reader.number(get(map, "weight"), `${keyPath}.weight`, WEIGHT) ?? DEFAULT_WEIGHT,
+        ...readHold(reader, get(map, "hold"), `${keyPath}.hold`, {}),
       };
     case "blue-green":
       return {
         kind: "blue-green",
-        keepMs: reader.duration(get(map, "keep"), `${where}.keep`) ?? DEFAULT_KEEP_MS,
-        ...readHold(reader, get(map, "hold"), `${where}.hold`, { holdMs: 0 }),
+        keepMs: reader.duration(get(map, "keep"), `${keyPath}.keep`) ?? DEFAULT_KEEP_MS,
+        ...readHold(reader, get(map, "hold"), `${keyPath}.hold`, { holdMs: 0 }),
       };
   }
 }
@@ -135,7 +138,7 @@ function readHold(reader: Reader, node: ComposeNode | undefined, path: string, f
 const MAX_TASKS = 10_000;
 
 /** Reads a number of tasks (`2`) or a percentage (`25%`). The minimum is 1, and the maximum percentage is 100. */
-function readShare(reader: Reader, node: ComposeNode | undefined, path: string): Share | undefined {
+function readIntOrPercent(reader: Reader, node: ComposeNode | undefined, path: string): CountOrPercent | undefined {
   const text = reader.text(node, path);
   if (text === undefined || node === undefined) return undefined;
   const match = /^(\d{1,6})\s*(%?)$/.exec(text);

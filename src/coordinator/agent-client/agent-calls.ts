@@ -3,7 +3,7 @@
 import type { Duplex } from "node:stream";
 import type { PeerMeasurement } from "../../core/mesh/judge-peer.ts";
 import type { NodeId } from "../../core/model/ids.ts";
-import type { NodeIngressFigures } from "../../core/model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../../core/model/ingress-figures.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
 import type { AgentClient } from "./client.ts";
@@ -11,7 +11,7 @@ import type { AgentClient } from "./client.ts";
 /** An agent that does not send its state within this time is hung, or its node is down. */
 const STATE_TIMEOUT_MS = 10_000;
 /** Shorter than the usual scrape interval of metrics collectors. */
-const FIGURES_TIMEOUT_MS = 4_000;
+const STATS_TIMEOUT_MS = 4_000;
 /** Longer, because each step of the measurement may wait for an unresponsive peer. */
 const MEASURE_TIMEOUT_MS = 30_000;
 
@@ -29,7 +29,7 @@ export type AgentCalls = {
   /** Returns the agent's internal state as JSON. */
   state(node: Node): Promise<unknown>;
   /** Returns the ingress traffic statistics of each service on the node. */
-  ingressFigures(node: Node): Promise<NodeIngressFigures>;
+  trafficStats(node: Node): Promise<NodeTrafficStats>;
   /**
    * Returns the unvalidated usage counters of the node and its tasks. Rejects with `not_found` if the agent is too old.
    */
@@ -50,8 +50,8 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
     logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
     exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
     state: (node) => client.json(node, "state", {}, STATE_TIMEOUT_MS),
-    ingressFigures: (node) => client.json(node, "ingressFigures", {}, FIGURES_TIMEOUT_MS),
-    usage: (node) => client.json(node, "usage", {}, FIGURES_TIMEOUT_MS),
+    trafficStats: (node) => client.json(node, "ingressFigures", {}, STATS_TIMEOUT_MS),
+    usage: (node) => client.json(node, "usage", {}, STATS_TIMEOUT_MS),
     accessLog: (node, query, onLine, signal) => client.lines(node, "accessLog", { query }, onLine, signal),
     measurePeer: (node, peer, withStream) =>
       client.json(node, "peers", { query: { peer, stream: withStream ? "1" : "0" } }, MEASURE_TIMEOUT_MS),

@@ -2,13 +2,13 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { HostCommandHead } from "../../core/protocol/agent-api.ts";
+import type { HostCommandHeader } from "../../core/protocol/agent-api.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import type { AgentClient } from "./client.ts";
 
 const DEFAULT_TIMEOUT_MS = 60_000;
 /** Extra time to wait for an unresponsive agent. Normally the agent itself kills the command at its timeout. */
-const ANSWER_MS = 10_000;
+const RESPONSE_GRACE_MS = 10_000;
 
 /**
  * Returns a command runner for the node. Commands reject with `not_supported` if the agent is too old, and with
@@ -18,12 +18,12 @@ export function createAgentShell(client: AgentClient, node: Node): HostCommands 
   return {
     target: node.name,
     exec: async (argv, { stdin = "", timeoutMs = DEFAULT_TIMEOUT_MS, onOutput } = {}) => {
-      const head: HostCommandHead = { argv, timeoutMs };
-      const bytes = [`${JSON.stringify(head)}\n`, stdin].map((part) =>
+      const header: HostCommandHeader = { argv, timeoutMs };
+      const bytes = [`${JSON.stringify(header)}\n`, stdin].map((part) =>
         typeof part === "string" ? Buffer.from(part) : part,
       );
       const result = await client
-        .json(node, "hostCommand", { bytes }, timeoutMs + ANSWER_MS)
+        .json(node, "hostCommand", { bytes }, timeoutMs + RESPONSE_GRACE_MS)
         .catch((cause: unknown) => {
           throw commandError(`cannot run ${argv[0] ?? ""} on ${node.name}`, cause);
         });

@@ -85,7 +85,7 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
       const connection = await connect(input, node, name);
       try {
         const text = send(connection, request).then(({ response }) => readText(node, response));
-        return JSON.parse(await within(node, timeoutMs, text)) as AgentResponse<Name>;
+        return JSON.parse(await withTimeout(node, timeoutMs, text)) as AgentResponse<Name>;
       } finally {
         connection.socket.destroy();
       }
@@ -93,7 +93,7 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
     lines: async (node, name, request, onLine, signal) => {
       const connection = await connect(input, node, name);
       try {
-        const { response } = await within(node, HEADERS_TIMEOUT_MS, send(connection, request, { signal }));
+        const { response } = await withTimeout(node, HEADERS_TIMEOUT_MS, send(connection, request, { signal }));
         await readLines(node, response, (line) => onLine(JSON.parse(line) as AgentLine<typeof name>), signal);
       } finally {
         connection.socket.destroy();
@@ -102,7 +102,7 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
     frames: async (node, name, request) => {
       const connection = await connect(input, node, name);
       try {
-        const reply = await within(node, HEADERS_TIMEOUT_MS, send(connection, request, { upgrade: true }));
+        const reply = await withTimeout(node, HEADERS_TIMEOUT_MS, send(connection, request, { upgrade: true }));
         if (reply.upgraded === undefined) throw await statusError(node, reply.response);
         return reply.upgraded;
       } catch (error) {
@@ -132,7 +132,7 @@ function send(
     const fail = (cause: unknown): void =>
       reject(new DavitError("unavailable", `cannot reach the agent of ${node.name}: ${reasonOf(cause)}`, { cause }));
     const onClose = (): void => fail(new Error("the connection ended"));
-    const sent = httpRequest({
+    const request = httpRequest({
       method: AGENT_ROUTES[name].method,
       path: agentPath(name, taskId) + (query === undefined ? "" : `?${new URLSearchParams(query).toString()}`),
       headers: {
@@ -144,27 +144,27 @@ function send(
       ...(signal && { signal }),
     });
     socket.on("close", onClose);
-    sent.on("error", fail);
-    sent.on("response", (response) => {
+    request.on("error", fail);
+    request.on("response", (response) => {
       // Prefer the error response: it is more informative than the write error that may follow it.
       resolve(
         response.statusCode === 200 ? { response } : statusError(node, response).then((error) => Promise.reject(error)),
       );
     });
     if (upgrade) {
-      sent.on("upgrade", (response, upgraded, head) => {
+      request.on("upgrade", (response, upgraded, head) => {
         socket.off("close", onClose);
         if (head.length > 0) upgraded.unshift(head);
         resolve({ response, upgraded });
       });
     }
     const body = json === undefined ? bytes : [Buffer.from(JSON.stringify(json))];
-    if (body === undefined) sent.end();
-    else pipeline(reportingErrors(body, reject), sent).catch(fail);
+    if (body === undefined) request.end();
+    else pipeline(withErrorCallback(body, reject), request).catch(fail);
   });
 }
 
-async function* reportingErrors(
+async function* withErrorCallback(
   body: NonNullable<AnyRequest["bytes"]>,
   onError: (error: unknown) => void,
 ): AsyncGenerator<Uint8Array> {
@@ -176,13 +176,17 @@ async function* reportingErrors(
   }
 }
 
-async function within<Result>(node: Node, timeoutMs: number | undefined, work: Promise<Result>): Promise<Result> {
-  if (timeoutMs === undefined) return await work;
-  const { promise: late, reject } = Promise.withResolvers<never>();
+async function withTimeout<Result>(
+  node: Node,
+  timeoutMs: number | undefined,
+  promise: Promise<Result>,
+): Promise<Result> {
+  if (timeoutMs === undefined) return await promise;
+  const { promise: timeout, reject } = Promise.withResolvers<never>();
   const message = `cannot reach the agent of ${node.name}: no answer within ${timeoutMs / 1_000} s`;
   const timer = setTimeout(() => reject(new DavitError("unavailable", message)), timeoutMs);
   try {
-    return await Promise.race([work, late]);
+    return await Promise.race([promise, timeout]);
   } finally {
     clearTimeout(timer);
   }
@@ -203,7 +207,7 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
 }
 
 /** Reads a response body. If the connection breaks, the error names the node. */
-async function* bodyOf(node: Node, response: IncomingMessage): AsyncGenerator<string> {
+async function* readBody(node: Node, response: IncomingMessage): AsyncGenerator<string> {
   response.setEncoding("utf8");
   try {
     yield* response as AsyncIterable<string>;
@@ -216,7 +220,7 @@ async function* bodyOf(node: Node, response: IncomingMessage): AsyncGenerator<st
 
 async function readText(node: Node, response: IncomingMessage): Promise<string> {
   let text = "";
-  for await (const chunk of bodyOf(node, response)) {
+  for await (const chunk of readBody(node, response)) {
     text += chunk;
     if (text.length > MAX_RESPONSE_CHARS)
       throw new DavitError("too_large", `the answer of the agent of ${node.name} is larger than 16 MiB`);
@@ -230,14 +234,14 @@ async function readLines(
   onLine: (line: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  let rest = "";
+  let buffered = "";
   try {
-    for await (const chunk of bodyOf(node, response)) {
-      rest += chunk;
-      const lines = rest.split("\n");
-      rest = lines.pop() ?? "";
+    for await (const chunk of readBody(node, response)) {
+      buffered += chunk;
+      const lines = buffered.split("\n");
+      buffered = lines.pop() ?? "";
       for (const line of lines) if (line !== "") onLine(line);
-      if (rest.length > MAX_LINE_CHARS)
+      if (buffered.length > MAX_LINE_CHARS)
         throw new DavitError("too_large", "cannot read the logs: a line is larger than 1 MiB");
     }
   } catch (error) {

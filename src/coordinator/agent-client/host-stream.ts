@@ -10,13 +10,13 @@ import type { AgentClient } from "./client.ts";
 
 const FRAME_BYTES = 256 * 1024;
 
-type Input = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+type InputChunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 /** Yields the program's output as it arrives, until the program exits. Aborting `signal` kills the program. */
 export type HostStream = (
   node: Node,
   argv: readonly string[],
-  input?: Input,
+  input?: InputChunks,
   signal?: AbortSignal,
 ) => AsyncGenerator<Uint8Array, void>;
 
@@ -26,8 +26,8 @@ export type HostStream = (
  */
 export function createHostStream(client: AgentClient): HostStream {
   return async function* (node, argv, input = [], signal) {
-    const what = `run ${argv[0] ?? ""} on ${node.name}`;
-    const socket = await open(client, node, argv, what);
+    const action = `run ${argv[0] ?? ""} on ${node.name}`;
+    const socket = await open(client, node, argv, action);
     let failure: unknown;
     // Not awaited, because the input may stay idle long after the program has exited.
     void send(socket, input).catch((error: unknown) => {
@@ -37,11 +37,11 @@ export function createHostStream(client: AgentClient): HostStream {
     signal?.addEventListener("abort", () => socket.destroy(), { once: true });
     try {
       signal?.throwIfAborted();
-      for await (const { type, payload } of framesFrom(socket)) {
+      for await (const { type, payload } of readFrames(socket)) {
         if (type === EXEC_FRAME.stdout) yield payload;
-        else if (type === EXEC_FRAME.exit) return checkEnd(what, payload);
+        else if (type === EXEC_FRAME.exit) return checkExit(action, payload);
       }
-      throw new DavitError("unavailable", `${what}: the connection ended before the program did`);
+      throw new DavitError("unavailable", `${action}: the connection ended before the program did`);
     } catch (error) {
       throw failure ?? error;
     } finally {
@@ -51,35 +51,35 @@ export function createHostStream(client: AgentClient): HostStream {
 }
 
 /** Discards a program's output and waits for the program to exit. */
-export async function drain(output: AsyncIterable<Uint8Array>): Promise<void> {
+export async function discardOutput(output: AsyncIterable<Uint8Array>): Promise<void> {
   for await (const _ of output);
 }
 
-async function open(client: AgentClient, node: Node, argv: readonly string[], what: string): Promise<Duplex> {
+async function open(client: AgentClient, node: Node, argv: readonly string[], action: string): Promise<Duplex> {
   try {
     return await client.frames(node, "hostStream", { query: { argv: JSON.stringify(argv) } });
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
-    throw new DavitError("not_supported", `${what}: its agent is too old to copy data`, {
+    throw new DavitError("not_supported", `${action}: its agent is too old to copy data`, {
       wayOut: "run davit upgrade, then try again",
       cause,
     });
   }
 }
 
-async function send(socket: Duplex, input: Input): Promise<void> {
+async function send(socket: Duplex, input: InputChunks): Promise<void> {
   for await (const bytes of input) {
-    for (let at = 0; at < bytes.length; at += FRAME_BYTES) {
+    for (let offset = 0; offset < bytes.length; offset += FRAME_BYTES) {
       if (socket.destroyed) return;
-      const frame = encodeExecFrame(EXEC_FRAME.stdin, bytes.subarray(at, at + FRAME_BYTES));
-      if (!socket.write(frame)) await drained(socket);
+      const frame = encodeExecFrame(EXEC_FRAME.stdin, bytes.subarray(offset, offset + FRAME_BYTES));
+      if (!socket.write(frame)) await waitForDrain(socket);
     }
   }
   if (!socket.destroyed) socket.write(encodeExecFrame(EXEC_FRAME.stdin, new Uint8Array()));
 }
 
 /** Resolves when the socket is writable again or has closed. */
-export function drained(socket: Duplex): Promise<void> {
+export function waitForDrain(socket: Duplex): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
       socket.off("drain", done);
@@ -91,7 +91,7 @@ export function drained(socket: Duplex): Promise<void> {
   });
 }
 
-async function* framesFrom(socket: Duplex): AsyncGenerator<ExecFrame> {
+async function* readFrames(socket: Duplex): AsyncGenerator<ExecFrame> {
   const decoder = new ExecFrameDecoder();
   try {
     for await (const bytes of socket) yield* decoder.push(bytes as Uint8Array);
@@ -101,9 +101,9 @@ async function* framesFrom(socket: Duplex): AsyncGenerator<ExecFrame> {
   }
 }
 
-function checkEnd(what: string, payload: Uint8Array): void {
-  const { exitCode, said } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
+function checkExit(action: string, payload: Uint8Array): void {
+  const { exitCode, said: errorOutput } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
   if (exitCode === 0) return;
-  const lines = said.split("\n").slice(-4).join("; ");
-  throw new DavitError("unavailable", `${what}: ${lines === "" ? `exit code ${exitCode}` : lines}`);
+  const lines = errorOutput.split("\n").slice(-4).join("; ");
+  throw new DavitError("unavailable", `${action}: ${lines === "" ? `exit code ${exitCode}` : lines}`);
 }

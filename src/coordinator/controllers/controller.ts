@@ -39,7 +39,7 @@ export type ControllerOptions = {
 /** Milliseconds until the next run, or undefined to wait for a wake-up. */
 export type NextRunMs = number | undefined;
 
-type Result = { readonly atMs: number; readonly reason?: string; readonly count: number };
+type RunResult = { readonly atMs: number; readonly reason?: string; readonly count: number };
 
 export abstract class Controller {
   readonly name: string;
@@ -50,7 +50,7 @@ export abstract class Controller {
   readonly #loop: Loop;
   #isStarted = false;
   #unsubscribe: (() => void) | undefined;
-  #lastResult: Result | undefined;
+  #lastResult: RunResult | undefined;
 
   constructor(context: ControllerContext, options: ControllerOptions) {
     const { name, retryMs = DEFAULT_RETRY_MS } = options;
@@ -101,16 +101,16 @@ export abstract class Controller {
   }
 
   status(): ControllerStatus {
-    const own = this.#lastResult;
+    const lastReconcile = this.#lastResult;
     const jobFailures = [...this.jobs.failures].sort((a, b) => b.atMs - a.atMs);
-    const last = own?.reason === undefined ? (jobFailures[0] ?? own) : own;
+    const last = lastReconcile?.reason === undefined ? (jobFailures[0] ?? lastReconcile) : lastReconcile;
     const counts = jobFailures.filter(({ isReported }) => !isReported).map(({ count }) => count);
     const isBusy = this.isReconciling || this.jobs.isBusy;
     return {
       name: this.name,
       state: this.isStopped || !this.#isStarted ? "stopped" : isBusy ? "running" : "idle",
       ...(last === undefined ? {} : { lastRun: lastRunOf(last) }),
-      failures: Math.max(own?.count ?? 0, ...counts),
+      failures: Math.max(lastReconcile?.count ?? 0, ...counts),
     };
   }
 
@@ -148,6 +148,6 @@ export abstract class Controller {
   }
 }
 
-function lastRunOf({ atMs, reason }: Result): NonNullable<ControllerStatus["lastRun"]> {
+function lastRunOf({ atMs, reason }: RunResult): NonNullable<ControllerStatus["lastRun"]> {
   return { at: new Date(atMs).toISOString(), ...(reason === undefined ? { ok: true } : { ok: false, error: reason }) };
 }

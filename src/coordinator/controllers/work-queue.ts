@@ -8,7 +8,7 @@ const FIRST_BACKOFF_MS = 1_000;
 /** A failure can last for days, so the delay is capped. */
 const MAX_BACKOFF_MS = 60_000;
 /** A key's failure history is dropped if its job is not retried for this long, because the job is probably obsolete. */
-const FORGET_AFTER_MS = 600_000;
+const FAILURE_RETENTION_MS = 600_000;
 
 /** Returned by a job to request a retry after a failure that it has already saved or logged. */
 export type Retry = { readonly reason: string };
@@ -109,7 +109,7 @@ export class WorkQueue {
   #release(key: string, entry: Entry): void {
     entry.state = "idle";
     if (entry.failures.size === 0) this.#entries.delete(key);
-    else entry.timer = this.#input.clock.after(FORGET_AFTER_MS, () => this.#entries.delete(key));
+    else entry.timer = this.#input.clock.after(FAILURE_RETENTION_MS, () => this.#entries.delete(key));
   }
 }
 

@@ -22,17 +22,17 @@ import type { Hasher } from "../../ports/hasher.ts";
 import type { Log } from "../../ports/log.ts";
 
 type Section = Routes["sections"][string];
-type Place = { readonly serviceId: ServiceId; readonly nodeId: NodeId | undefined };
+type TaskPlacement = { readonly serviceId: ServiceId; readonly nodeId: NodeId | undefined };
 
 export class RoutesDocuments {
   readonly #hasher: Hasher;
-  readonly #places = new Map<string, Place>();
-  readonly #tasksOf = new Map<string, Set<string>>();
+  readonly #placements = new Map<string, TaskPlacement>();
+  readonly #tasksByService = new Map<string, Set<string>>();
   /** IDs of the services whose sections must be rebuilt. */
-  readonly #dirty = new Set<string>();
+  readonly #dirtyServices = new Set<string>();
   readonly #dirtyCertificates = new Set<string>();
   readonly #unseal: (sealed: string) => string;
-  readonly #lost = new Set<string>();
+  readonly #lostNodes = new Set<string>();
   readonly #log: Log | undefined;
   /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #problems = new Map<string, string>();
@@ -47,13 +47,13 @@ export class RoutesDocuments {
     this.#hasher = hasher;
     this.#unseal = unseal;
     for (const id of state.certificate.keys()) this.#dirtyCertificates.add(id);
-    for (const task of state.task.values()) this.#place(task);
-    for (const id of state.service.keys()) this.#dirty.add(id);
-    for (const id of state.node.keys()) this.#followLoss(asId(id), state);
+    for (const task of state.task.values()) this.#addTask(task);
+    for (const id of state.service.keys()) this.#dirtyServices.add(id);
+    for (const id of state.node.keys()) this.#trackNodeLoss(asId(id), state);
   }
 
   /** Marks the affected sections as dirty. Call it for each commit, in order. */
-  follow(changes: readonly Change[], state: State): void {
+  trackChanges(changes: readonly Change[], state: State): void {
     for (const change of changes) {
       const id = change.op === "put" ? change.record.id : change.id;
       switch (change.kind) {
@@ -63,7 +63,7 @@ export class RoutesDocuments {
         case "node":
         case "nodeStatus":
           this.#isClusterDirty = true;
-          this.#followLoss(asId(id), state);
+          this.#trackNodeLoss(asId(id), state);
           break;
         case "network":
           this.#areNetworksDirty = true;
@@ -72,18 +72,18 @@ export class RoutesDocuments {
           this.#dirtyCertificates.add(id);
           break;
         case "service":
-          this.#dirty.add(id);
-          this.#followCallers();
+          this.#dirtyServices.add(id);
+          this.#invalidatePolicies();
           break;
         case "serviceVersion":
-          this.#dirty.add(change.op === "put" ? change.record.serviceId : (id.split("/")[0] ?? ""));
+          this.#dirtyServices.add(change.op === "put" ? change.record.serviceId : (id.split("/")[0] ?? ""));
           break;
         case "task":
-          this.#followTask(change);
+          this.#trackTask(change);
           break;
         case "taskStatus": {
-          const place = this.#places.get(id);
-          if (place !== undefined) this.#dirty.add(place.serviceId);
+          const placement = this.#placements.get(id);
+          if (placement !== undefined) this.#dirtyServices.add(placement.serviceId);
           break;
         }
         default:
@@ -93,20 +93,20 @@ export class RoutesDocuments {
 
   /** Returns all sections for the latest state. `version` increases with each change. */
   sections(state: State): { readonly version: number; readonly sections: Routes["sections"] } {
-    const put: [string, RoutesSection | undefined][] = [];
-    if (this.#isClusterDirty) put.push([MESH_SECTION, meshRoutes(state)]);
-    if (this.#areNetworksDirty) put.push(...this.#networks(state));
-    for (const id of this.#dirty) {
-      const tasks = [...(this.#tasksOf.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
-      put.push([serviceSection(id), serviceRoutes(state, asId(id), tasks)]);
-      put.push([ingressSection(id), this.#ifSendable(id, ingressRoutes(state, asId(id)))]);
+    const updates: [string, RoutesSection | undefined][] = [];
+    if (this.#isClusterDirty) updates.push([MESH_SECTION, meshRoutes(state)]);
+    if (this.#areNetworksDirty) updates.push(...this.#networkSections(state));
+    for (const id of this.#dirtyServices) {
+      const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
+      updates.push([serviceSection(id), serviceRoutes(state, asId(id), tasks)]);
+      updates.push([ingressSection(id), this.#dropIfOversized(id, ingressRoutes(state, asId(id)))]);
     }
-    if (this.#dirtyCertificates.size > 0) put.push(...this.#certificates(state));
+    if (this.#dirtyCertificates.size > 0) updates.push(...this.#certificateSections(state));
     this.#isClusterDirty = false;
     this.#areNetworksDirty = false;
-    this.#dirty.clear();
+    this.#dirtyServices.clear();
     this.#dirtyCertificates.clear();
-    this.#take(put);
+    this.#applyUpdates(updates);
     return { version: this.#version, sections: this.#sections };
   }
 
@@ -119,7 +119,7 @@ export class RoutesDocuments {
    * Drops oversized ingress routes, which version 0.2.0 could store. A section that agents cannot read would close
    * every session.
    */
-  #ifSendable(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
+  #dropIfOversized(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
     const bytes = routes === undefined ? 0 : jsonBytes(routes);
     if (routes === undefined || bytes <= MAX_SECTION_BYTES) {
       this.#problems.delete(serviceId);
@@ -131,16 +131,16 @@ export class RoutesDocuments {
     return undefined;
   }
 
-  #take(put: readonly (readonly [string, RoutesSection | undefined])[]): void {
-    const differing = put.flatMap(([key, content]): [string, Section | undefined][] => {
+  #applyUpdates(updates: readonly (readonly [string, RoutesSection | undefined])[]): void {
+    const changed = updates.flatMap(([key, content]): [string, Section | undefined][] => {
       const hash = content === undefined ? undefined : this.#hasher.hash(JSON.stringify(content));
       if (hash === this.#sections[key]?.hash) return [];
       return [[key, content === undefined || hash === undefined ? undefined : { hash, content }]];
     });
-    if (differing.length === 0) return;
+    if (changed.length === 0) return;
     // Copy the object, because sessions may still use the previous one.
     const sections = { ...this.#sections };
-    for (const [key, section] of differing) {
+    for (const [key, section] of changed) {
       if (section === undefined) delete sections[key];
       else sections[key] = section;
     }
@@ -148,57 +148,58 @@ export class RoutesDocuments {
     this.#version += 1;
   }
 
-  #certificates(state: State): [string, RoutesSection | undefined][] {
-    const put = [...this.#dirtyCertificates].map((id): [string, RoutesSection | undefined] => {
+  #certificateSections(state: State): [string, RoutesSection | undefined][] {
+    const updates = [...this.#dirtyCertificates].map((id): [string, RoutesSection | undefined] => {
       const record = state.certificate.get(id);
       return [certificateSection(id), record === undefined ? undefined : certificateRoutes(record, this.#unseal)];
     });
-    return [...put, [CHALLENGE_SECTION, challengeRoutes(state.certificate.values())]];
+    return [...updates, [CHALLENGE_SECTION, challengeRoutes(state.certificate.values())]];
   }
 
-  #networks(state: State): [string, RoutesSection | undefined][] {
-    const wanted = new Map([...state.network.values()].map((network) => [networkSection(network.name), network]));
-    const gone = Object.keys(this.#sections).filter((key) => key.startsWith("network/") && !wanted.has(key));
+  #networkSections(state: State): [string, RoutesSection | undefined][] {
+    const desired = new Map([...state.network.values()].map((network) => [networkSection(network.name), network]));
+    const removed = Object.keys(this.#sections).filter((key) => key.startsWith("network/") && !desired.has(key));
     return [
-      ...[...wanted].map(([key, network]): [string, RoutesSection] => [key, networkRoutes(network)]),
-      ...gone.map((key): [string, undefined] => [key, undefined]),
+      ...[...desired].map(([key, network]): [string, RoutesSection] => [key, networkRoutes(network)]),
+      ...removed.map((key): [string, undefined] => [key, undefined]),
     ];
   }
 
   /** When a node is lost, returns or is removed, the state of all its endpoints changes. */
-  #followLoss(nodeId: NodeId, state: State): void {
+  #trackNodeLoss(nodeId: NodeId, state: State): void {
     const isLost = isNodeLost(state, nodeId);
-    if (isLost === this.#lost.has(nodeId)) return;
-    if (isLost) this.#lost.add(nodeId);
-    else this.#lost.delete(nodeId);
-    for (const place of this.#places.values()) if (place.nodeId === nodeId) this.#dirty.add(place.serviceId);
+    if (isLost === this.#lostNodes.has(nodeId)) return;
+    if (isLost) this.#lostNodes.add(nodeId);
+    else this.#lostNodes.delete(nodeId);
+    for (const placement of this.#placements.values())
+      if (placement.nodeId === nodeId) this.#dirtyServices.add(placement.serviceId);
   }
 
   /**
    * Marks all services with an access policy as dirty. Policies list callers by name, and a name resolves to an ID only
    * while that service exists.
    */
-  #followCallers(): void {
+  #invalidatePolicies(): void {
     for (const { content } of Object.values(this.#sections))
-      if (content.kind === "service" && content.policy !== undefined) this.#dirty.add(content.serviceId);
+      if (content.kind === "service" && content.policy !== undefined) this.#dirtyServices.add(content.serviceId);
   }
 
-  #followTask(change: Extract<Change, { kind: "task" }>): void {
+  #trackTask(change: Extract<Change, { kind: "task" }>): void {
     const id = change.op === "put" ? change.record.id : change.id;
-    const before = this.#places.get(id);
-    if (before !== undefined) this.#dirty.add(before.serviceId);
-    if (change.op === "put") return this.#place(change.record);
-    this.#places.delete(id);
-    if (before === undefined) return;
-    const tasks = this.#tasksOf.get(before.serviceId);
+    const previous = this.#placements.get(id);
+    if (previous !== undefined) this.#dirtyServices.add(previous.serviceId);
+    if (change.op === "put") return this.#addTask(change.record);
+    this.#placements.delete(id);
+    if (previous === undefined) return;
+    const tasks = this.#tasksByService.get(previous.serviceId);
     tasks?.delete(id);
-    if (tasks?.size === 0) this.#tasksOf.delete(before.serviceId);
+    if (tasks?.size === 0) this.#tasksByService.delete(previous.serviceId);
   }
 
-  #place({ id, serviceId, nodeId }: Task): void {
-    this.#places.set(id, { serviceId, nodeId });
-    const tasks = this.#tasksOf.get(serviceId) ?? new Set<string>();
-    this.#tasksOf.set(serviceId, tasks.add(id satisfies TaskId));
-    this.#dirty.add(serviceId);
+  #addTask({ id, serviceId, nodeId }: Task): void {
+    this.#placements.set(id, { serviceId, nodeId });
+    const tasks = this.#tasksByService.get(serviceId) ?? new Set<string>();
+    this.#tasksByService.set(serviceId, tasks.add(id satisfies TaskId));
+    this.#dirtyServices.add(serviceId);
   }
 }

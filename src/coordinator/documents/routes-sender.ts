@@ -4,14 +4,14 @@
 // (`RoutesUpdateCache`).
 
 import type { Routes, RoutesDelta } from "../../core/model/routes.ts";
-import { comparePositions, type WorkPosition } from "../../core/model/work.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../core/model/work.ts";
 import { encodeSection } from "../../core/protocol/codec.ts";
-import { type Applied, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
+import { type AppliedFrame, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
 
 /** Only the oldest unapplied update matters, so the list can be short. */
-const MAX_BEHIND = 100;
+const MAX_UNAPPLIED_UPDATES = 100;
 
-export type RoutesNow = {
+export type RoutesSnapshot = {
   readonly revision: number;
   readonly version: number;
   readonly sections: Routes["sections"];
@@ -19,14 +19,14 @@ export type RoutesNow = {
 
 export type RoutesSenderInput = {
   readonly epoch: number;
-  readonly now: () => RoutesNow;
-  readonly changes: RoutesChanges;
+  readonly snapshot: () => RoutesSnapshot;
+  readonly updateCache: RoutesUpdateCache;
   /** Called when the node can receive the next update. The owner should then call `sendChanges` soon. */
-  readonly isFree: () => void;
+  readonly onReady: () => void;
   readonly bootMs: () => number;
   readonly send: (frame: RoutesFrame) => void;
   /** Called when the node has applied all routes up to a newer revision. */
-  readonly applied: (revision: number) => void;
+  readonly onApplied: (revision: number) => void;
 };
 
 export class RoutesSender {
@@ -35,130 +35,131 @@ export class RoutesSender {
    * The section hashes that the agent will have once it has received everything sent. Nodes with the same routes share
    * this object.
    */
-  #sent: Hashes;
-  #position: WorkPosition | undefined;
+  #sentHashes: Hashes;
+  #position: DocumentVersion | undefined;
   /** Key into the update cache. It is equal for agents with the same routes. */
-  #held: string;
-  #applied: WorkPosition | undefined;
+  #cacheKey: string;
+  #applied: DocumentVersion | undefined;
   /** Parts of the current update that the agent has not requested yet. */
-  #parts: RoutesFrame[] = [];
-  #isOnItsWay = false;
-  #told = -1;
-  #looked: { readonly revision: number; readonly version: number } | undefined;
+  #remainingParts: RoutesFrame[] = [];
+  #isInFlight = false;
+  #reportedRevision = -1;
+  #lastChecked: { readonly revision: number; readonly version: number } | undefined;
   /** Updates that the agent has not applied yet, oldest first. */
-  #behind: { readonly generation: number; readonly sinceMs: number }[] = [];
+  #unapplied: { readonly generation: number; readonly sinceMs: number }[] = [];
 
-  constructor(input: RoutesSenderInput, held: Welcome["routes"]) {
+  constructor(input: RoutesSenderInput, stored: Welcome["routes"]) {
     this.#input = input;
-    this.#position = held?.held;
+    this.#position = stored?.held;
     // The key includes the hashes, because a restarted agent may lack sections that it held only in memory.
-    this.#held = held === undefined ? "" : JSON.stringify(held);
-    this.#sent = Object.fromEntries(Object.entries(held?.hashes ?? {}).map(([key, hash]) => [key, { hash }]));
+    this.#cacheKey = stored === undefined ? "" : JSON.stringify(stored);
+    this.#sentHashes = Object.fromEntries(Object.entries(stored?.hashes ?? {}).map(([key, hash]) => [key, { hash }]));
   }
 
   /** The age of the oldest update that the agent has not applied, or 0 if there is none. */
   get behindMs(): number {
-    const [oldest] = this.#behind;
+    const [oldest] = this.#unapplied;
     return oldest === undefined ? 0 : this.#input.bootMs() - oldest.sinceMs;
   }
 
   /** Sends the changed sections, if there are any. Called after commits. */
-  look(): void {
-    if (this.#isOnItsWay) return;
-    const { revision, version, sections } = this.#input.now();
-    const isSame = this.#looked?.version === version && this.#position !== undefined;
-    const change = isSame ? undefined : this.#changeTo({ revision, version, sections });
-    this.#looked = { revision, version };
-    if (change === undefined) return this.#tell();
-    this.#send(change);
+  sendChanges(): void {
+    if (this.#isInFlight) return;
+    const { revision, version, sections } = this.#input.snapshot();
+    const isUnchanged = this.#lastChecked?.version === version && this.#position !== undefined;
+    const update = isUnchanged ? undefined : this.#updateTo({ revision, version, sections });
+    this.#lastChecked = { revision, version };
+    if (update === undefined) return this.#reportApplied();
+    this.#send(update);
   }
 
   /** Sends the next part of the current update. Called when the agent requests it. */
-  more(): void {
-    const next = this.#parts.shift();
+  sendNextPart(): void {
+    const next = this.#remainingParts.shift();
     if (next !== undefined) this.#input.send(next);
   }
 
   /** Resends all sections. Called when the agent cannot apply a delta. */
   resync(): void {
-    this.#sent = {};
+    this.#sentHashes = {};
     this.#position = undefined;
-    this.#held = "";
-    this.#isOnItsWay = false;
-    this.#parts = [];
-    this.look();
+    this.#cacheKey = "";
+    this.#isInFlight = false;
+    this.#remainingParts = [];
+    this.sendChanges();
   }
 
-  progress({ received, applied }: NonNullable<Applied["routes"]>): void {
+  recordProgress({ received, applied }: NonNullable<AppliedFrame["routes"]>): void {
     this.#applied = applied;
-    const ahead = this.#position === undefined ? -1 : comparePositions(received, this.#position);
-    if (this.#isOnItsWay && ahead === 0) {
-      this.#isOnItsWay = false;
-      this.#input.isFree();
-    } else if (this.#isOnItsWay && ahead > 0) {
+    const comparison = this.#position === undefined ? -1 : compareDocumentVersions(received, this.#position);
+    if (this.#isInFlight && comparison === 0) {
+      this.#isInFlight = false;
+      this.#input.onReady();
+    } else if (this.#isInFlight && comparison > 0) {
       // The agent received newer routes from a previous session, so it ignores the update in flight.
       this.resync();
     }
-    this.#tell();
+    this.#reportApplied();
   }
 
-  #changeTo(now: RoutesNow): RoutesChange | undefined {
-    const { epoch, changes } = this.#input;
-    const make = (): RoutesChange | undefined => {
-      const difference = differenceOf(this.#sent, now.sections, this.#position !== undefined);
+  #updateTo(snapshot: RoutesSnapshot): RoutesUpdate | undefined {
+    const { epoch, updateCache } = this.#input;
+    const compute = (): RoutesUpdate | undefined => {
+      const difference = diffSections(this.#sentHashes, snapshot.sections, this.#position !== undefined);
       if (difference === undefined) return undefined;
-      const position = { epoch, generation: now.revision };
-      return { position, frames: inFrames(position, this.#position, difference), leadsTo: now.sections };
+      const position = { epoch, generation: snapshot.revision };
+      return { position, frames: toFrames(position, this.#position, difference), resultingHashes: snapshot.sections };
     };
-    return changes.get(now.version, this.#held, make);
+    return updateCache.get(snapshot.version, this.#cacheKey, compute);
   }
 
-  #send({ position, frames, leadsTo }: RoutesChange): void {
-    this.#parts = [...frames];
-    this.#sent = leadsTo;
+  #send({ position, frames, resultingHashes }: RoutesUpdate): void {
+    this.#remainingParts = [...frames];
+    this.#sentHashes = resultingHashes;
     this.#position = position;
-    this.#held = `${position.epoch}/${position.generation}`;
-    this.#isOnItsWay = true;
+    this.#cacheKey = `${position.epoch}/${position.generation}`;
+    this.#isInFlight = true;
     const { generation } = position;
-    if (this.#behind.length < MAX_BEHIND) this.#behind.push({ generation, sinceMs: this.#input.bootMs() });
-    this.more();
+    if (this.#unapplied.length < MAX_UNAPPLIED_UPDATES)
+      this.#unapplied.push({ generation, sinceMs: this.#input.bootMs() });
+    this.sendNextPart();
   }
 
-  #tell(): void {
+  #reportApplied(): void {
     if (this.#applied === undefined) return;
     const { generation } = this.#applied;
-    this.#behind = this.#behind.filter((change) => change.generation > generation);
-    const isNewest = this.#position !== undefined && comparePositions(this.#applied, this.#position) === 0;
-    const lacksNothing = !this.#isOnItsWay && isNewest;
-    const revision = lacksNothing ? (this.#looked?.revision ?? generation) : generation;
-    if (revision === this.#told) return;
-    this.#told = revision;
-    this.#input.applied(revision);
+    this.#unapplied = this.#unapplied.filter((update) => update.generation > generation);
+    const isNewest = this.#position !== undefined && compareDocumentVersions(this.#applied, this.#position) === 0;
+    const isUpToDate = !this.#isInFlight && isNewest;
+    const revision = isUpToDate ? (this.#lastChecked?.revision ?? generation) : generation;
+    if (revision === this.#reportedRevision) return;
+    this.#reportedRevision = revision;
+    this.#input.onApplied(revision);
   }
 }
 
 type Hashes = Readonly<Record<string, { readonly hash: string }>>;
 
 /** The difference between two versions of the routes, as frames. */
-type RoutesChange = {
-  readonly position: WorkPosition;
+type RoutesUpdate = {
+  readonly position: DocumentVersion;
   readonly frames: readonly RoutesFrame[];
-  readonly leadsTo: Hashes;
+  readonly resultingHashes: Hashes;
 };
 
 /**
  * Caches the updates to the newest routes, keyed by the routes that a node has. Each update is computed once and shared
  * by all nodes that need it.
  */
-export class RoutesChanges {
+export class RoutesUpdateCache {
   #version = -1;
-  readonly #made = new Map<string, RoutesChange | undefined>();
+  readonly #updates = new Map<string, RoutesUpdate | undefined>();
 
-  get(version: number, held: string, make: () => RoutesChange | undefined): RoutesChange | undefined {
-    if (version !== this.#version) this.#made.clear();
+  get(version: number, key: string, compute: () => RoutesUpdate | undefined): RoutesUpdate | undefined {
+    if (version !== this.#version) this.#updates.clear();
     this.#version = version;
-    if (!this.#made.has(held)) this.#made.set(held, make());
-    return this.#made.get(held);
+    if (!this.#updates.has(key)) this.#updates.set(key, compute());
+    return this.#updates.get(key);
   }
 }
 
@@ -166,28 +167,28 @@ export class RoutesChanges {
  * Returns the sections to put and to drop. Returns undefined if nothing differs and the node already has routes
  * (`hasBase`).
  */
-function differenceOf(
+function diffSections(
   sent: Hashes,
   sections: Routes["sections"],
-  isBased: boolean,
+  hasBase: boolean,
 ): Pick<RoutesDelta, "put" | "drop"> | undefined {
   const put: Record<string, Routes["sections"][string]> = {};
   for (const [key, section] of Object.entries(sections)) if (sent[key]?.hash !== section.hash) put[key] = section;
   const drop = Object.keys(sent).filter((key) => sections[key] === undefined);
-  const isNothing = Object.keys(put).length === 0 && drop.length === 0;
-  return isNothing && isBased ? undefined : { put, drop };
+  const isEmpty = Object.keys(put).length === 0 && drop.length === 0;
+  return isEmpty && hasBase ? undefined : { put, drop };
 }
 
-function inFrames(
-  position: WorkPosition,
-  from: WorkPosition | undefined,
-  { put: all, drop }: Pick<RoutesDelta, "put" | "drop">,
+function toFrames(
+  position: DocumentVersion,
+  from: DocumentVersion | undefined,
+  { put: sections, drop }: Pick<RoutesDelta, "put" | "drop">,
 ): readonly RoutesFrame[] {
   const base = from === undefined ? {} : { base: from };
-  const puts = inParts(all);
-  return puts.map((put, at): RoutesFrame => {
-    const delta: RoutesDelta = { ...position, ...base, put, drop: at === 0 ? drop : [] };
-    return at === puts.length - 1 ? { type: "routes", delta } : { type: "routes", delta, more: true };
+  const puts = splitIntoParts(sections);
+  return puts.map((put, index): RoutesFrame => {
+    const delta: RoutesDelta = { ...position, ...base, put, drop: index === 0 ? drop : [] };
+    return index === puts.length - 1 ? { type: "routes", delta } : { type: "routes", delta, more: true };
   });
 }
 
@@ -195,7 +196,7 @@ function inFrames(
  * Splits the sections into parts of limited size. Returns at least one part, which is empty only if there are no
  * sections.
  */
-function inParts(put: Routes["sections"]): readonly Routes["sections"][] {
+function splitIntoParts(put: Routes["sections"]): readonly Routes["sections"][] {
   const parts: Record<string, Routes["sections"][string]>[] = [{}];
   let bytes = 0;
   for (const [key, section] of Object.entries(put)) {

@@ -4,30 +4,30 @@
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
 import type { VolumePin } from "../../core/model/volume-pin.ts";
-import type { LoginsWork, Work, WorkSection } from "../../core/model/work.ts";
+import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/work.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
-import { stoppingWork } from "../../core/work/stopping-work.ts";
-import { mountedConfigs, nodeWork, taskSection, taskWork } from "../../core/work/work-of.ts";
+import { stoppingAssignment } from "../../core/work/stopping-work.ts";
+import { mountedConfigs, nodeAssignment, taskSectionKey, taskAssignment } from "../../core/work/work-of.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 
-type Section = Work["sections"][string];
-type Cached = {
+type Section = Assignments["sections"][string];
+type CacheEntry = {
   readonly version: ServiceVersion | undefined;
   readonly pins: readonly (VolumePin | undefined)[];
   readonly section: Section;
 };
 
-export type WorkDocumentsInput = {
+export type AssignmentDocumentsInput = {
   readonly hasher: Hasher;
   /** Decrypts a registry password. */
   readonly unseal: (sealed: string) => string;
 };
 
-export class WorkDocuments {
-  readonly #input: WorkDocumentsInput;
-  readonly #cache = new WeakMap<Task, Cached>();
+export class AssignmentDocuments {
+  readonly #input: AssignmentDocumentsInput;
+  readonly #cache = new WeakMap<Task, CacheEntry>();
 
-  constructor(input: WorkDocumentsInput) {
+  constructor(input: AssignmentDocumentsInput) {
     this.#input = input;
   }
 
@@ -35,16 +35,16 @@ export class WorkDocuments {
    * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
    * it.
    */
-  sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): Work["sections"] {
+  sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): Assignments["sections"] {
     const node = state.node.get(id);
     if (node === undefined) return {};
     const sections: Record<string, Section> = {
-      node: this.#hashed(nodeWork(state, node)),
-      logins: this.#logins(state),
+      node: this.#hashed(nodeAssignment(state, node)),
+      logins: this.#loginsSection(state),
     };
     for (const taskId of taskIds) {
       const task = state.task.get(taskId);
-      if (task !== undefined) sections[taskSection(taskId)] = this.#taskSection(state, task);
+      if (task !== undefined) sections[taskSectionKey(taskId)] = this.#taskSection(state, task);
     }
     return sections;
   }
@@ -53,22 +53,22 @@ export class WorkDocuments {
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const pins = task.volumes.map((name) => pinOf(state, name));
     const cached = this.#cache.get(task);
-    if (cached !== undefined && cached.version === version && cached.pins.every((pin, at) => pin === pins[at]))
+    if (cached !== undefined && cached.version === version && cached.pins.every((pin, index) => pin === pins[index]))
       return cached.section;
-    const work = taskWork(state, task);
-    const section = this.#hashed(task.desired === "running" ? work : stoppingWork(work));
+    const assignment = taskAssignment(state, task);
+    const section = this.#hashed(task.desired === "running" ? assignment : stoppingAssignment(assignment));
     this.#cache.set(task, { version, pins, section });
     return section;
   }
 
-  #hashed(content: WorkSection): Section {
+  #hashed(content: AssignmentSection): Section {
     return { hash: this.#input.hasher.hash(JSON.stringify(content)), content };
   }
 
   /** Hashes the encrypted logins, because a hash of the plain passwords would allow guessing them. */
-  #logins(state: State): Section {
+  #loginsSection(state: State): Section {
     const sealed = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
-    const logins: Record<string, LoginsWork["logins"][string]> = {};
+    const logins: Record<string, LoginsAssignment["logins"][string]> = {};
     for (const login of sealed)
       logins[login.id] = { username: login.username, password: this.#input.unseal(login.sealedPassword) };
     return { hash: this.#input.hasher.hash(JSON.stringify(sealed)), content: { kind: "logins", logins } };

@@ -3,46 +3,51 @@
 
 import type { TaskId } from "../../core/model/ids.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
-import { comparePositions, type Work, type WorkPosition } from "../../core/model/work.ts";
-import { MAX_SECTION_BYTES, UNCONFIRMED_WORK_BYTES, type Welcome, type WorkFrame } from "../../core/protocol/frames.ts";
+import { compareDocumentVersions, type Assignments, type DocumentVersion } from "../../core/model/work.ts";
+import {
+  MAX_SECTION_BYTES,
+  MAX_UNCONFIRMED_ASSIGNMENT_BYTES,
+  type Welcome,
+  type AssignmentsFrame,
+} from "../../core/protocol/frames.ts";
 import { describeSize, jsonBytes } from "../../core/protocol/sizes.ts";
-import { nextWorkPart, type SizedSection } from "../../core/work/work-parts.ts";
+import { nextAssignmentsPart, type SizedSection } from "../../core/work/work-parts.ts";
 import type { Log } from "../../ports/log.ts";
 
-type Section = Work["sections"][string];
+type Section = Assignments["sections"][string];
 
-export type WorkSenderInput = {
+export type AssignmentSenderInput = {
   readonly epoch: number;
   readonly log: Log;
-  readonly now: () => { readonly revision: number; readonly sections: Work["sections"] };
+  readonly snapshot: () => { readonly revision: number; readonly sections: Assignments["sections"] };
   readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
   readonly isStreamFull: () => boolean;
-  readonly send: (frame: WorkFrame) => void;
+  readonly send: (frame: AssignmentsFrame) => void;
 };
 
-export class WorkSender {
-  readonly #input: WorkSenderInput;
+export class AssignmentSender {
+  readonly #input: AssignmentSenderInput;
   /** The hash of each section that the agent will have once it has read everything sent. */
-  readonly #sent: Map<string, string>;
+  readonly #sentHashes: Map<string, string>;
   readonly #sizes = new WeakMap<Section, number>();
   /** The version that the agent will have once it has read everything sent. */
-  #position: WorkPosition | undefined;
-  #target: WorkPosition | undefined;
+  #position: DocumentVersion | undefined;
+  #target: DocumentVersion | undefined;
   /** The version that the agent last reported. */
-  #received: WorkPosition | undefined;
+  #received: DocumentVersion | undefined;
   #unconfirmedBytes = 0;
   /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
   #isPending = false;
   #problems: readonly string[] = [];
 
-  constructor(input: WorkSenderInput, { held, heldHashes }: Pick<Welcome, "held" | "heldHashes">) {
+  constructor(input: AssignmentSenderInput, { held, heldHashes }: Pick<Welcome, "held" | "heldHashes">) {
     this.#input = input;
     this.#position = held;
-    this.#sent = new Map(Object.entries(heldHashes));
+    this.#sentHashes = new Map(Object.entries(heldHashes));
   }
 
   /** An agent with this version has all changes up to the last `sendChanges`. Undefined before the first call. */
-  get target(): WorkPosition | undefined {
+  get target(): DocumentVersion | undefined {
     return this.#target;
   }
 
@@ -53,26 +58,29 @@ export class WorkSender {
 
   /** Sends the sections that the agent lacks, or the next part of them. */
   sendChanges(): void {
-    const { revision, sections } = this.#input.now();
-    const missing = this.#missingOf(sections);
-    const drop = [...this.#sent.keys()].filter((key) => sections[key] === undefined);
+    const { revision, sections } = this.#input.snapshot();
+    const missing = this.#missingSections(sections);
+    const drop = [...this.#sentHashes.keys()].filter((key) => sections[key] === undefined);
     const base = this.#position;
     if (base !== undefined && !this.#isPending && missing.length === 0 && drop.length === 0) {
       this.#target = base;
       return;
     }
-    const target: WorkPosition = { epoch: this.#input.epoch, generation: revision };
+    const target: DocumentVersion = { epoch: this.#input.epoch, generation: revision };
     this.#target = target;
     this.#isPending = true;
-    if (this.#unconfirmedBytes > UNCONFIRMED_WORK_BYTES || this.#input.isStreamFull()) return;
-    const { put, known, bytes, isLast } = nextWorkPart(missing, base === undefined ? this.#input.statusOf : undefined);
+    if (this.#unconfirmedBytes > MAX_UNCONFIRMED_ASSIGNMENT_BYTES || this.#input.isStreamFull()) return;
+    const { put, known, bytes, isLast } = nextAssignmentsPart(
+      missing,
+      base === undefined ? this.#input.statusOf : undefined,
+    );
     // Only the last part advances the version, because the version states which changes the agent has in full.
     const position = isLast ? target : (base ?? target);
     if (!isLast && this.#isAgentAhead()) return this.resync();
-    const rest = base === undefined ? { known } : { base };
-    this.#input.send({ type: "work", delta: { ...position, ...rest, put, drop } });
-    for (const [key, section] of Object.entries(put)) this.#sent.set(key, section.hash);
-    for (const key of drop) this.#sent.delete(key);
+    const baseFields = base === undefined ? { known } : { base };
+    this.#input.send({ type: "work", delta: { ...position, ...baseFields, put, drop } });
+    for (const [key, section] of Object.entries(put)) this.#sentHashes.set(key, section.hash);
+    for (const key of drop) this.#sentHashes.delete(key);
     this.#position = position;
     this.#isPending = !isLast;
     this.#unconfirmedBytes += bytes;
@@ -83,16 +91,16 @@ export class WorkSender {
    * `sendChanges` therefore also checks whether the stream is full. If it is, the report for the buffered frame resumes
    * sending.
    */
-  confirm(received: WorkPosition): void {
+  confirm(received: DocumentVersion): void {
     this.#received = received;
-    if (this.#position === undefined || comparePositions(received, this.#position) < 0) return;
+    if (this.#position === undefined || compareDocumentVersions(received, this.#position) < 0) return;
     this.#unconfirmedBytes = 0;
     if (this.#isPending) this.sendChanges();
   }
 
   /** Resends all sections. Called when the agent cannot apply a delta. */
   resync(): void {
-    this.#sent.clear();
+    this.#sentHashes.clear();
     this.#position = undefined;
     this.#unconfirmedBytes = 0;
     this.sendChanges();
@@ -103,16 +111,16 @@ export class WorkSender {
    */
   #isAgentAhead(): boolean {
     if (this.#received === undefined || this.#position === undefined) return false;
-    return comparePositions(this.#received, this.#position) > 0;
+    return compareDocumentVersions(this.#received, this.#position) > 0;
   }
 
   /**
    * Returns the sections that the agent lacks, except oversized ones. An oversized section would close the session and
    * block all others.
    */
-  #missingOf(sections: Work["sections"]): readonly SizedSection[] {
+  #missingSections(sections: Assignments["sections"]): readonly SizedSection[] {
     const missing = Object.entries(sections)
-      .filter(([key, { hash }]) => this.#sent.get(key) !== hash)
+      .filter(([key, { hash }]) => this.#sentHashes.get(key) !== hash)
       .map(([key, section]): SizedSection => ({ key, section, bytes: this.#sizeOf(section) }));
     const problems = new Set(missing.filter(({ bytes }) => bytes > MAX_SECTION_BYTES).map(describeTooLarge));
     for (const problem of problems) if (!this.#problems.includes(problem)) this.#input.log.error(problem);

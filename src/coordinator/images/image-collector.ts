@@ -5,13 +5,13 @@ import { blobsOf } from "../../core/model/image.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-const COLLECT_EVERY_MS = 60_000;
+const CLEANUP_INTERVAL_MS = 60_000;
 
-export class ImageCollector extends Controller {
+export class ImageCleanupController extends Controller {
   readonly #blobs: BlobStore;
 
   constructor(context: ControllerContext, blobs: BlobStore) {
-    super(context, { name: "image-collection", wakeOn: ({ kind }) => kind === "image", retryMs: COLLECT_EVERY_MS });
+    super(context, { name: "image-collection", wakeOn: ({ kind }) => kind === "image", retryMs: CLEANUP_INTERVAL_MS });
     this.#blobs = blobs;
   }
 
@@ -19,11 +19,11 @@ export class ImageCollector extends Controller {
     const { queue, clock } = this.context;
     if (collectImages(queue.state, clock.nowMs()).changes.length > 0)
       await queue.commit((state) => collectImages(state, clock.nowMs()));
-    const needed = (): ReadonlySet<string> =>
+    const neededDigests = (): ReadonlySet<string> =>
       new Set([...queue.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
-    const before = needed();
+    const neededAtStart = neededDigests();
     // Check the current state too, because a push may finish during the sweep.
-    await this.#blobs.sweep((digest) => before.has(digest) || needed().has(digest), clock.nowMs());
-    return COLLECT_EVERY_MS;
+    await this.#blobs.sweep((digest) => neededAtStart.has(digest) || neededDigests().has(digest), clock.nowMs());
+    return CLEANUP_INTERVAL_MS;
   }
 }

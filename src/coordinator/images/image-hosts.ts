@@ -2,7 +2,12 @@
 
 import type { StoredImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { ImageOffer, KeptAnswer, KeptImages, OfferAnswer } from "../../core/protocol/image-calls.ts";
+import type {
+  ImageOffer,
+  KeepImagesResponse,
+  KeepImagesRequest,
+  ImageOfferResponse,
+} from "../../core/protocol/image-calls.ts";
 import type { BlobSource } from "../../images/config.ts";
 import { gzipped } from "../../images/streams.ts";
 import { writeArchive } from "../../images/write-archive.ts";
@@ -11,30 +16,30 @@ import type { AgentClient } from "../agent-client/client.ts";
 /** The coordinator compresses the image again for each node, so the level must be low. */
 const GZIP_LEVEL = 2;
 
-export type ImageHosts = {
-  offer(node: Node, offer: ImageOffer): Promise<OfferAnswer>;
+export type ImageClient = {
+  offer(node: Node, offer: ImageOffer): Promise<ImageOfferResponse>;
   /** Resolves with the number of bytes sent, once the engine has loaded the image. */
   load(node: Node, image: StoredImage, knownLayers: number): Promise<number>;
-  keep(node: Node, kept: KeptImages): Promise<KeptAnswer>;
+  keep(node: Node, kept: KeepImagesRequest): Promise<KeepImagesResponse>;
 };
 
 /**
  * The requests have no timeout. The agent has its own timeout for the engine, and the connection closes if the agent or
  * its host dies.
  */
-export function createImageHosts(client: AgentClient, blobs: BlobSource): ImageHosts {
+export function createImageClient(client: AgentClient, blobs: BlobSource): ImageClient {
   return {
     offer: (node, offer) => client.json(node, "offerImage", { json: offer }),
     keep: (node, kept) => client.json(node, "keepImages", { json: kept }),
     load: async (node, image, knownLayers) => {
       let sentBytes = 0;
-      async function* counted(): AsyncGenerator<Uint8Array> {
-        for await (const piece of gzipped(writeArchive(image.reference, image, blobs, knownLayers), GZIP_LEVEL)) {
-          sentBytes += piece.length;
-          yield piece;
+      async function* countedChunks(): AsyncGenerator<Uint8Array> {
+        for await (const chunk of gzipped(writeArchive(image.reference, image, blobs, knownLayers), GZIP_LEVEL)) {
+          sentBytes += chunk.length;
+          yield chunk;
         }
       }
-      await client.json(node, "loadImage", { query: { reference: image.reference }, bytes: counted() });
+      await client.json(node, "loadImage", { query: { reference: image.reference }, bytes: countedChunks() });
       return sentBytes;
     },
   };

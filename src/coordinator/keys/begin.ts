@@ -11,18 +11,18 @@ import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Signer } from "../../ports/signer.ts";
-import type { Loaded, Store } from "../../ports/store.ts";
+import type { LoadedState, Store } from "../../ports/store.ts";
 import { createKeyPair } from "../../ssh/key-pair.ts";
 
 /** The number of recent epochs that are sent to agents. A node that has missed more must be joined again. */
-const PRESENTED_EPOCHS = 1_000;
+const MAX_EPOCHS_SENT = 1_000;
 
 /** Appends a new epoch to the stored chain, and returns the part of the chain that is sent to agents. */
-export async function beginEpoch(store: Store, loaded: Loaded, random: Random): Promise<EpochChain> {
+export async function beginEpoch(store: Store, loaded: LoadedState, random: Random): Promise<EpochChain> {
   const newest = loaded.chain.at(-1)?.epoch ?? 0;
   const next = { epoch: newest + 1, nonce: idFromBytes(random.bytes(ID_BYTES)) };
   await store.beginEpoch(next);
-  return [...loaded.chain, next].slice(-PRESENTED_EPOCHS);
+  return [...loaded.chain, next].slice(-MAX_EPOCHS_SENT);
 }
 
 /** Returns the changes that create the records every cluster needs. Empty after the first start. */
@@ -72,7 +72,7 @@ export async function newIssuerKey(secretKey: Uint8Array, clock: Clock): Promise
 }
 
 /** Returns a factory for signers that use the newest of the given keys. `unseal` decrypts the private parts. */
-export function issuerSigners(unseal: (sealed: string) => string): (keys: () => readonly IssuerKey[]) => Signer {
+export function signerFactory(unseal: (sealed: string) => string): (keys: () => readonly IssuerKey[]) => Signer {
   return (keys) =>
     createSigner(() =>
       keys().map(({ id, sealedPrivateJwk, createdAtMs }) => ({

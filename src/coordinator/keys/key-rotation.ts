@@ -3,15 +3,15 @@
 
 import type { IssuerKey, UserToken } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import type { Draft } from "../commit-queue.ts";
+import type { CommitRequest } from "../commit-queue.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const DAY_MS = 86_400_000;
 /** A key is used for signing for one month. */
-export const KEY_LIFE_MS = 30 * DAY_MS;
+export const KEY_LIFETIME_MS = 30 * DAY_MS;
 /** Old keys are kept this long, so that nodes that were disconnected for a shorter time can still verify the coordinator. */
-export const KEY_KEPT_MS = 100 * DAY_MS;
-const LOOK_EVERY_MS = 3_600_000;
+export const KEY_RETENTION_MS = 100 * DAY_MS;
+const CHECK_INTERVAL_MS = 3_600_000;
 
 /** Decides whether a new key is due, which old keys to mark as retired, and which to delete. Pure. */
 export function planKeys(
@@ -20,34 +20,34 @@ export function planKeys(
 ): { readonly isNewDue: boolean; readonly retire: readonly IssuerKey[]; readonly drop: readonly IssuerKey[] } {
   const keys = [...state.issuerKey.values()].sort((a, b) => b.createdAtMs - a.createdAtMs);
   const [newest, ...older] = keys;
-  const isNewDue = newest === undefined || nowMs - newest.createdAtMs >= KEY_LIFE_MS;
+  const isNewDue = newest === undefined || nowMs - newest.createdAtMs >= KEY_LIFETIME_MS;
   const retire = isNewDue && newest !== undefined ? [newest] : [];
   const tokens = [...state.userToken.values()].filter(
     (token) => token.revokedAtMs === undefined && token.expiresAtMs > nowMs,
   );
   const drop = older.filter(
-    (key) => nowMs - (key.retiredAtMs ?? nowMs) >= KEY_KEPT_MS && !tokens.some((token) => isBy(key, token)),
+    (key) => nowMs - (key.retiredAtMs ?? nowMs) >= KEY_RETENTION_MS && !tokens.some((token) => wasSignedBy(key, token)),
   );
   return { isNewDue, retire, drop };
 }
 
-function isBy(key: IssuerKey, token: UserToken): boolean {
+function wasSignedBy(key: IssuerKey, token: UserToken): boolean {
   return token.createdAtMs >= key.createdAtMs && token.createdAtMs <= (key.retiredAtMs ?? Number.POSITIVE_INFINITY);
 }
 
 /** Returns the changes for one rotation. Pure. */
-export function rotate(
+export function rotateKeys(
   state: State,
   nowMs: number,
-  made: IssuerKey | undefined,
-): Draft & { readonly result: undefined } {
+  newKey: IssuerKey | undefined,
+): CommitRequest & { readonly result: undefined } {
   const { isNewDue, retire, drop } = planKeys(state, nowMs);
-  const changes: Draft["changes"] = [
+  const changes: CommitRequest["changes"] = [
     ...drop.map((key) => ({ op: "delete", kind: "issuerKey", id: key.id }) as const),
-    ...(isNewDue && made !== undefined
+    ...(isNewDue && newKey !== undefined
       ? [
           ...retire.map((key) => ({ op: "put", kind: "issuerKey", record: { ...key, retiredAtMs: nowMs } }) as const),
-          { op: "put", kind: "issuerKey", record: made } as const,
+          { op: "put", kind: "issuerKey", record: newKey } as const,
         ]
       : []),
   ];
@@ -55,21 +55,21 @@ export function rotate(
 }
 
 /** Checks the keys at start-up and then every hour. */
-export class KeyRotation extends Controller {
+export class KeyRotationController extends Controller {
   readonly #newKey: () => Promise<IssuerKey>;
 
   constructor(context: ControllerContext, newKey: () => Promise<IssuerKey>) {
-    super(context, { name: "key-rotation", retryMs: LOOK_EVERY_MS });
+    super(context, { name: "key-rotation", retryMs: CHECK_INTERVAL_MS });
     this.#newKey = newKey;
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, log } = this.context;
-    const due = planKeys(queue.state, clock.nowMs());
-    if (!due.isNewDue && due.drop.length === 0) return LOOK_EVERY_MS;
-    const newKey = due.isNewDue ? await this.#newKey() : undefined;
-    await queue.commit((state) => rotate(state, clock.nowMs(), newKey));
-    log.info("the signing keys were replaced", { added: newKey?.id, dropped: due.drop.length });
-    return LOOK_EVERY_MS;
+    const plan = planKeys(queue.state, clock.nowMs());
+    if (!plan.isNewDue && plan.drop.length === 0) return CHECK_INTERVAL_MS;
+    const newKey = plan.isNewDue ? await this.#newKey() : undefined;
+    await queue.commit((state) => rotateKeys(state, clock.nowMs(), newKey));
+    log.info("the signing keys were replaced", { added: newKey?.id, dropped: plan.drop.length });
+    return CHECK_INTERVAL_MS;
   }
 }

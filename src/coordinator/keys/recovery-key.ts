@@ -4,23 +4,23 @@
 import { newRecoveryKey } from "../../auth/recovery-key.ts";
 import { seal, unseal } from "../../auth/seal.ts";
 import type { Random } from "../../ports/random.ts";
-import type { Loaded, Store } from "../../ports/store.ts";
+import type { LoadedState, Store } from "../../ports/store.ts";
 
-const SETTING = "recovery-key";
+const SETTING_NAME = "recovery-key";
 
 export type RecoveryKey = { readonly text: string; readonly isNew: boolean };
 
 export async function ensureRecoveryKey(input: {
   readonly store: Pick<Store, "putSetting">;
-  readonly settings: Loaded["settings"];
+  readonly settings: LoadedState["settings"];
   readonly epoch: number;
   readonly secretKey: Uint8Array;
   readonly random: Random;
 }): Promise<RecoveryKey> {
   const { store, settings, epoch, secretKey, random } = input;
-  const sealed = settings.get(SETTING);
+  const sealed = settings.get(SETTING_NAME);
   if (sealed !== undefined) return { text: unseal(secretKey, sealed), isNew: false };
   const text = newRecoveryKey(random);
-  await store.putSetting(epoch, SETTING, seal(secretKey, text));
+  await store.putSetting(epoch, SETTING_NAME, seal(secretKey, text));
   return { text, isNew: true };
 }

@@ -19,44 +19,50 @@ import { SEAL_KEY_BYTES } from "../../auth/seal.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Random } from "../../ports/random.ts";
 
-const KEY = "secret.key";
-const NEW_KEY = "secret.key.new";
-const DATABASE = "davit.db";
+const KEY_FILE = "secret.key";
+const NEW_KEY_FILE = "secret.key.new";
+const DATABASE_FILE = "davit.db";
 
 /**
  * Throws if the key exists but the database does not. Call it before opening the database, because opening creates an
  * empty one.
  */
 export function checkDataDir(dataDir: string): void {
-  const [key, database] = [join(dataDir, KEY), join(dataDir, DATABASE)];
-  if (existsSync(key) && !existsSync(database)) throw missing(database, `${key} exists, but ${DATABASE} is missing`);
+  const [keyPath, databasePath] = [join(dataDir, KEY_FILE), join(dataDir, DATABASE_FILE)];
+  if (existsSync(keyPath) && !existsSync(databasePath))
+    throw missingFileError(databasePath, `${keyPath} exists, but ${DATABASE_FILE} is missing`);
 }
 
 /** Reads the key, or creates one for a new cluster. Throws if the database has a cluster and the key is missing, or the other way round. */
 export function loadSecretKey(dataDir: string, random: Random, hasCluster: boolean): Uint8Array {
-  const [key, newKey, database] = [join(dataDir, KEY), join(dataDir, NEW_KEY), join(dataDir, DATABASE)];
-  if (existsSync(key)) {
-    if (hasCluster) return readKey(key);
-    const log = `${DATABASE}-wal`;
-    throw missing(
-      `${DATABASE} and ${log}`,
-      `${database} is empty, but ${key} belongs to a cluster. Was it copied without ${log}?`,
+  const [keyPath, newKeyPath, databasePath] = [
+    join(dataDir, KEY_FILE),
+    join(dataDir, NEW_KEY_FILE),
+    join(dataDir, DATABASE_FILE),
+  ];
+  if (existsSync(keyPath)) {
+    if (hasCluster) return readKey(keyPath);
+    const walFile = `${DATABASE_FILE}-wal`;
+    throw missingFileError(
+      `${DATABASE_FILE} and ${walFile}`,
+      `${databasePath} is empty, but ${keyPath} belongs to a cluster. Was it copied without ${walFile}?`,
     );
   }
-  if (hasCluster && !existsSync(newKey)) throw missing(key, `${database} exists, but its key ${key} is missing`);
-  if (!hasCluster) writePrivate(newKey, random.bytes(SEAL_KEY_BYTES));
-  return readKey(newKey);
+  if (hasCluster && !existsSync(newKeyPath))
+    throw missingFileError(keyPath, `${databasePath} exists, but its key ${keyPath} is missing`);
+  if (!hasCluster) writePrivate(newKeyPath, random.bytes(SEAL_KEY_BYTES));
+  return readKey(newKeyPath);
 }
 
 /** Renames a new key to its final file name. Call it once the cluster is saved. */
-export function keepSecretKey(dataDir: string): void {
-  if (existsSync(join(dataDir, KEY))) return;
-  renameSync(join(dataDir, NEW_KEY), join(dataDir, KEY));
+export function finalizeSecretKey(dataDir: string): void {
+  if (existsSync(join(dataDir, KEY_FILE))) return;
+  renameSync(join(dataDir, NEW_KEY_FILE), join(dataDir, KEY_FILE));
   sync(dataDir);
 }
 
-function missing(files: string, what: string): DavitError {
-  return new DavitError("storage_failed", `cannot start: ${what}`, {
+function missingFileError(files: string, reason: string): DavitError {
+  return new DavitError("storage_failed", `cannot start: ${reason}`, {
     wayOut: `put ${files} back, or start from a backup (davit backup). To start a new cluster, choose an empty --data-dir`,
   });
 }

@@ -13,7 +13,7 @@ import type { SessionTrust } from "../nodes/node-session.ts";
  * Tokens are used immediately. The agent checks expiry against the coordinator's time, so a wrong clock on the node
  * does not matter.
  */
-const TOKEN_LIFE_S = 60;
+const TOKEN_LIFETIME_S = 60;
 
 export type TrustInput = {
   readonly cluster: Cluster;
@@ -33,7 +33,11 @@ export type Trust = SessionTrust & {
    * Creates a token for reading a node's stored state before the node accepts this coordinator. It contains the agent's
    * challenge.
    */
-  readonly heldToken: (node: Node, challenge: string, knownKeys: readonly string[] | undefined) => Promise<string>;
+  readonly storedStateToken: (
+    node: Node,
+    challenge: string,
+    knownKeys: readonly string[] | undefined,
+  ) => Promise<string>;
   /** Creates a short-lived token for one agent and one scope. */
   readonly agentToken: (node: Node, scope: string) => Promise<string>;
 };
@@ -48,8 +52,8 @@ export function signersOf(
   return {
     signer,
     signerFor: (ids = []) => {
-      const known = (): readonly IssuerKey[] => keys().filter(({ id }) => ids.includes(id));
-      return known().length === 0 ? signer : signerOf(known);
+      const matchingKeys = (): readonly IssuerKey[] => keys().filter(({ id }) => ids.includes(id));
+      return matchingKeys().length === 0 ? signer : signerOf(matchingKeys);
     },
     issuerKeys: () => keys().map(({ publicJwk }) => publicJwk),
   };
@@ -65,7 +69,7 @@ export function createTrust(input: TrustInput): Trust {
       aud: node.id,
       scope,
       iat,
-      exp: iat + TOKEN_LIFE_S,
+      exp: iat + TOKEN_LIFETIME_S,
       epoch: epoch.epoch,
       epochNonce: epoch.nonce,
       ...(challenge === undefined ? {} : { challenge }),
@@ -73,7 +77,7 @@ export function createTrust(input: TrustInput): Trust {
   };
   return {
     openToken: (node, challenge, knownKeys) => sign(node, "agent:work", challenge, knownKeys),
-    heldToken: (node, challenge, knownKeys) => sign(node, "agent:held", challenge, knownKeys),
+    storedStateToken: (node, challenge, knownKeys) => sign(node, "agent:held", challenge, knownKeys),
     agentToken: (node, scope) => sign(node, scope),
     issuerKeys: input.issuerKeys,
     checkWelcome: async (node, token, challenge) => {

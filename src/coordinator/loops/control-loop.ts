@@ -2,12 +2,12 @@
 // wake-up only causes a delay. One run is active at a time, and time-based steps schedule an exact wake-up.
 
 import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
-import type { NextTick } from "../../core/model/job.ts";
+import type { NextRunTime } from "../../core/model/job.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
 import { applyChanges, copyState, type MutableState, type State } from "../../core/model/world.ts";
 import { type Plan, plan } from "../../core/plan/plan.ts";
-import { changesOf, describeStep, eventOf, type Step } from "../../core/plan/step.ts";
-import { volumesMade } from "../../core/work/volumes-made.ts";
+import { stepToChanges, describeStep, stepToEvent, type Step } from "../../core/plan/step.ts";
+import { recordCreatedVolumes } from "../../core/work/volumes-made.ts";
 import type { Random } from "../../ports/random.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { UpToDateServices } from "./up-to-date-services.ts";
@@ -26,7 +26,7 @@ const MAX_STEPS = 500;
  * A run that takes longer is followed by a pause of the same length, so that a flood of status reports cannot keep the
  * planner busy.
  */
-const LONG_LOOK_MS = 20;
+const SLOW_RUN_MS = 20;
 /** Delay after a failed run. Rejected commits are rare, and a persistent error must not flood the log. */
 const RETRY_MS = 1_000;
 /** Maximum time between runs. An idle run costs microseconds, and this bounds the delay after a missed wake-up. */
@@ -34,37 +34,42 @@ const MAX_SLEEP_MS = 30_000;
 /** Time between runs while services are overdue for their periodic recheck. Each run rechecks only a few. */
 const RECHECK_SLEEP_MS = 1_000;
 
-export type ControlLoopInput = {
+export type SchedulerControllerInput = {
   readonly random: Random;
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
   /** Called after a run if nothing is left to do until the next change. */
-  readonly onRest: () => void;
+  readonly onIdle: () => void;
 };
 
 /** The result of one run: descriptions of its steps, and the time of the next run. */
-type Look = {
+type RunResult = {
   readonly steps: string[];
   readonly wakeAtMs: number | undefined;
   /** True if the plan hit the step limit, so another run must follow immediately. */
-  readonly isCut: boolean;
-  readonly tookMs: number;
+  readonly isTruncated: boolean;
+  readonly durationMs: number;
 };
 
-type Done = { readonly changes: Change[]; readonly events: EventDraft[]; readonly steps: string[]; passes: number };
+type PlanOutput = {
+  readonly changes: Change[];
+  readonly events: EventDraft[];
+  readonly steps: string[];
+  passes: number;
+};
 
-export class ControlLoop extends Controller {
-  readonly #input: ControlLoopInput;
+export class SchedulerController extends Controller {
+  readonly #input: SchedulerControllerInput;
   readonly #upToDate: UpToDateServices;
   #wakeAtMs: number | undefined;
 
-  constructor(context: ControllerContext, input: ControlLoopInput) {
+  constructor(context: ControllerContext, input: SchedulerControllerInput) {
     super(context, { name: "scheduler", wakeOn: "any change", retryMs: RETRY_MS });
     this.#input = input;
     this.#upToDate = new UpToDateServices(context.queue.state);
   }
 
   /** True if there is nothing to do until the next change or scheduled wake-up. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     return !this.isReconciling && (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) > this.context.clock.nowMs();
   }
 
@@ -75,98 +80,98 @@ export class ControlLoop extends Controller {
   }
 
   /** Call it for each commit, in order. */
-  follow(changes: readonly Change[]): void {
-    this.#upToDate.follow(changes);
+  trackChanges(changes: readonly Change[]): void {
+    this.#upToDate.trackChanges(changes);
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { clock, log } = this.context;
-    const { steps, wakeAtMs, isCut, tookMs } = await this.#commitPlan();
+    const { steps, wakeAtMs, isTruncated, durationMs } = await this.#commitPlan();
     this.#wakeAtMs = wakeAtMs;
-    if (isCut) this.wake();
+    if (isTruncated) this.wake();
     for (const step of steps) log.info(step);
-    if (this.isWoken && tookMs > LONG_LOOK_MS) await clock.sleep(tookMs);
-    if (!this.isWoken && !this.isStopped) this.#input.onRest();
+    if (this.isWoken && durationMs > SLOW_RUN_MS) await clock.sleep(durationMs);
+    if (!this.isWoken && !this.isStopped) this.#input.onIdle();
     return this.#sleepMs();
   }
 
-  async #commitPlan(): Promise<Look> {
+  async #commitPlan(): Promise<RunResult> {
     const { queue, clock } = this.context;
     try {
-      return (await queue.commit((state) => this.#draft(state))).result;
+      return (await queue.commit((state) => this.#planChanges(state))).result;
     } catch (error) {
       // The cache may reflect changes that were never committed.
-      this.#upToDate.forget();
+      this.#upToDate.clear();
       this.#wakeAtMs = clock.nowMs() + RETRY_MS;
       throw error;
     }
   }
 
-  #draft(state: State): { changes: Change[]; events: EventDraft[]; result: Look } {
+  #planChanges(state: State): { changes: Change[]; events: EventDraft[]; result: RunResult } {
     const { clock, worldOf } = this.context;
-    const { random, nextTick } = this.#input;
+    const { random, nextRunTime } = this.#input;
     const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
     const nowMs = clock.nowMs();
     const startedMs = clock.bootMs();
     let rechecked: readonly string[] | undefined;
-    const planOf = (on: State): Plan => {
-      const world = worldOf(on);
-      const isSettled = this.#upToDate.of(world, nowMs);
+    const planOf = (plannedState: State): Plan => {
+      const world = worldOf(plannedState);
+      const isSettled = this.#upToDate.skipPredicate(world, nowMs);
       const isFirst = rechecked === undefined;
       rechecked ??= this.#upToDate.recheckOldest(nowMs, startedMs);
-      const found = plan(world, nowMs, newId, nextTick, { limit: MAX_STEPS, isSettled });
-      this.#upToDate.add(found.settled, startedMs);
+      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate: isSettled });
+      this.#upToDate.add(result.upToDate, startedMs);
       // Check only on the committed state: the cache has not yet seen the changes of other mutations in the same batch.
-      if (isFirst && on === this.context.queue.state) this.#checkOverlooked(rechecked, found, on);
-      return found;
+      if (isFirst && plannedState === this.context.queue.state) this.#logMissedChanges(rechecked, result, plannedState);
+      return result;
     };
-    const found = volumesMade(state);
-    const done: Done = { changes: [...found], events: [], steps: [], passes: 0 };
-    const scratch = found.length === 0 ? undefined : copyState(state);
-    if (scratch !== undefined) applyChanges(scratch, found);
-    this.#upToDate.follow(found);
+    const volumeChanges = recordCreatedVolumes(state);
+    const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
+    const scratch = volumeChanges.length === 0 ? undefined : copyState(state);
+    if (scratch !== undefined) applyChanges(scratch, volumeChanges);
+    this.#upToDate.trackChanges(volumeChanges);
     let next = planOf(scratch ?? state);
-    if (next.steps.length > 0) next = this.#untilRest(scratch ?? copyState(state), next, planOf, done);
-    const isCut = done.steps.length >= MAX_STEPS;
-    const { changes, events, steps } = done;
-    const tookMs = clock.bootMs() - startedMs;
+    if (next.steps.length > 0) next = this.#planUntilEmpty(scratch ?? copyState(state), next, planOf, output);
+    const isTruncated = output.steps.length >= MAX_STEPS;
+    const { changes, events, steps } = output;
+    const durationMs = clock.bootMs() - startedMs;
     const wakeAtMs = earlier(next.wakeAtMs, this.#upToDate.nextMs);
-    return { changes, events, result: { steps, wakeAtMs, isCut, tookMs } };
+    return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs } };
   }
 
   /** Logs an error if a periodic recheck finds work. The cache then missed a change, and the work is done late. */
-  #checkOverlooked(rechecked: readonly string[], { steps, settled }: Plan, state: State): void {
+  #logMissedChanges(rechecked: readonly string[], { steps, upToDate }: Plan, state: State): void {
     if (rechecked.length === 0 || steps.length >= MAX_STEPS) return;
-    const found = new Set<string>(settled.map(({ id }) => id));
-    for (const id of rechecked.filter((one) => !found.has(one)))
+    const upToDateIds = new Set<string>(upToDate.map(({ id }) => id));
+    for (const id of rechecked.filter((candidate) => !upToDateIds.has(candidate)))
       this.context.log.error("a service was overlooked: please report this as a bug of davit", {
         service: state.service.get(id)?.name ?? id,
-        first: describe(steps, state),
+        first: describeFirstStep(steps, state),
       });
   }
 
   /**
    * Applies plans to a copy of the state until the plan is empty or the step limit is reached. Returns the last plan.
    */
-  #untilRest(scratch: MutableState, first: Plan, planOf: (on: State) => Plan, done: Done): Plan {
+  #planUntilEmpty(scratch: MutableState, first: Plan, planOf: (plannedState: State) => Plan, output: PlanOutput): Plan {
     let next = first;
     while (next.steps.length > 0) {
-      done.passes += 1;
-      if (done.passes > MAX_PASSES) {
-        const step = describe(next.steps, scratch);
+      output.passes += 1;
+      if (output.passes > MAX_PASSES) {
+        const step = describeFirstStep(next.steps, scratch);
         this.context.log.error("the plan does not come to rest; going on with what there is", { step });
         break;
       }
       for (const step of next.steps) {
-        done.steps.push(describeStep(step, scratch));
-        const event = eventOf(step, scratch);
-        if (event !== undefined) done.events.push(event);
-        const made = changesOf(step, scratch);
-        applyChanges(scratch, made);
-        this.#upToDate.follow(made);
-        done.changes.push(...made);
+        output.steps.push(describeStep(step, scratch));
+        const event = stepToEvent(step, scratch);
+        if (event !== undefined) output.events.push(event);
+        const stepChanges = stepToChanges(step, scratch);
+        applyChanges(scratch, stepChanges);
+        this.#upToDate.trackChanges(stepChanges);
+        output.changes.push(...stepChanges);
       }
-      if (done.steps.length >= MAX_STEPS) break;
+      if (output.steps.length >= MAX_STEPS) break;
       next = planOf(scratch);
     }
     return next;
@@ -176,16 +181,16 @@ export class ControlLoop extends Controller {
   #sleepMs(): number {
     const { clock } = this.context;
     const delayMs = (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) - clock.nowMs();
-    const longestMs = this.#upToDate.hasOldOnes(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
-    return Math.min(Math.max(delayMs, 1), longestMs);
+    const maxSleepMs = this.#upToDate.hasOverdueServices(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
+    return Math.min(Math.max(delayMs, 1), maxSleepMs);
   }
 }
 
-function earlier(one: number | undefined, other: number | undefined): number | undefined {
-  return one === undefined || other === undefined ? (one ?? other) : Math.min(one, other);
+function earlier(a: number | undefined, b: number | undefined): number | undefined {
+  return a === undefined || b === undefined ? (a ?? b) : Math.min(a, b);
 }
 
-function describe(steps: readonly Step[], state: State): string {
+function describeFirstStep(steps: readonly Step[], state: State): string {
   const [first] = steps;
   return first === undefined ? "" : describeStep(first, state);
 }

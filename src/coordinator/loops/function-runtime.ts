@@ -1,18 +1,18 @@
 // Checks the nodes' function runtime revisions at start-up and after each change to a node, and commits the resulting
 // updates to functions.
 
-import { followRuntime } from "../../core/commands/function-runtime.ts";
+import { syncFunctionRuntime } from "../../core/commands/function-runtime.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-export class FunctionRuntimeLoop extends Controller {
+export class FunctionRuntimeController extends Controller {
   constructor(context: ControllerContext) {
     super(context, { name: "function-runtime", wakeOn: ({ kind }) => kind === "nodeStatus" || kind === "node" });
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock } = this.context;
-    if (followRuntime(queue.state, clock.nowMs()).changes.length > 0)
-      await queue.commit((state) => followRuntime(state, clock.nowMs()));
+    if (syncFunctionRuntime(queue.state, clock.nowMs()).changes.length > 0)
+      await queue.commit((state) => syncFunctionRuntime(state, clock.nowMs()));
     return undefined;
   }
 }

@@ -5,78 +5,82 @@
 import type { ServiceId } from "../../core/model/ids.ts";
 import type { Service } from "../../core/model/records.ts";
 import { spreadOut } from "../../core/commands/rebalance.ts";
-import { spanOf } from "../../core/facts/rollouts.ts";
-import { areTasksMoving, crowdedServices } from "../../core/place/rebalance.ts";
+import { formatSpan } from "../../core/facts/rollouts.ts";
+import { areTasksMoving, singleNodeServices } from "../../core/place/rebalance.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**
  * How long other nodes must have had free capacity. It is longer than a host needs to boot, or a user needs to
  * investigate a failure.
  */
-export const ROOM_MS = 300_000;
+export const REBALANCE_DELAY_MS = 300_000;
 /**
  * A failed move leaves the task on its old node. Each further attempt waits twice as long. After the last attempt, none
  * follows until the service changes.
  */
 export const MAX_ATTEMPTS = 3;
-const LOOK_MS = 10_000;
+const CHECK_INTERVAL_MS = 10_000;
 
 /** Tracking data for a service whose tasks all run on one node. */
-type Watched = {
+type Candidate = {
   /** Identifies the service's version. A new version resets the attempt count. */
-  readonly runs: string;
+  readonly versionKey: string;
   readonly attempts: number;
   /** The boot time since which other nodes have had free capacity, or undefined if they have none. */
-  readonly roomSinceMs: number | undefined;
+  readonly capacitySinceMs: number | undefined;
 };
 
-export class SpreadLoop extends Controller {
-  #watched: ReadonlyMap<ServiceId, Watched> = new Map();
+export class RebalanceController extends Controller {
+  #candidates: ReadonlyMap<ServiceId, Candidate> = new Map();
 
   constructor(context: ControllerContext) {
-    super(context, { name: "rebalance", firstRunAfterMs: LOOK_MS, retryMs: LOOK_MS });
+    super(context, { name: "rebalance", firstRunAfterMs: CHECK_INTERVAL_MS, retryMs: CHECK_INTERVAL_MS });
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
     const world = worldOf(queue.state);
     const bootMs = clock.bootMs();
-    const crowded = crowdedServices(world, clock.nowMs());
-    this.#watched = new Map(
+    const crowded = singleNodeServices(world, clock.nowMs());
+    this.#candidates = new Map(
       crowded.map(({ service, hasRoomElsewhere }) => [
         service.id,
-        watch(this.#watched.get(service.id), service, hasRoomElsewhere ? bootMs : undefined),
+        updateCandidate(this.#candidates.get(service.id), service, hasRoomElsewhere ? bootMs : undefined),
       ]),
     );
-    const due = crowded.find(({ service }) => isDue(this.#watched.get(service.id), bootMs));
+    const due = crowded.find(({ service }) => isDue(this.#candidates.get(service.id), bootMs));
     if (due !== undefined && !areTasksMoving(world)) await this.#spread(due.service);
-    return LOOK_MS;
+    return CHECK_INTERVAL_MS;
   }
 
   async #spread({ id }: Service): Promise<void> {
     const { queue, clock, worldOf } = this.context;
-    const watched = this.#watched.get(id);
-    if (watched === undefined) return;
-    const attempts = watched.attempts + 1;
-    this.#watched = new Map(this.#watched).set(id, { ...watched, attempts, roomSinceMs: undefined });
-    const which = attempts === 1 ? "" : ` (attempt ${attempts} of ${MAX_ATTEMPTS})`;
-    const why = `all its tasks are on one node, and others have had room for ${spanOf(waitMs(watched))}${which}`;
-    await queue.commit((state) => spreadOut(worldOf(state), clock.nowMs(), id, why));
+    const candidate = this.#candidates.get(id);
+    if (candidate === undefined) return;
+    const attempts = candidate.attempts + 1;
+    this.#candidates = new Map(this.#candidates).set(id, { ...candidate, attempts, capacitySinceMs: undefined });
+    const attemptSuffix = attempts === 1 ? "" : ` (attempt ${attempts} of ${MAX_ATTEMPTS})`;
+    const reason = `all its tasks are on one node, and others have had room for ${formatSpan(waitMs(candidate))}${attemptSuffix}`;
+    await queue.commit((state) => spreadOut(worldOf(state), clock.nowMs(), id, reason));
   }
 }
 
-function watch(before: Watched | undefined, service: Service, roomNowMs: number | undefined): Watched {
-  const runs = `${service.version}/${service.force}`;
-  const isSame = before?.runs === runs;
-  const roomSinceMs = roomNowMs === undefined ? undefined : (before?.roomSinceMs ?? roomNowMs);
-  return { runs, attempts: isSame ? before.attempts : 0, roomSinceMs };
+function updateCandidate(
+  previous: Candidate | undefined,
+  service: Service,
+  capacitySeenAtMs: number | undefined,
+): Candidate {
+  const versionKey = `${service.version}/${service.force}`;
+  const isSameVersion = previous?.versionKey === versionKey;
+  const capacitySinceMs = capacitySeenAtMs === undefined ? undefined : (previous?.capacitySinceMs ?? capacitySeenAtMs);
+  return { versionKey, attempts: isSameVersion ? previous.attempts : 0, capacitySinceMs };
 }
 
-function waitMs({ attempts }: Watched): number {
-  return ROOM_MS * 2 ** attempts;
+function waitMs({ attempts }: Candidate): number {
+  return REBALANCE_DELAY_MS * 2 ** attempts;
 }
 
-function isDue(watched: Watched | undefined, bootMs: number): boolean {
-  if (watched?.roomSinceMs === undefined || watched.attempts >= MAX_ATTEMPTS) return false;
-  return bootMs - watched.roomSinceMs >= waitMs(watched);
+function isDue(candidate: Candidate | undefined, bootMs: number): boolean {
+  if (candidate?.capacitySinceMs === undefined || candidate.attempts >= MAX_ATTEMPTS) return false;
+  return bootMs - candidate.capacitySinceMs >= waitMs(candidate);
 }

@@ -5,43 +5,43 @@
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
 import type { Presence, State, World } from "../../core/model/world.ts";
-import type { Settled } from "../../core/plan/plan.ts";
+import type { UpToDateService } from "../../core/plan/plan.ts";
 
 /** A service is planned again after this time (boot clock). This bounds the delay if the cache misses a change. */
 const RECHECK_AFTER_MS = 30_000;
 /** Maximum number of services that one plan rechecks. With a hundred tasks each, this takes a few milliseconds. */
-const RECHECKED_AT_ONCE = 20;
+const RECHECK_BATCH_SIZE = 20;
 
 export class UpToDateServices {
   /** Keyed by service ID, least recently planned first. */
-  readonly #upToDate = new Map<string, Settled & { readonly sinceMs: number }>();
+  readonly #upToDate = new Map<string, UpToDateService & { readonly sinceMs: number }>();
   /** Services whose plan depended on the rest of the cluster. Any change invalidates them. */
   readonly #clusterWide = new Set<string>();
   /** The service ID of each task. Task statuses and task deletions do not include it. */
-  readonly #serviceOf = new Map<string, string>();
+  readonly #serviceIdByTask = new Map<string, string>();
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #failoverSuspended = false;
   #leaving: ReadonlySet<NodeId> = new Set();
 
   constructor(state: State) {
-    for (const task of state.task.values()) this.#serviceOf.set(task.id, task.serviceId);
+    for (const task of state.task.values()) this.#serviceIdByTask.set(task.id, task.serviceId);
   }
 
   /**
    * Invalidates entries after changes in node presence, then returns a predicate for the services that the planner can
    * skip.
    */
-  of(world: World, nowMs: number): (id: string) => boolean {
+  skipPredicate(world: World, nowMs: number): (id: string) => boolean {
     const { failoverSuspended, leaving = new Set() } = world;
     if (failoverSuspended !== this.#failoverSuspended || leaving.symmetricDifference(this.#leaving).size > 0)
-      this.forget();
-    if (world.presence !== this.#presence) this.#meet(differing(this.#presence, world.presence));
+      this.clear();
+    if (world.presence !== this.#presence) this.#invalidateNodes(changedNodes(this.#presence, world.presence));
     this.#presence = world.presence;
     this.#failoverSuspended = failoverSuspended;
     this.#leaving = leaving;
     return (id) => {
-      const settled = this.#upToDate.get(id);
-      return settled !== undefined && !isDue(settled.wakeAtMs, nowMs);
+      const entry = this.#upToDate.get(id);
+      return entry !== undefined && !isDue(entry.wakeAtMs, nowMs);
     };
   }
 
@@ -50,29 +50,30 @@ export class UpToDateServices {
    * empty unless the cache missed a change.
    */
   recheckOldest(nowMs: number, bootMs: number): readonly string[] {
-    const rechecked: Settled[] = [];
-    for (const one of this.#upToDate.values()) {
-      if (!isOld(one, bootMs) || rechecked.length === RECHECKED_AT_ONCE) break;
-      rechecked.push(one);
+    const rechecked: UpToDateService[] = [];
+    for (const entry of this.#upToDate.values()) {
+      if (!isOverdue(entry, bootMs) || rechecked.length === RECHECK_BATCH_SIZE) break;
+      rechecked.push(entry);
     }
     for (const { id } of rechecked) this.#upToDate.delete(id);
-    const isQuiet = ({ isByItself, wakeAtMs }: Settled): boolean => isByItself && !isDue(wakeAtMs, nowMs);
-    return rechecked.filter(isQuiet).map(({ id }) => id);
+    const expectsEmptyPlan = ({ dependsOnlyOnItself, wakeAtMs }: UpToDateService): boolean =>
+      dependsOnlyOnItself && !isDue(wakeAtMs, nowMs);
+    return rechecked.filter(expectsEmptyPlan).map(({ id }) => id);
   }
 
   /** True if any service is still overdue for its periodic recheck. */
-  hasOldOnes(bootMs: number): boolean {
+  hasOverdueServices(bootMs: number): boolean {
     const [first] = this.#upToDate.values();
-    return first !== undefined && isOld(first, bootMs);
+    return first !== undefined && isOverdue(first, bootMs);
   }
 
   /** Adds the services that a plan found up to date. Call it before tracking any change made after that plan. */
-  add(found: readonly Settled[], bootMs: number): void {
-    for (const one of found) {
-      this.#upToDate.delete(one.id);
-      this.#upToDate.set(one.id, { ...one, sinceMs: bootMs });
-      if (one.isByItself) this.#clusterWide.delete(one.id);
-      else this.#clusterWide.add(one.id);
+  add(entries: readonly UpToDateService[], bootMs: number): void {
+    for (const entry of entries) {
+      this.#upToDate.delete(entry.id);
+      this.#upToDate.set(entry.id, { ...entry, sinceMs: bootMs });
+      if (entry.dependsOnlyOnItself) this.#clusterWide.delete(entry.id);
+      else this.#clusterWide.add(entry.id);
     }
   }
 
@@ -85,7 +86,7 @@ export class UpToDateServices {
   }
 
   /** Clears the cache, so that all services are planned again. */
-  forget(): void {
+  clear(): void {
     this.#upToDate.clear();
     this.#clusterWide.clear();
   }
@@ -97,17 +98,17 @@ export class UpToDateServices {
   }
 
   /** Call it for every change to the state that is used for planning, committed or not. */
-  follow(changes: readonly Change[]): void {
+  trackChanges(changes: readonly Change[]): void {
     if (changes.length > 0) this.recheckClusterWide();
     for (const change of changes) {
       const id = change.op === "put" ? change.record.id : change.id;
       switch (change.kind) {
         case "task":
-          this.#followTask(id, change.op === "put" ? change.record : undefined);
+          this.#trackTask(id, change.op === "put" ? change.record : undefined);
           break;
         case "taskStatus":
-          if (change.op === "put" && !this.#serviceOf.has(id)) this.forget();
-          this.#upToDate.delete(this.#serviceOf.get(id) ?? "");
+          if (change.op === "put" && !this.#serviceIdByTask.has(id)) this.clear();
+          this.#upToDate.delete(this.#serviceIdByTask.get(id) ?? "");
           break;
         case "service":
         case "rollout":
@@ -131,20 +132,20 @@ export class UpToDateServices {
         case "clusterKey":
           break;
         default:
-          this.forget();
+          this.clear();
       }
     }
   }
 
-  #followTask(id: string, task: Task | undefined): void {
-    this.#upToDate.delete(this.#serviceOf.get(id) ?? "");
-    if (task === undefined) return void this.#serviceOf.delete(id);
+  #trackTask(id: string, task: Task | undefined): void {
+    this.#upToDate.delete(this.#serviceIdByTask.get(id) ?? "");
+    if (task === undefined) return void this.#serviceIdByTask.delete(id);
     this.#upToDate.delete(task.serviceId);
-    this.#serviceOf.set(id, task.serviceId);
+    this.#serviceIdByTask.set(id, task.serviceId);
   }
 
   /** Invalidates the services that depend on nodes whose presence has changed. */
-  #meet(ids: readonly NodeId[]): void {
+  #invalidateNodes(ids: readonly NodeId[]): void {
     this.recheckClusterWide();
     for (const { id, nodes } of this.#upToDate.values())
       if (ids.some((changed) => nodes.has(changed))) this.#upToDate.delete(id);
@@ -155,11 +156,11 @@ function isDue(wakeAtMs: number | undefined, nowMs: number): boolean {
   return wakeAtMs !== undefined && wakeAtMs <= nowMs;
 }
 
-function isOld({ sinceMs }: { readonly sinceMs: number }, bootMs: number): boolean {
+function isOverdue({ sinceMs }: { readonly sinceMs: number }, bootMs: number): boolean {
   return bootMs - sinceMs >= RECHECK_AFTER_MS;
 }
 
-function differing(one: ReadonlyMap<NodeId, Presence>, other: ReadonlyMap<NodeId, Presence>): readonly NodeId[] {
-  const ids = new Set([...one.keys(), ...other.keys()]);
-  return [...ids].filter((id) => one.get(id) !== other.get(id));
+function changedNodes(before: ReadonlyMap<NodeId, Presence>, after: ReadonlyMap<NodeId, Presence>): readonly NodeId[] {
+  const ids = new Set([...before.keys(), ...after.keys()]);
+  return [...ids].filter((id) => before.get(id) !== after.get(id));
 }

@@ -15,20 +15,24 @@ import { gzipParts, hashOfFile, type PackableBinary } from "../../ssh/bootstrap/
 /** With `previous`, returns the binary of the version that the coordinator ran before its last upgrade. */
 export type AgentBinaries = (architecture: Architecture, previous?: boolean) => Promise<PackableBinary>;
 
-const OWN: Architecture = process.arch === "arm64" ? "arm64" : "x64";
+const OWN_ARCHITECTURE: Architecture = process.arch === "arm64" ? "arm64" : "x64";
 /**
  * The mapping counts towards this process's memory, so it is kept only long enough for hosts that join one after
  * another.
  */
-const HELD_MS = 60_000;
+const MAPPING_TTL_MS = 60_000;
 
 /**
  * Returns a provider of agent binaries that compresses each binary at most once. `findBinary` returns a binary's path.
  */
-export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof pathOf = pathOf): AgentBinaries {
+export function createAgentBinaries(
+  dataDir: string,
+  clock: Clock,
+  findBinary: typeof binaryPathOf = binaryPathOf,
+): AgentBinaries {
   const hashes = new Map<string, Promise<string>>();
   const packing = new Map<string, Promise<void>>();
-  const held = new Map<string, { readonly gz: Uint8Array; readonly timer: Timer }>();
+  const mappings = new Map<string, { readonly gz: Uint8Array; readonly timer: Timer }>();
 
   function hashOf(source: string): Promise<string> {
     const hash = hashes.get(source) ?? hashOfFile(source);
@@ -40,46 +44,46 @@ export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof 
 
   async function ensurePacked(source: string, sha256: string, path: string): Promise<void> {
     if (existsSync(path)) return;
-    const work = packing.get(path) ?? pack(source, sha256, path).finally(() => packing.delete(path));
-    packing.set(path, work);
-    await work;
+    const pending = packing.get(path) ?? pack(source, sha256, path).finally(() => packing.delete(path));
+    packing.set(path, pending);
+    await pending;
   }
 
   /**
    * Deletes the archives of other versions, which would otherwise pile up. A running upload can still read its deleted
    * file.
    */
-  async function forgetOthers(architecture: Architecture, kept: string): Promise<void> {
+  async function deleteOtherVersions(architecture: Architecture, currentPath: string): Promise<void> {
     const names = (await readdir(dataDir)).filter((name) => name.startsWith(`agent-${architecture}-`));
     for (const path of names.map((name) => join(dataDir, name)))
-      if (path !== kept && !packing.has(path.replace(/\.new$/, ""))) await rm(path, { force: true });
+      if (path !== currentPath && !packing.has(path.replace(/\.new$/, ""))) await rm(path, { force: true });
   }
 
-  function hold(path: string): Uint8Array {
-    const known = held.get(path);
-    known?.timer.cancel();
-    const gz = known?.gz ?? Bun.mmap(path);
-    held.set(path, { gz, timer: clock.after(HELD_MS, () => release(path)) });
+  function mapFile(path: string): Uint8Array {
+    const cached = mappings.get(path);
+    cached?.timer.cancel();
+    const gz = cached?.gz ?? Bun.mmap(path);
+    mappings.set(path, { gz, timer: clock.after(MAPPING_TTL_MS, () => release(path)) });
     return gz;
   }
 
   function release(path: string): void {
-    held.delete(path);
+    mappings.delete(path);
     // Force a collection. The garbage collector sees only a small object, not its 60 MB mapping, and would keep it for
     // hours.
     Bun.gc(true);
   }
 
   return async (architecture, previous = false) => {
-    const source = find(architecture, previous);
+    const source = findBinary(architecture, previous);
     const sha256 = await hashOf(source);
     const path = join(dataDir, `agent-${architecture}-${sha256.slice(0, 16)}.gz`);
     return {
       sha256,
       pack: async () => {
         await ensurePacked(source, sha256, path);
-        const gz = hold(path);
-        await forgetOthers(architecture, path);
+        const gz = mapFile(path);
+        await deleteOtherVersions(architecture, path);
         return gz;
       },
     };
@@ -87,27 +91,27 @@ export function createAgentBinaries(dataDir: string, clock: Clock, find: typeof 
 }
 
 async function pack(source: string, sha256: string, path: string): Promise<void> {
-  const [dataDir, part] = [dirname(path), `${path}.new`];
+  const [dataDir, tempPath] = [dirname(path), `${path}.new`];
   const hash = createHash("sha256");
   try {
-    await pipeline(gzipParts(source, hash), createWriteStream(part, { mode: 0o600 }));
+    await pipeline(gzipParts(source, hash), createWriteStream(tempPath, { mode: 0o600 }));
     // Sync before the rename, or a power cut could leave a truncated file.
-    const file = await open(part, "r+");
+    const file = await open(tempPath, "r+");
     try {
       await file.sync();
     } finally {
       await file.close();
     }
-    if (hash.digest("hex") === sha256) return await rename(part, path);
+    if (hash.digest("hex") === sha256) return await rename(tempPath, path);
   } catch (cause) {
     // Delete the partial file, because the database needs the disk space.
-    await rm(part, { force: true });
+    await rm(tempPath, { force: true });
     throw new DavitError("storage_failed", `cannot prepare the agent in ${dataDir}: ${reasonOf(cause)}`, {
       wayOut: "make sure that the directory is writable and has 70 MB free, then run the same command again",
       cause,
     });
   }
-  await rm(part, { force: true });
+  await rm(tempPath, { force: true });
   throw new DavitError(
     "bootstrap_failed",
     `cannot prepare the agent: ${source} was replaced while the coordinator is running`,
@@ -117,13 +121,13 @@ async function pack(source: string, sha256: string, path: string): Promise<void>
   );
 }
 
-function pathOf(architecture: Architecture, previous: boolean): string {
+function binaryPathOf(architecture: Architecture, previous: boolean): string {
   const isCompiled = import.meta.url.startsWith("file:///$bunfs/");
-  const isOwn = isCompiled && architecture === OWN && process.platform === "linux";
-  if (isOwn && !previous) return process.execPath;
+  const isThisExecutable = isCompiled && architecture === OWN_ARCHITECTURE && process.platform === "linux";
+  if (isThisExecutable && !previous) return process.execPath;
   const name = `davit-linux-${architecture}`;
-  const place = isCompiled ? dirname(process.execPath) : join(import.meta.dirname, "../../../dist");
-  const path = `${isOwn ? process.execPath : join(place, name)}${previous ? ".previous" : ""}`;
+  const directory = isCompiled ? dirname(process.execPath) : join(import.meta.dirname, "../../../dist");
+  const path = `${isThisExecutable ? process.execPath : join(directory, name)}${previous ? ".previous" : ""}`;
   if (existsSync(path)) return path;
   if (previous)
     throw new DavitError("not_found", `cannot return to the previous version: ${path} does not exist`, {

@@ -15,7 +15,7 @@ import type { AgentBinaries } from "./agent-binary.ts";
 
 /** A new agent takes over the running containers and applies the network again. This takes seconds, or longer on a small busy host. */
 const READY_TIMEOUT_MS = 60_000;
-const LOOK_EVERY_MS = 50;
+const POLL_INTERVAL_MS = 50;
 
 export type AgentUpgradesInput = {
   readonly clock: Clock;
@@ -23,12 +23,12 @@ export type AgentUpgradesInput = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaries;
   readonly agentShell: (node: Node) => HostCommands;
-  readonly coordinator: Pick<Coordinator, "contactOf" | "messageOf">;
+  readonly coordinator: Pick<Coordinator, "connectionStatusOf" | "messageOf">;
 };
 
 export class AgentUpgrades {
   readonly #input: AgentUpgradesInput;
-  readonly #underWay = new Set<NodeId>();
+  readonly #inProgress = new Set<NodeId>();
 
   constructor(input: AgentUpgradesInput) {
     this.#input = input;
@@ -44,11 +44,11 @@ export class AgentUpgrades {
     report: (progress: JoinProgress) => void,
     signal: AbortSignal,
   ): Promise<void> {
-    if (this.#underWay.has(node.id))
+    if (this.#inProgress.has(node.id))
       throw new DavitError("conflict", `cannot upgrade ${node.name}: another upgrade of it is in progress`, {
         wayOut: "wait until it ends",
       });
-    this.#underWay.add(node.id);
+    this.#inProgress.add(node.id);
     try {
       await this.#upgrade(node, request, (progress) => {
         if (signal.aborted)
@@ -58,7 +58,7 @@ export class AgentUpgrades {
         report(progress);
       });
     } finally {
-      this.#underWay.delete(node.id);
+      this.#inProgress.delete(node.id);
     }
   }
 
@@ -72,26 +72,26 @@ export class AgentUpgrades {
       login === undefined
         ? { shell: agentShell(node), close: () => undefined }
         : await openNodeAsRoot(node, login, clusterKey.privateKey, handshakeLimits);
-    let { sessions } = coordinator.contactOf(node.id);
+    let { sessionCount } = coordinator.connectionStatusOf(node.id);
     const startedMs = clock.bootMs();
     try {
       const { isRestarted, sha256 } = await updateAgent({
         shell: root.shell,
-        isAgents: login === undefined,
+        isInsideAgent: login === undefined,
         binaryFor: (architecture) => binaryFor(architecture, previous),
         clusterKey: clusterKey.publicKey,
         nowMs: () => clock.bootMs(),
         report: (progress) => {
           // Only sessions opened after the restart belong to the new agent.
           if (progress.step === "start" && progress.state === "started")
-            ({ sessions } = coordinator.contactOf(node.id));
+            ({ sessionCount } = coordinator.connectionStatusOf(node.id));
           report(progress);
         },
       });
       // An earlier attempt may have just restarted the agent, so wait for it, but accept the current session.
-      if (!isRestarted) return await this.#untilReady(node, sessions - 1);
+      if (!isRestarted) return await this.#waitUntilReady(node, sessionCount - 1);
       report({ step: "ready", state: "started", message: "wait until the node is ready again", elapsedMs: 0 });
-      await this.#untilReady(node, sessions);
+      await this.#waitUntilReady(node, sessionCount);
       if (login === undefined) await checkVersion(agentShell(node), sha256);
     } finally {
       root.close();
@@ -100,26 +100,26 @@ export class AgentUpgrades {
     report({ step: "ready", state: "done", message: `${node.name} is ready with the new agent`, elapsedMs });
   }
 
-  async #untilReady({ id, name }: Node, sessionsBefore: number): Promise<void> {
+  async #waitUntilReady({ id, name }: Node, sessionsBefore: number): Promise<void> {
     const { clock, coordinator } = this.#input;
-    const untilMs = clock.bootMs() + READY_TIMEOUT_MS;
+    const deadlineMs = clock.bootMs() + READY_TIMEOUT_MS;
     for (;;) {
-      const { sessions, isSettled } = coordinator.contactOf(id);
-      if (sessions > sessionsBefore && isSettled) return;
-      if (clock.bootMs() > untilMs) {
-        const why =
-          sessions > sessionsBefore
+      const { sessionCount, isSettled } = coordinator.connectionStatusOf(id);
+      if (sessionCount > sessionsBefore && isSettled) return;
+      if (clock.bootMs() > deadlineMs) {
+        const reason =
+          sessionCount > sessionsBefore
             ? "its agent is connected, but its network is not ready"
             : `its agent does not answer: ${coordinator.messageOf(id)}`;
         throw new DavitError(
           "timeout",
-          `${name} is not ready ${READY_TIMEOUT_MS / 1_000} s after its upgrade: ${why}`,
+          `${name} is not ready ${READY_TIMEOUT_MS / 1_000} s after its upgrade: ${reason}`,
           {
             wayOut: `see davit node ls, and on the host: journalctl -u ${UNIT}`,
           },
         );
       }
-      await clock.sleep(LOOK_EVERY_MS);
+      await clock.sleep(POLL_INTERVAL_MS);
     }
   }
 }

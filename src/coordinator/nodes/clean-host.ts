@@ -6,15 +6,15 @@ import type { RemovedNode } from "../../core/model/left-on-hosts.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
 import { removeHost } from "../../ssh/bootstrap/remove-host.ts";
 import type { NodeLinks } from "../../ssh/node-links.ts";
-import { finalRefusal } from "../../ssh/refusals.ts";
+import { permanentLoginFailure } from "../../ssh/refusals.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
-import { type Cleaning, RemovedHosts } from "./removed-hosts.ts";
+import { type CleanupResult, HostCleanupController } from "./removed-hosts.ts";
 
 /** Creates the cleanup controller, which uses the coordinator's own SSH connections. */
-export function createRemovedHosts(context: ControllerContext, links: NodeLinks): RemovedHosts {
-  return new RemovedHosts(context, {
-    clean: (removed, mayGoOn) => cleanHost(links, removed, context.clock, mayGoOn),
+export function createHostCleanupController(context: ControllerContext, links: NodeLinks): HostCleanupController {
+  return new HostCleanupController(context, {
+    clean: (removed, mayProceed) => cleanHost(links, removed, context.clock, mayProceed),
   });
 }
 
@@ -29,25 +29,25 @@ export async function cleanHost(
   links: Pick<NodeLinks, "control" | "shell" | "forget">,
   removed: RemovedNode,
   clock: Clock,
-  mayGoOn: () => boolean,
-): Promise<Cleaning | undefined> {
+  mayProceed: () => boolean,
+): Promise<CleanupResult | undefined> {
   try {
     const stream = await links.control(removed);
     const frame = await firstFrame(stream, clock);
     stream.close("asked who it is");
     if (frame.type !== "challenge" || frame.nodeId !== removed.id)
       return { kind: "cleaned", message: "the host now belongs to another node" };
-    if (!mayGoOn()) return undefined;
-    const said: string[] = [];
+    if (!mayProceed()) return undefined;
+    const messages: string[] = [];
     await removeHost({
       shell: await links.shell(removed),
       mode: "keep-volumes",
       nowMs: () => clock.bootMs(),
-      report: ({ state, message }) => void (state === "done" && said.push(message)),
+      report: ({ state, message }) => void (state === "done" && messages.push(message)),
     });
-    return { kind: "cleaned", message: said.join("; ") };
+    return { kind: "cleaned", message: messages.join("; ") };
   } catch (error) {
-    const refusal = finalRefusal(error);
+    const refusal = permanentLoginFailure(error);
     if (refusal === undefined) throw error;
     return { kind: refusal, message: reasonOf(error) };
   } finally {

@@ -3,32 +3,32 @@
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import {
-  compareCopyArgv,
-  type CopyPlaces,
-  goneArgv,
-  growArgv,
-  growingName,
-  keepSinceArgv,
-  listCopyArgv,
+  compareReplicaArgv,
+  type ReplicaVolumes,
+  deletedFilesArgv,
+  createStagingArgv,
+  stagingVolumeName,
+  saveSyncTimeArgv,
+  listReplicaArgv,
   pauseArgv,
   resumeArgv,
-  sinceArgv,
-  verifyCopyArgv,
+  syncTimeArgv,
+  verifyReplicaArgv,
 } from "../../ssh/copy-scripts.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
-import { discardArgv, placeArgv, removeArgv, sendArgv, unpackArgv } from "../../ssh/volume-scripts.ts";
-import { drain } from "../agent-client/host-stream.ts";
-import type { VolumeHostsInput } from "./volume-hosts.ts";
+import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "../../ssh/volume-scripts.ts";
+import { discardOutput } from "../agent-client/host-stream.ts";
+import type { VolumeClientInput } from "./volume-hosts.ts";
 
 /** The longest time that a service is paused for a replica sync. */
 const MAX_PAUSE_S = 10;
 
-export type CopyHosts = {
+export type VolumeReplicaClient = {
   /**
    * Copies the changes since the last sync into the staging volume, or everything the first time. Returns false if
    * nothing had changed. `isPaused` means that the volume cannot change during the sync.
    */
-  readonly follow: (from: Node, to: Node, volume: Volume, isPaused: boolean) => Promise<boolean>;
+  readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean) => Promise<boolean>;
   /** Pauses the containers that use the volumes, for at most MAX_PAUSE_S seconds. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Resumes the containers. Rejects if one of them was already running again. */
@@ -36,54 +36,71 @@ export type CopyHosts = {
   /** Rejects unless the staging volume matches the source at the time of the pause. */
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
   /** Replaces the replica with the staging volume, if one exists. */
-  readonly place: (
+  readonly activate: (
     to: Node,
     volume: Volume,
-    how: { readonly transferId: string; readonly replaces: boolean },
+    options: { readonly transferId: string; readonly replaces: boolean },
   ) => Promise<void>;
   /** Deletes an incomplete staging volume. Never rejects. */
   readonly discard: (to: Node, id: VolumeId) => Promise<void>;
 };
 
-export function createCopyHosts({ clusterId, stream, pipe }: Omit<VolumeHostsInput, "shell">): CopyHosts {
-  const listed = (to: Node, volume: Volume): AsyncIterable<Uint8Array> => stream(to, listCopyArgv(placesOf(volume)));
+export function createVolumeReplicaClient({
+  clusterId,
+  stream,
+  pipe,
+}: Omit<VolumeClientInput, "shell">): VolumeReplicaClient {
+  const listReplica = (to: Node, volume: Volume): AsyncIterable<Uint8Array> =>
+    stream(to, listReplicaArgv(volumeNamesOf(volume)));
   return {
-    follow: async (from, to, volume, isPaused) => {
-      const work = workOf(volume.id);
-      const places = placesOf(volume);
-      const pass = { volume: volume.name, work, nodeId: from.id, isPaused };
-      const changed = await textOf(stream(from, compareCopyArgv(pass), listed(to, volume)));
+    sync: async (from, to, volume, isPaused) => {
+      const workDir = workDirOf(volume.id);
+      const volumeNames = volumeNamesOf(volume);
+      const pass = { volume: volume.name, work: workDir, nodeId: from.id, isPaused };
+      const changed = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
       if (Number(changed) === 0) return false;
-      await drain(stream(to, growArgv(places, clusterId)));
-      await drain(stream(to, removeArgv(places.growing, clusterId), stream(from, goneArgv(work))));
-      const send = sendArgv({ volume: volume.name, work, isLast: isPaused });
-      await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(places.growing) });
-      await drain(stream(to, keepSinceArgv(places.growing), stream(from, sinceArgv(work, from.id))));
+      await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
+      await discardOutput(
+        stream(to, removeArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
+      );
+      const send = sendArgv({ volume: volume.name, work: workDir, isLast: isPaused });
+      await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(volumeNames.staging) });
+      await discardOutput(
+        stream(to, saveSyncTimeArgv(volumeNames.staging), stream(from, syncTimeArgv(workDir, from.id))),
+      );
       return true;
     },
-    pause: (from, volumes) => drain(stream(from, pauseArgv(pausedOf(volumes), MAX_PAUSE_S, namesOf(volumes)))),
-    resume: (from, volumes) => drain(stream(from, resumeArgv(pausedOf(volumes), namesOf(volumes)))),
-    verify: (from, to, volume) => drain(stream(from, verifyCopyArgv(workOf(volume.id)), listed(to, volume))),
-    place: async (to, volume, how) => {
+    pause: (from, volumes) =>
+      discardOutput(stream(from, pauseArgv(pauseStateDirOf(volumes), MAX_PAUSE_S, namesOf(volumes)))),
+    resume: (from, volumes) => discardOutput(stream(from, resumeArgv(pauseStateDirOf(volumes), namesOf(volumes)))),
+    verify: (from, to, volume) =>
+      discardOutput(stream(from, verifyReplicaArgv(workDirOf(volume.id)), listReplica(to, volume))),
+    activate: async (to, volume, options) => {
       const labels = { ...volume.labels, "davit.cluster": clusterId };
-      const placing = { ...how, incoming: growingName(volume.id), volume: volume.name, labels, isOptional: true };
-      await drain(stream(to, placeArgv(placing)));
+      const placeOptions = {
+        ...options,
+        incoming: stagingVolumeName(volume.id),
+        volume: volume.name,
+        labels,
+        isOptional: true,
+      };
+      await discardOutput(stream(to, swapInArgv(placeOptions)));
     },
-    discard: (to, id) => drain(stream(to, discardArgv(growingName(id)))).catch(() => undefined),
+    discard: (to, id) => discardOutput(stream(to, discardArgv(stagingVolumeName(id)))).catch(() => undefined),
   };
 }
 
-function placesOf({ id, name }: Volume): CopyPlaces {
-  return { growing: growingName(id), volume: name };
+function volumeNamesOf({ id, name }: Volume): ReplicaVolumes {
+  return { staging: stagingVolumeName(id), volume: name };
 }
 
 /** Returns the directory in which a node keeps the file lists of a replicated volume. */
-function workOf(id: VolumeId): string {
+function workDirOf(id: VolumeId): string {
   return `${STATE_DIR}/copies/${id}`;
 }
 
 /** Returns the directory in which a node records the paused containers of volumes that are replicated together. */
-function pausedOf([first]: readonly Volume[]): string {
+function pauseStateDirOf([first]: readonly Volume[]): string {
   return `${STATE_DIR}/copies/${first?.id ?? "none"}`;
 }
 
@@ -91,7 +108,7 @@ function namesOf(volumes: readonly Volume[]): readonly string[] {
   return volumes.map(({ name }) => name);
 }
 
-async function textOf(output: AsyncIterable<Uint8Array>): Promise<string> {
+async function readText(output: AsyncIterable<Uint8Array>): Promise<string> {
   const decoder = new TextDecoder();
   let text = "";
   for await (const bytes of output) text += decoder.decode(bytes, { stream: true });

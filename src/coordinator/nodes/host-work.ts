@@ -17,35 +17,35 @@ import { createAgentCalls } from "../agent-client/agent-calls.ts";
 import { createAgentShell } from "../agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "../agent-client/client.ts";
 import { createHostStream } from "../agent-client/host-stream.ts";
-import { type BackendInput, commandContexts } from "../backend.ts";
+import { type BackendInput, commandContextFactory } from "../backend.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { Controller } from "../controllers/controller.ts";
 import type { Coordinator } from "../coordinator.ts";
-import { ImageCollector } from "../images/image-collector.ts";
-import { ImageDelivery } from "../images/image-delivery.ts";
-import { createImageHosts } from "../images/image-hosts.ts";
+import { ImageCleanupController } from "../images/image-collector.ts";
+import { ImageDeliveryController } from "../images/image-delivery.ts";
+import { createImageClient } from "../images/image-hosts.ts";
 import type { Trust } from "../keys/trust.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
 import { AgentUpgrades } from "./agent-upgrades.ts";
-import { createRemovedHosts } from "./clean-host.ts";
-import { createCopyHosts } from "./copy-hosts.ts";
-import { Joins } from "./join.ts";
+import { createHostCleanupController } from "./clean-host.ts";
+import { createVolumeReplicaClient } from "./copy-hosts.ts";
+import { NodeJoiner } from "./join.ts";
 import { createNodePipe } from "./node-pipes.ts";
-import { createResticHosts, type ResticHosts } from "./restic-hosts.ts";
-import { VolumeBackups } from "./volume-backups.ts";
-import { VolumeCopies } from "./volume-copies.ts";
-import { VolumeDeletions } from "./volume-deletions.ts";
-import { createVolumeHosts, type VolumeHostsInput } from "./volume-hosts.ts";
-import { VolumeTransfers } from "./volume-transfers.ts";
+import { createResticClient, type ResticClient } from "./restic-hosts.ts";
+import { VolumeBackupController } from "./volume-backups.ts";
+import { VolumeReplicaController } from "./volume-copies.ts";
+import { VolumeDeletionController } from "./volume-deletions.ts";
+import { createVolumeClient, type VolumeClientInput } from "./volume-hosts.ts";
+import { VolumeTransferController } from "./volume-transfers.ts";
 
 /** The SSH connections to the nodes, and the cluster's key that authenticates them. */
-export type Links = {
+export type SshConnections = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly handshakeLimits: HandshakeLimits;
   readonly links: NodeLinks;
 };
 
-export function openLinks(state: State, unseal: (sealed: string) => string): Links {
+export function openSshConnections(state: State, unseal: (sealed: string) => string): SshConnections {
   const key = state.clusterKey.get("cluster");
   invariant(key !== undefined, "a cluster that has begun has a key");
   const clusterKey = { publicKey: key.publicKey, privateKey: unseal(key.sealedPrivateKey) };
@@ -53,8 +53,8 @@ export function openLinks(state: State, unseal: (sealed: string) => string): Lin
   return { clusterKey, handshakeLimits, links: new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits }) };
 }
 
-type HostWorkInput = Links &
-  Pick<BackendInput, "hasher" | "nextTick" | "provesByDns" | "sealSecret" | "blobs"> & {
+type HostOperationsInput = SshConnections &
+  Pick<BackendInput, "hasher" | "nextRunTime" | "hasDnsHook" | "sealSecret" | "blobs"> & {
     readonly queue: CommitQueue;
     readonly clock: Clock;
     readonly random: Random;
@@ -65,65 +65,65 @@ type HostWorkInput = Links &
     readonly unseal: (sealed: string) => string;
   };
 
-type HostWork = Pick<
+type HostOperations = Pick<
   BackendInput,
-  "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleaningMessageOf" | "shell"
+  "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleanupMessageOf" | "shell"
 > & {
   /** Runs commands as root through the node's agent. */
   readonly commands: (node: Node) => HostCommands;
   readonly controllers: readonly Controller[];
 };
 
-export function createHostWork(input: HostWorkInput): HostWork {
+export function createHostOperations(input: HostOperationsInput): HostOperations {
   const { links, coordinator, trust, blobs } = input;
   const { context } = coordinator;
   const agents = createAgentClient({ dial: (node) => links.bulkDial(node), token: trust.agentToken });
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
-  const removedHosts = createRemovedHosts(context, links);
-  const deletions = createVolumeDeletions(input, agentShell);
-  const hosts = waysToVolumes(input, agents);
-  const volumes = createVolumeHosts(hosts);
-  const transfers = new VolumeTransfers(context, { hosts: volumes });
-  const backups = createVolumeBackups(input, createResticHosts(hosts));
+  const hostCleanup = createHostCleanupController(context, links);
+  const deletions = createVolumeDeletionController(input, agentShell);
+  const transports = volumeTransports(input, agents);
+  const volumes = createVolumeClient(transports);
+  const transfers = new VolumeTransferController(context, { hosts: volumes });
+  const backups = createVolumeBackupController(input, createResticClient(transports));
   return {
-    joins: new Joins({
+    joins: new NodeJoiner({
       ...input,
       issuerKeys: () => trust.issuerKeys(),
       contact: coordinator,
-      pauseCleaning: () => removedHosts.pause(),
+      pauseCleaning: () => hostCleanup.pause(),
     }),
     upgrades: new AgentUpgrades({ ...input, agentShell }),
     calls: createAgentCalls(agents),
     volumes,
     transfers,
     backups,
-    cleaningMessageOf: (id) => removedHosts.messageOf(id),
+    cleanupMessageOf: (id) => hostCleanup.messageOf(id),
     shell: (node) => links.shell(node),
     commands: agentShell,
     controllers: [
-      removedHosts,
+      hostCleanup,
       deletions,
       transfers,
       backups,
-      new VolumeCopies(context, { hosts: createCopyHosts(hosts) }),
-      new ImageCollector(context, blobs),
-      new ImageDelivery(context, { blobs, hosts: createImageHosts(agents, blobs) }),
+      new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports) }),
+      new ImageCleanupController(context, blobs),
+      new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
     ],
   };
 }
 
-function waysToVolumes({ queue, clock, log }: HostWorkInput, agents: AgentClient): VolumeHostsInput {
+function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: AgentClient): VolumeClientInput {
   const stream = createHostStream(agents);
   const pipe = createNodePipe({ stream, clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") });
   return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(agents, node), stream, pipe };
 }
 
 /** Creates the controller that deletes the data of removed volumes through the nodes' container engines. */
-function createVolumeDeletions(
-  { queue, coordinator }: HostWorkInput,
+function createVolumeDeletionController(
+  { queue, coordinator }: HostOperationsInput,
   agentShell: (node: Node) => HostCommands,
-): VolumeDeletions {
-  return new VolumeDeletions(coordinator.context, {
+): VolumeDeletionController {
+  return new VolumeDeletionController(coordinator.context, {
     deleteOn: async (id, volume, wasUsed) => {
       const node = queue.state.node.get(id);
       if (node === undefined) return false;
@@ -134,10 +134,10 @@ function createVolumeDeletions(
 
 const PASSWORD_BYTES = 32;
 
-function createVolumeBackups(input: HostWorkInput, hosts: ResticHosts): VolumeBackups {
+function createVolumeBackupController(input: HostOperationsInput, hosts: ResticClient): VolumeBackupController {
   const { coordinator, random, unseal, sealSecret } = input;
-  return new VolumeBackups(coordinator.context, {
-    commandContext: commandContexts(input),
+  return new VolumeBackupController(coordinator.context, {
+    commandContext: commandContextFactory(input),
     hosts,
     unseal,
     // Hex-encoded, so that a person can type it.

@@ -5,7 +5,7 @@
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress, JoinRequest } from "../../contract/nodes.ts";
-import { awaitedVolumes, formerNode, returnData, type Returned } from "../../core/commands/node-data.ts";
+import { volumesOnRemovedNodes, formerNode, recoverData, type RecoveredData } from "../../core/commands/node-data.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
@@ -18,7 +18,7 @@ import { joinHost, type JoinOutcome } from "../../ssh/bootstrap/join-host.ts";
 import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
-import { JoinsUnderWay } from "./joins-under-way.ts";
+import { ActiveJoins } from "./joins-under-way.ts";
 import { nodeEvent } from "./observations.ts";
 
 /**
@@ -26,10 +26,10 @@ import { nodeEvent } from "./observations.ts";
  * missing.
  */
 const READY_TIMEOUT_MS = 20_000;
-const LOOK_EVERY_MS = 50;
-const NAME = /^[a-z0-9][a-z0-9.-]{0,62}$/;
+const POLL_INTERVAL_MS = 50;
+const NODE_NAME_PATTERN = /^[a-z0-9][a-z0-9.-]{0,62}$/;
 
-export type JoinsInput = {
+export type NodeJoinerInput = {
   readonly queue: CommitQueue;
   readonly clock: Clock;
   readonly random: Random;
@@ -45,13 +45,13 @@ export type JoinsInput = {
   readonly pauseCleaning: () => Promise<() => void>;
 };
 
-export class Joins {
-  readonly #input: JoinsInput;
-  readonly #names = new Set<string>();
-  readonly #subnets = new Set<string>();
-  readonly #underWay = new JoinsUnderWay();
+export class NodeJoiner {
+  readonly #input: NodeJoinerInput;
+  readonly #reservedNames = new Set<string>();
+  readonly #reservedSubnets = new Set<string>();
+  readonly #active = new ActiveJoins();
 
-  constructor(input: JoinsInput) {
+  constructor(input: NodeJoinerInput) {
     this.#input = input;
   }
 
@@ -66,35 +66,35 @@ export class Joins {
     actor: string,
   ): Promise<NodeId> {
     const host = `${request.host}:${request.port}`;
-    if (this.#underWay.has(host))
+    if (this.#active.has(host))
       throw new DavitError("conflict", `cannot join ${host}: another command is adding this host right now`, {
         wayOut: "wait until it is done",
       });
     if (request.name !== undefined) this.#checkName(request.name);
-    const follow = this.#underWay.begin(host, {
+    const trackProgress = this.#active.begin(host, {
       address: { host: request.host, port: request.port },
       name: request.name,
       startedAtMs: this.#input.clock.nowMs(),
     });
-    const tell = (progress: JoinProgress): void => {
-      follow(progress);
+    const onProgress = (progress: JoinProgress): void => {
+      trackProgress(progress);
       report(progress);
     };
     const reserved: { name?: string; subnet?: string } = {};
     const resumeCleaning = await this.#input.pauseCleaning();
     try {
-      return await this.#bootstrap(request, reserved, tell, signal, actor);
+      return await this.#bootstrap(request, reserved, onProgress, signal, actor);
     } finally {
       resumeCleaning();
-      this.#underWay.end(host);
-      if (reserved.name !== undefined) this.#names.delete(reserved.name);
-      if (reserved.subnet !== undefined) this.#subnets.delete(reserved.subnet);
+      this.#active.end(host);
+      if (reserved.name !== undefined) this.#reservedNames.delete(reserved.name);
+      if (reserved.subnet !== undefined) this.#reservedSubnets.delete(reserved.subnet);
     }
   }
 
   /** Lists the hosts that are currently joining. */
-  underWay(): readonly JoiningHost[] {
-    return this.#underWay.list();
+  inProgress(): readonly JoiningHost[] {
+    return this.#active.list();
   }
 
   async #bootstrap(
@@ -113,13 +113,13 @@ export class Joins {
       request: access,
       clusterId: cluster.id,
       nodeId: id,
-      nameOf: (hostName) => (reserved.name = this.#takeName(request.name ?? hostName)),
+      nameOf: (hostName) => (reserved.name = this.#reserveName(request.name ?? hostName)),
       addressPool: cluster.addressPool,
       mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
-      published: publishedBy(queue.state),
+      published: servicesByPublishedPort(queue.state),
       ...(meshEndpoint === undefined ? {} : { meshHost: meshEndpoint.host }),
       members: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
-      removed: { ids: new Set(queue.state.removedNode.keys()), volumes: awaitedVolumes(queue.state) },
+      removed: { ids: new Set(queue.state.removedNode.keys()), volumes: volumesOnRemovedNodes(queue.state) },
       issuerKeys: issuerKeys(),
       clusterKey,
       binaryFor,
@@ -134,11 +134,11 @@ export class Joins {
         report(progress);
       },
     });
-    reserved.subnet = this.#takeSubnet(cluster.addressPool);
-    const returned = await this.#record(id, request, outcome, reserved.subnet, actor);
-    const message = describeReturned(returned);
+    reserved.subnet = this.#reserveSubnet(cluster.addressPool);
+    const recovered = await this.#commitNode(id, request, outcome, reserved.subnet, actor);
+    const message = describeRecoveredData(recovered);
     if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
-    await this.#waitReady(id, outcome.nodeName);
+    await this.#waitUntilReady(id, outcome.nodeName);
     report({
       step: "ready",
       state: "done",
@@ -148,13 +148,13 @@ export class Joins {
     return id;
   }
 
-  async #record(
+  async #commitNode(
     id: NodeId,
     request: JoinRequest,
     outcome: JoinOutcome,
     subnet: string,
     actor: string,
-  ): Promise<Returned> {
+  ): Promise<RecoveredData> {
     const { queue, clock } = this.#input;
     const node: Node = {
       id,
@@ -172,40 +172,40 @@ export class Joins {
       joinedAtMs: clock.nowMs(),
     };
     const committed = await queue.commit((state) => {
-      const same = [...state.node.values()].find(
+      const existing = [...state.node.values()].find(
         (other) =>
           other.address.host === node.address.host &&
           other.address.port === node.address.port &&
           other.hostKey === node.hostKey,
       );
-      if (same !== undefined)
-        throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${same.name}`, {
-          wayOut: `davit node inspect ${same.name}`,
+      if (existing !== undefined)
+        throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${existing.name}`, {
+          wayOut: `davit node inspect ${existing.name}`,
         });
       const removed = formerNode(state, { ...outcome, address: node.address });
-      const returned = removed === undefined ? NOTHING : returnData(state, removed, id, outcome.volumes);
+      const recovered = removed === undefined ? NO_RECOVERED_DATA : recoverData(state, removed, id, outcome.volumes);
       return {
-        changes: [{ op: "put", kind: "node", record: node }, ...returned.changes],
+        changes: [{ op: "put", kind: "node", record: node }, ...recovered.changes],
         guards: [{ kind: "node", id, index: 0 }],
         events: [
           {
             ...nodeEvent(state, id, "node.joined", `joined as ${node.name}`),
             subject: { kind: "node", id, name: node.name },
-            message: [`${node.name} joined`, describeReturned(returned)].filter((text) => text !== "").join("; "),
+            message: [`${node.name} joined`, describeRecoveredData(recovered)].filter((text) => text !== "").join("; "),
           },
         ],
-        audit: [auditOf(request, node.name, actor)],
-        result: returned,
+        audit: [auditEntryOf(request, node.name, actor)],
+        result: recovered,
       };
     });
     return committed.result;
   }
 
-  async #waitReady(id: NodeId, name: string): Promise<void> {
+  async #waitUntilReady(id: NodeId, name: string): Promise<void> {
     const { clock, contact, queue } = this.#input;
-    const untilMs = clock.bootMs() + READY_TIMEOUT_MS;
+    const deadlineMs = clock.bootMs() + READY_TIMEOUT_MS;
     while (!contact.isReady(id) || !queue.state.nodeStatus.has(id)) {
-      if (clock.bootMs() > untilMs) {
+      if (clock.bootMs() > deadlineMs) {
         throw new DavitError(
           "timeout",
           `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${contact.messageOf(id) || "no heartbeat arrived"}`,
@@ -214,12 +214,12 @@ export class Joins {
           },
         );
       }
-      await clock.sleep(LOOK_EVERY_MS);
+      await clock.sleep(POLL_INTERVAL_MS);
     }
   }
 
   #checkName(name: string): void {
-    if (!NAME.test(name))
+    if (!NODE_NAME_PATTERN.test(name))
       throw new DavitError("invalid_input", `cannot join the host: '${name}' is not a valid name for a node`, {
         wayOut: "use 1–63 characters of [a-z0-9.-], starting with a letter or digit",
       });
@@ -230,27 +230,29 @@ export class Joins {
   }
 
   #isTaken(name: string): boolean {
-    return this.#names.has(name) || [...this.#input.queue.state.node.values()].some((node) => node.name === name);
+    return (
+      this.#reservedNames.has(name) || [...this.#input.queue.state.node.values()].some((node) => node.name === name)
+    );
   }
 
   /** Reserves the requested name, or the first free one of name-2, name-3, and so on. */
-  #takeName(wanted: string): string {
+  #reserveName(requested: string): string {
     const base =
-      wanted
+      requested
         .toLowerCase()
         .replaceAll(/[^a-z0-9.-]/g, "-")
         .replace(/^[.-]+/, "")
         .slice(0, 58) || "node";
     let name = base;
     for (let number = 2; this.#isTaken(name); number++) name = `${base}-${number}`;
-    this.#names.add(name);
+    this.#reservedNames.add(name);
     return name;
   }
 
-  #takeSubnet(pool: string): string {
+  #reserveSubnet(pool: string): string {
     const { node: nodes, freedAddress } = this.#input.queue.state;
     const taken = new Set([
-      ...this.#subnets,
+      ...this.#reservedSubnets,
       ...[...nodes.values()].map((node) => node.subnet),
       ...freedAddress.keys(),
     ]);
@@ -259,21 +261,21 @@ export class Joins {
       throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
         wayOut: "remove nodes that no longer exist: davit node rm --force",
       });
-    this.#subnets.add(subnet);
+    this.#reservedSubnets.add(subnet);
     return subnet;
   }
 }
 
-const NOTHING: Returned = { changes: [], found: [], missing: [] };
+const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] };
 
 /** Describes the volume data that a rejoining host still has or has lost. Empty if no volume was waiting for it. */
-function describeReturned({ found, missing }: Returned): string {
+function describeRecoveredData({ found, missing }: RecoveredData): string {
   const lost = missing.map((name) => `it no longer has volume ${name} ('davit volume forget ${name}' starts empty)`);
   return [...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]), ...lost].join("; ");
 }
 
 /** Maps each published port, such as "tcp/8100", to the name of its service. */
-function publishedBy({ service: services }: State): ReadonlyMap<string, string> {
+function servicesByPublishedPort({ service: services }: State): ReadonlyMap<string, string> {
   return new Map(
     [...services.values()].flatMap(({ name, ports = [] }) =>
       ports.map(({ protocol, published }) => [`${protocol}/${published}`, name] as const),
@@ -281,7 +283,7 @@ function publishedBy({ service: services }: State): ReadonlyMap<string, string> 
   );
 }
 
-function auditOf({ user, host, port }: JoinRequest, subject: string, actor: string): AuditDraft {
+function auditEntryOf({ user, host, port }: JoinRequest, subject: string, actor: string): AuditDraft {
   const address = isIP(host) === 0 ? host : `${host}:${port}`;
   return { actor, action: "node.add", subject, outcome: "ok", message: `joined ${user}@${address}` };
 }

@@ -4,7 +4,7 @@
 import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress } from "../../contract/nodes.ts";
 
-export class JoinsUnderWay {
+export class ActiveJoins {
   readonly #hosts = new Map<string, JoiningHost & { readonly steps: Map<string, string> }>();
 
   has(key: string): boolean {

@@ -2,7 +2,7 @@
 // nodes, so that it can finish the shutdown when none is left.
 
 import type { NodeId } from "../../core/model/ids.ts";
-import { type Leaving, leavingTasks } from "../../core/plan/moves.ts";
+import { type LeavingTasks, leavingTasks } from "../../core/plan/moves.ts";
 import type { Log } from "../../ports/log.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import { nodeEvent } from "./observations.ts";
@@ -11,16 +11,16 @@ export type LeavingNodesInput = {
   readonly queue: Pick<CommitQueue, "state" | "commit">;
   readonly log: Log;
   /** Sends a node the number of its tasks that are still moving. */
-  readonly tell: (id: NodeId, tasks: number) => void;
+  readonly sendMovingCount: (id: NodeId, tasks: number) => void;
 };
 
 export class LeavingNodes {
   readonly #input: LeavingNodesInput;
   #ids: ReadonlySet<NodeId> = new Set();
   /** The nodes that are waiting for their tasks to move, with the last count sent to each. */
-  readonly #waiting = new Map<NodeId, number | undefined>();
+  readonly #lastSentCounts = new Map<NodeId, number | undefined>();
   /** Nodes whose shutdown event has not been emitted yet. */
-  readonly #news = new Set<NodeId>();
+  readonly #unannounced = new Set<NodeId>();
 
   constructor(input: LeavingNodesInput) {
     this.#input = input;
@@ -32,15 +32,15 @@ export class LeavingNodes {
   }
 
   /** Records whether a node's host is shutting down. Run the planner afterwards. */
-  note(id: NodeId, isLeaving: boolean): void {
+  setLeaving(id: NodeId, isLeaving: boolean): void {
     const others = [...this.#ids].filter((other) => other !== id);
     if (isLeaving) {
-      this.#waiting.set(id, undefined);
-      if (!this.#ids.has(id)) this.#news.add(id);
+      this.#lastSentCounts.set(id, undefined);
+      if (!this.#ids.has(id)) this.#unannounced.add(id);
       this.#ids = new Set([...others, id]);
     } else if (this.#ids.has(id)) {
-      this.#waiting.delete(id);
-      this.#news.delete(id);
+      this.#lastSentCounts.delete(id);
+      this.#unannounced.delete(id);
       this.#ids = new Set(others);
     }
   }
@@ -49,34 +49,35 @@ export class LeavingNodes {
    * Called when the node's session closes, because the host is off or stopped waiting. The node counts as shutting down
    * until it reconnects.
    */
-  ended(id: NodeId): void {
-    this.#waiting.delete(id);
+  onSessionClosed(id: NodeId): void {
+    this.#lastSentCounts.delete(id);
   }
 
   /** Sends changed task counts to the waiting nodes. Call it whenever the planner is idle. */
-  answer(): void {
-    const { queue, tell } = this.#input;
-    for (const [id, before] of this.#waiting) {
+  sendCounts(): void {
+    const { queue, sendMovingCount } = this.#input;
+    for (const [id, lastSent] of this.#lastSentCounts) {
       const leaving = leavingTasks(queue.state, id);
-      const tasks = leaving.moving.length;
-      if (before === tasks) continue;
-      this.#waiting.set(id, tasks);
-      tell(id, tasks);
-      if (this.#news.delete(id)) this.#announce(id, leaving);
+      const movingCount = leaving.moving.length;
+      if (lastSent === movingCount) continue;
+      this.#lastSentCounts.set(id, movingCount);
+      sendMovingCount(id, movingCount);
+      if (this.#unannounced.delete(id)) this.#emitShutdownEvent(id, leaving);
     }
   }
 
-  #announce(id: NodeId, { moving, staying }: Leaving): void {
+  #emitShutdownEvent(id: NodeId, { moving, staying }: LeavingTasks): void {
     const { queue, log } = this.#input;
-    const stay = staying.length === 0 ? "" : `; ${staying.length === 1 ? "1 stays" : `${staying.length} stay`} with it`;
-    const tasks = moving.length === 1 ? "1 task" : `${moving.length === 0 ? "no" : moving.length} tasks`;
-    const what = `shuts down: moving ${tasks} away${stay}`;
+    const stayingText =
+      staying.length === 0 ? "" : `; ${staying.length === 1 ? "1 stays" : `${staying.length} stay`} with it`;
+    const movingText = moving.length === 1 ? "1 task" : `${moving.length === 0 ? "no" : moving.length} tasks`;
+    const message = `shuts down: moving ${movingText} away${stayingText}`;
     queue
       .commit((state) => ({
         changes: [],
-        events: [nodeEvent(state, id, "node.shutting_down", what)],
+        events: [nodeEvent(state, id, "node.shutting_down", message)],
         result: undefined,
       }))
-      .catch(() => log.error("event not committed", { node: id, event: what }));
+      .catch(() => log.error("event not committed", { node: id, event: message }));
   }
 }

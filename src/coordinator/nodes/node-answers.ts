@@ -5,7 +5,7 @@
 import { type Acceptance, type Answer, judgeAcceptance } from "../../core/lease/acceptance.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
-import { STATE_COPIES } from "../../core/model/state-copy.ts";
+import { STATE_BACKUPS_FOLDER } from "../../core/model/state-copy.ts";
 import type { Log } from "../../ports/log.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import type { CommitQueue } from "../commit-queue.ts";
@@ -16,9 +16,9 @@ import { nodeEvent } from "./observations.ts";
  * assignments, routes and state backups may have higher revisions than this coordinator's, which would then be
  * discarded as outdated.
  */
-export const FILES_OF_COORDINATOR = ["epoch.json", "work.json", "routes.json", STATE_COPIES] as const;
+export const COORDINATOR_STATE_FILES = ["epoch.json", "work.json", "routes.json", STATE_BACKUPS_FOLDER] as const;
 
-export type NodeAnswersInput = {
+export type CoordinatorVotesInput = {
   readonly queue: CommitQueue;
   readonly log: Log;
   readonly fatal: (error: DavitError) => void;
@@ -28,12 +28,12 @@ export type NodeAnswersInput = {
   readonly resume: () => void;
 };
 
-export class NodeAnswers {
-  readonly #input: NodeAnswersInput;
-  readonly #answers = new Map<NodeId, Answer>();
+export class CoordinatorVotes {
+  readonly #input: CoordinatorVotesInput;
+  readonly #votes = new Map<NodeId, Answer>();
   #acceptance: Acceptance = { verdict: "accepted", accepting: 0, refusing: [], counted: 0 };
 
-  constructor(input: NodeAnswersInput) {
+  constructor(input: CoordinatorVotesInput) {
     this.#input = input;
   }
 
@@ -47,22 +47,22 @@ export class NodeAnswers {
   /** If the node refuses this coordinator, returns a message with the command that fixes it. */
   refusalOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
-    return node !== undefined && this.#answers.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
+    return node !== undefined && this.#votes.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
   }
 
-  accepted(id: NodeId): void {
-    this.#answers.set(id, "accepts");
+  recordAcceptance(id: NodeId): void {
+    this.#votes.set(id, "accepts");
     this.recount();
   }
 
   /** Records a node's refusal. `message` is the agent's reason. */
-  refused(id: NodeId, message: string): void {
-    if (this.#answers.get(id) === "refuses") return;
-    this.#answers.set(id, "refuses");
+  recordRefusal(id: NodeId, message: string): void {
+    if (this.#votes.get(id) === "refuses") return;
+    this.#votes.set(id, "refuses");
     const { queue, log } = this.#input;
     const node = queue.state.node.get(id)?.name ?? id;
     log.warn(`${node} refuses this coordinator`, { reason: message });
-    this.#judge();
+    this.#evaluate();
     if (this.#acceptance.verdict === "refused") return;
     const event = nodeEvent(queue.state, id, "node.refused", describeRefusal(node));
     queue
@@ -75,32 +75,32 @@ export class NodeAnswers {
    * removing a node says nothing about the coordinator's data.
    */
   recount(): void {
-    if (this.#acceptance.verdict === "undecided") this.#judge();
+    if (this.#acceptance.verdict === "undecided") this.#evaluate();
   }
 
-  #judge(): void {
+  #evaluate(): void {
     const { queue, log, fatal, pause, resume } = this.#input;
-    const before = this.#acceptance.verdict;
-    if (before === "refused") return;
-    this.#acceptance = judgeAcceptance([...queue.state.node.values()], this.#answers);
-    if (this.#acceptance.verdict === before) return;
+    const previousVerdict = this.#acceptance.verdict;
+    if (previousVerdict === "refused") return;
+    this.#acceptance = judgeAcceptance([...queue.state.node.values()], this.#votes);
+    if (this.#acceptance.verdict === previousVerdict) return;
     const reason = this.pauseReason;
     if (reason === undefined) {
       log.info("most nodes accept this coordinator");
       return resume();
     }
     pause(reason);
-    if (this.#acceptance.verdict === "refused") fatal(refusedByMost(this.#acceptance));
+    if (this.#acceptance.verdict === "refused") fatal(refusedByMajorityError(this.#acceptance));
     else log.warn(reason);
   }
 }
 
 function describeRefusal(name: string): string {
-  const command = `cd ${STATE_DIR} && rm -rf ${FILES_OF_COORDINATOR.join(" ")} && systemctl restart davit-agent`;
+  const command = `cd ${STATE_DIR} && rm -rf ${COORDINATOR_STATE_FILES.join(" ")} && systemctl restart davit-agent`;
   return `refuses this coordinator, because it has followed another one. To keep this one, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
 }
 
-function refusedByMost({ refusing, counted }: Acceptance): DavitError {
+function refusedByMajorityError({ refusing, counted }: Acceptance): DavitError {
   return new DavitError(
     "forked_history",
     `the cluster refuses this coordinator, because its data is old: ${refusing.length} of ${counted} nodes (${refusing.join(", ")}) have followed another one`,

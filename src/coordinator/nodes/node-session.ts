@@ -5,47 +5,47 @@ import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import { type EpochChain, LEASE_MS } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
-import type { Work } from "../../core/model/work.ts";
+import type { Assignments } from "../../core/model/work.ts";
 import type { NodeProgress } from "../../core/model/world.ts";
 import {
   type AgentFrame,
-  type Called,
+  type ActivityFrame,
   type Challenge,
   CONFIG_PART_CHARS,
-  type MeasuredFrame,
-  type Observe,
-  type Refuse,
-  OPENING_VERSION,
-  type WantConfig,
+  type NodeMetricsFrame,
+  type TaskStatusFrame,
+  type RefuseFrame,
+  HANDSHAKE_VERSION,
+  type ConfigRequest,
   type Welcome,
 } from "../../core/protocol/frames.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
-import { type RoutesChanges, type RoutesNow, RoutesSender } from "../documents/routes-sender.ts";
-import { WorkSender } from "../documents/work-sender.ts";
+import { type RoutesUpdateCache, type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
+import { AssignmentSender } from "../documents/work-sender.ts";
 
 /** Timeout for the handshake. An agent that takes longer is hung, and a retry is cheap. */
-export const OPENING_TIMEOUT_MS = 5_000;
+export const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 /** The callbacks through which a session reports to its owner. */
 export interface SessionEvents {
-  heartbeat(id: NodeId): void;
+  onHeartbeat(id: NodeId): void;
   /**
    * Called when the node has connected. No further event for this node follows until the promise resolves. If it
    * rejects, the handshake fails.
    */
-  welcomed(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
-  observed(id: NodeId, frame: Observe): void;
-  facts(id: NodeId, facts: Welcome["node"]): void;
-  measured(id: NodeId, frame: MeasuredFrame): void;
-  called(id: NodeId, frame: Called): void;
-  progress(id: NodeId, progress: Partial<NodeProgress>): void;
+  onWelcome(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
+  onTaskStatuses(id: NodeId, frame: TaskStatusFrame): void;
+  onNodeFacts(id: NodeId, onNodeFacts: Welcome["node"]): void;
+  onMetrics(id: NodeId, frame: NodeMetricsFrame): void;
+  onActivity(id: NodeId, frame: ActivityFrame): void;
+  onProgress(id: NodeId, onProgress: Partial<NodeProgress>): void;
   /** Called when the node's host starts or stops shutting down. */
-  leaving(id: NodeId, isLeaving: boolean): void;
-  closed(session: NodeSession, reason: string): void;
+  onLeaving(id: NodeId, isLeaving: boolean): void;
+  onClosed(session: NodeSession, reason: string): void;
   /** Called when the agent refuses this coordinator because it follows a different epoch chain. */
-  forked(id: NodeId, message: string): void;
+  onRefused(id: NodeId, message: string): void;
 }
 
 /** Creates and checks the two tokens of a handshake. */
@@ -72,23 +72,23 @@ export type SessionContext = {
   /** Returns a config's content as Base64, if the node's assignments need it. */
   readonly configOf: (id: NodeId, config: string) => string | undefined;
   /** Returns the node's current assignments and their revision. */
-  readonly sections: (id: NodeId) => { readonly revision: number; readonly sections: Work["sections"] };
+  readonly assignmentsOf: (id: NodeId) => { readonly revision: number; readonly sections: Assignments["sections"] };
   /** Returns the last reported status of a task. */
   readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
   /** Returns the current routes, which are the same for every node. */
-  readonly routes: () => RoutesNow;
-  readonly routesChanges: RoutesChanges;
+  readonly routes: () => RoutesSnapshot;
+  readonly routesUpdateCache: RoutesUpdateCache;
   /** Called when the agent has received the last routes update. The owner should then call `sendRoutes` soon. */
-  readonly isFreeForRoutes: (session: NodeSession) => void;
+  readonly onReadyForRoutes: (session: NodeSession) => void;
 };
 
 export class NodeSession {
   readonly node: Node;
   readonly #stream: ControlStream;
   readonly #context: SessionContext;
-  #work: WorkSender | undefined;
+  #assignments: AssignmentSender | undefined;
   #routes: RoutesSender | undefined;
-  #closed: string | undefined;
+  #closeReason: string | undefined;
 
   private constructor(node: Node, stream: ControlStream, context: SessionContext) {
     this.node = node;
@@ -99,31 +99,33 @@ export class NodeSession {
   /** Opens a session on a new stream. Closes the stream if the handshake fails. */
   static async open(node: Node, stream: ControlStream, context: SessionContext): Promise<NodeSession> {
     const session = new NodeSession(node, stream, context);
-    const inbox = new Inbox(stream, context.clock);
+    const reader = new HandshakeReader(stream, context.clock);
     try {
-      const challenge = await inbox.next("challenge");
-      await session.#answer(challenge);
-      const welcome = await inbox.next("welcome");
-      session.#begin(welcome);
+      const challenge = await reader.next("challenge");
+      await session.#answerChallenge(challenge);
+      const welcome = await reader.next("welcome");
+      session.#createSenders(welcome);
       await session.#checkWelcome(welcome);
     } catch (error) {
-      inbox.end();
+      reader.cancelTimeout();
       stream.close(reasonOf(error));
-      if (error instanceof DavitError && error.code === "forked_history") context.events.forked(node.id, error.message);
+      if (error instanceof DavitError && error.code === "forked_history")
+        context.events.onRefused(node.id, error.message);
       throw error;
     }
-    inbox.handOver(
+    reader.forwardTo(
       (frame) => session.#receive(frame),
-      (reason) => session.#end(reason),
+      (reason) => session.#markClosed(reason),
     );
-    if (session.#closed !== undefined) throw new DavitError("unavailable", `cannot connect: ${session.#closed}`);
+    if (session.#closeReason !== undefined)
+      throw new DavitError("unavailable", `cannot connect: ${session.#closeReason}`);
     return session;
   }
 
   #nonce = "";
 
-  async #answer(challenge: Challenge): Promise<void> {
-    if (challenge.protocol !== OPENING_VERSION) throw otherOpening(this.node, challenge);
+  async #answerChallenge(challenge: Challenge): Promise<void> {
+    if (challenge.protocol !== HANDSHAKE_VERSION) throw incompatibleAgentError(this.node, challenge);
     if (challenge.nodeId !== this.node.id) {
       throw new DavitError(
         "unauthenticated",
@@ -138,7 +140,7 @@ export class NodeSession {
     const token = await trust.openToken(this.node, challenge.nonce, challenge.knownKeys);
     this.#stream.send({
       type: "open",
-      protocol: OPENING_VERSION,
+      protocol: HANDSHAKE_VERSION,
       token,
       chain,
       nonce: this.#nonce,
@@ -146,14 +148,15 @@ export class NodeSession {
     });
   }
 
-  #begin(welcome: Welcome): void {
-    const { chain, clock, log, sections, statusOf, routes, routesChanges, isFreeForRoutes, events } = this.#context;
+  #createSenders(welcome: Welcome): void {
+    const { chain, clock, log, assignmentsOf, statusOf, routes, routesUpdateCache, onReadyForRoutes, events } =
+      this.#context;
     const epoch = chain.at(-1)?.epoch ?? 0;
-    this.#work = new WorkSender(
+    this.#assignments = new AssignmentSender(
       {
         epoch,
         log: log.with({ node: this.node.name }),
-        now: () => sections(this.node.id),
+        snapshot: () => assignmentsOf(this.node.id),
         statusOf,
         isStreamFull: () => this.#stream.isFull === true,
         send: (frame) => this.#stream.send(frame),
@@ -163,12 +166,12 @@ export class NodeSession {
     this.#routes = new RoutesSender(
       {
         epoch,
-        now: routes,
-        changes: routesChanges,
-        isFree: () => isFreeForRoutes(this),
+        snapshot: routes,
+        updateCache: routesUpdateCache,
+        onReady: () => onReadyForRoutes(this),
         bootMs: () => clock.bootMs(),
         send: (frame) => this.#stream.send(frame),
-        applied: (routesApplied) => events.progress(this.node.id, { routesApplied }),
+        onApplied: (routesApplied) => events.onProgress(this.node.id, { routesApplied }),
       },
       welcome.routes,
     );
@@ -177,8 +180,8 @@ export class NodeSession {
   async #checkWelcome(welcome: Welcome): Promise<void> {
     const { events, trust } = this.#context;
     await trust.checkWelcome(this.node, welcome.token, this.#nonce);
-    events.leaving(this.node.id, false);
-    await events.welcomed(this.node.id, welcome);
+    events.onLeaving(this.node.id, false);
+    await events.onWelcome(this.node.id, welcome);
   }
 
   #receive(frame: AgentFrame): void {
@@ -186,25 +189,25 @@ export class NodeSession {
     const { id } = this.node;
     switch (frame.type) {
       case "beat":
-        return this.#grant(frame.seq);
+        return this.#renewLease(frame.seq);
       case "observe":
-        return events.observed(id, frame);
+        return events.onTaskStatuses(id, frame);
       case "node":
-        return events.facts(id, frame.node);
+        return events.onNodeFacts(id, frame.node);
       case "measured":
-        return events.measured(id, frame);
+        return events.onMetrics(id, frame);
       case "called":
-        return events.called(id, frame);
+        return events.onActivity(id, frame);
       case "leaving":
-        return events.leaving(id, true);
+        return events.onLeaving(id, true);
       case "applied":
-        events.progress(id, { workApplied: frame.applied.generation });
-        this.#work?.confirm(frame.received);
-        return frame.routes === undefined ? undefined : this.#routes?.progress(frame.routes);
+        events.onProgress(id, { workApplied: frame.applied.generation });
+        this.#assignments?.confirm(frame.received);
+        return frame.routes === undefined ? undefined : this.#routes?.recordProgress(frame.routes);
       case "moreRoutes":
-        return this.#routes?.more();
+        return this.#routes?.sendNextPart();
       case "resync":
-        return (frame.of === "routes" ? this.#routes : this.#work)?.resync();
+        return (frame.of === "routes" ? this.#routes : this.#assignments)?.resync();
       case "wantConfig":
         return this.#sendConfigPart(frame);
       case "refuse":
@@ -220,13 +223,13 @@ export class NodeSession {
     }
   }
 
-  #grant(seq: number): void {
+  #renewLease(seq: number): void {
     const { clock, chain, events } = this.#context;
     const newest = chain.at(-1);
     if (newest === undefined) return;
     // The lease starts now, before the renewal is sent.
-    events.heartbeat(this.node.id);
-    const work = this.#work?.target;
+    events.onHeartbeat(this.node.id);
+    const work = this.#assignments?.target;
     this.#stream.send({
       type: "grant",
       seq,
@@ -240,22 +243,22 @@ export class NodeSession {
 
   /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
   sendMoving(tasks: number): void {
-    if (this.#closed === undefined) this.#stream.send({ type: "moving", tasks });
+    if (this.#closeReason === undefined) this.#stream.send({ type: "moving", tasks });
   }
 
   /** Sends the assignments that the agent does not have yet. */
-  sendWork(): void {
-    if (this.#closed === undefined) this.#work?.sendChanges();
+  sendAssignments(): void {
+    if (this.#closeReason === undefined) this.#assignments?.sendChanges();
   }
 
   /** Error messages about assignments that cannot be sent to this node. */
-  get workProblems(): readonly string[] {
-    return this.#work?.problems ?? [];
+  get assignmentProblems(): readonly string[] {
+    return this.#assignments?.problems ?? [];
   }
 
   /** Sends the routes that the agent does not have yet, unless an update is still in flight. */
   sendRoutes(): void {
-    if (this.#closed === undefined) this.#routes?.look();
+    if (this.#closeReason === undefined) this.#routes?.sendChanges();
   }
 
   /** How long the node has had unapplied routes. */
@@ -263,7 +266,7 @@ export class NodeSession {
     return this.#routes?.behindMs ?? 0;
   }
 
-  #sendConfigPart({ config, offset }: WantConfig): void {
+  #sendConfigPart({ config, offset }: ConfigRequest): void {
     const text = this.#context.configOf(this.node.id, config);
     if (text === undefined) return this.#stream.send({ type: "noConfig", config });
     const data = text.slice(offset, offset + CONFIG_PART_CHARS);
@@ -271,48 +274,48 @@ export class NodeSession {
   }
 
   /** Closes the session. With `sendBye`, first sends the reason to the agent. */
-  close(reason: string, farewell = false): void {
-    if (this.#closed !== undefined) return;
-    if (farewell) this.#stream.send({ type: "bye", message: reason });
-    this.#end(reason);
+  close(reason: string, sendBye = false): void {
+    if (this.#closeReason !== undefined) return;
+    if (sendBye) this.#stream.send({ type: "bye", message: reason });
+    this.#markClosed(reason);
     this.#stream.close(reason);
   }
 
-  #end(reason: string): void {
-    if (this.#closed !== undefined) return;
-    this.#closed = reason;
-    this.#context.events.closed(this, reason);
+  #markClosed(reason: string): void {
+    if (this.#closeReason !== undefined) return;
+    this.#closeReason = reason;
+    this.#context.events.onClosed(this, reason);
   }
 }
 
 /** The advice is part of the message, because a node's status has no separate hint. */
-function otherOpening({ name }: Node, { protocol, agentVersion }: Challenge): DavitError {
+function incompatibleAgentError({ name }: Node, { protocol, agentVersion }: Challenge): DavitError {
   const advice =
-    protocol < OPENING_VERSION
+    protocol < HANDSHAKE_VERSION
       ? "is too old for this coordinator: run davit upgrade"
       : "is newer than this coordinator and does not work with it: run davit upgrade with the newest davit";
   return new DavitError("not_supported", `cannot connect to ${name}: its agent (version ${agentVersion}) ${advice}`);
 }
 
-const REFUSALS = {
+const ERROR_CODE_BY_REFUSAL = {
   forked_history: "forked_history",
   protocol: "not_supported",
   unauthenticated: "unauthenticated",
   superseded: "unauthenticated",
-} as const satisfies Readonly<Record<Refuse["code"], ErrorCode>>;
+} as const satisfies Readonly<Record<RefuseFrame["code"], ErrorCode>>;
 
 /** Buffers frames so that the handshake can await them one by one. Afterwards it forwards all frames to the session. */
-class Inbox {
+class HandshakeReader {
   readonly #frames: AgentFrame[] = [];
-  #ended: string | undefined;
+  #closeReason: string | undefined;
   #wake: (() => void) | undefined;
   #onFrame: ((frame: AgentFrame) => void) | undefined;
   #onClose: ((reason: string) => void) | undefined;
   readonly #timer;
 
   constructor(stream: ControlStream, clock: Clock) {
-    this.#timer = clock.after(OPENING_TIMEOUT_MS, () =>
-      this.#close(`no answer within ${OPENING_TIMEOUT_MS / 1_000} s`),
+    this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, () =>
+      this.#close(`no answer within ${HANDSHAKE_TIMEOUT_MS / 1_000} s`),
     );
     stream.onFrame((frame) => {
       if (this.#onFrame !== undefined) return this.#onFrame(frame);
@@ -323,31 +326,31 @@ class Inbox {
   }
 
   #close(reason: string): void {
-    this.#ended ??= reason;
+    this.#closeReason ??= reason;
     this.#onClose?.(reason);
     this.#wake?.();
   }
 
   async next<Type extends "challenge" | "welcome">(type: Type): Promise<Extract<AgentFrame, { type: Type }>> {
-    while (this.#frames.length === 0 && this.#ended === undefined)
+    while (this.#frames.length === 0 && this.#closeReason === undefined)
       await new Promise<void>((resolve) => (this.#wake = resolve));
     const frame = this.#frames.shift();
-    if (frame === undefined) throw new DavitError("unavailable", `cannot connect: ${this.#ended ?? "closed"}`);
+    if (frame === undefined) throw new DavitError("unavailable", `cannot connect: ${this.#closeReason ?? "closed"}`);
     if (frame.type === type) return frame as Extract<AgentFrame, { type: Type }>;
     if (frame.type === "refuse")
-      throw new DavitError(REFUSALS[frame.code], `the agent refused the connection: ${frame.message}`);
+      throw new DavitError(ERROR_CODE_BY_REFUSAL[frame.code], `the agent refused the connection: ${frame.message}`);
     throw new DavitError("invalid_input", `cannot connect: expected ${type}, got ${frame.type}`);
   }
 
-  end(): void {
+  cancelTimeout(): void {
     this.#timer.cancel();
   }
 
-  handOver(onFrame: (frame: AgentFrame) => void, onClose: (reason: string) => void): void {
+  forwardTo(onFrame: (frame: AgentFrame) => void, onClose: (reason: string) => void): void {
     this.#timer.cancel();
     this.#onClose = onClose;
     this.#onFrame = onFrame;
     for (const frame of this.#frames.splice(0)) onFrame(frame);
-    if (this.#ended !== undefined) onClose(this.#ended);
+    if (this.#closeReason !== undefined) onClose(this.#closeReason);
   }
 }

@@ -20,10 +20,10 @@ import { nodeEvent } from "./observations.ts";
 
 /** The maximum delay before a lost node is noticed. With ten nodes, a check takes microseconds. */
 const TICK_MS = 250;
-const KEPT_LOSSES = 5;
-const RECORD_AGAIN_MS = 1_000;
+const LOSS_HISTORY_LIMIT = 5;
+const SAVE_RETRY_MS = 1_000;
 
-export type PresenceInput = {
+export type PresenceControllerInput = {
   /** Tries to reach a silent node through other nodes. Resolves with true if it is connected afterwards. */
   readonly probeThrough: (id: NodeId) => Promise<boolean>;
   /** True if the node's host announced a normal shutdown. */
@@ -34,36 +34,36 @@ export type PresenceInput = {
   readonly onChange: () => void;
 };
 
-export class PresenceLoop extends Controller {
-  readonly #input: PresenceInput;
-  #table: LeaseTable;
+export class PresenceController extends Controller {
+  readonly #input: PresenceControllerInput;
+  #leases: LeaseTable;
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
   #connecting: ReadonlySet<NodeId> = new Set();
-  #soon: Timer | undefined;
-  #isRecording = false;
+  #evaluateTimer: Timer | undefined;
+  #isSavePending = false;
   /** The reason why the last commit failed. A repeating error is logged only once. */
-  #failure: string | undefined;
+  #lastSaveError: string | undefined;
 
-  constructor(context: ControllerContext, input: PresenceInput) {
+  constructor(context: ControllerContext, input: PresenceControllerInput) {
     super(context, { name: "leases", firstRunAfterMs: TICK_MS, retryMs: TICK_MS });
     this.#input = input;
     const ids = [...context.queue.state.node.values()].map((node) => node.id);
-    this.#table = startLeases(ids, context.clock.bootMs());
+    this.#leases = startLeases(ids, context.clock.bootMs());
   }
 
   /** Evaluates presence immediately, because the other controllers need it in their first run. */
   override start(): void {
     super.start();
-    this.#judge();
+    this.#evaluate();
   }
 
   override stop(): void {
     super.stop();
-    this.#soon?.cancel();
+    this.#evaluateTimer?.cancel();
   }
 
   protected override reconcile(): NextRunMs {
-    this.#judge();
+    this.#evaluate();
     return TICK_MS;
   }
 
@@ -80,13 +80,13 @@ export class PresenceLoop extends Controller {
    * Returns how long a node has been silent. It is measured now, not at the last tick, because timers are based on it.
    */
   get silentMs(): (id: NodeId) => number {
-    const table = this.#table;
+    const table = this.#leases;
     const nowMs = this.context.clock.bootMs();
     return (id) => silenceOf(table, id, nowMs, TICK_MS);
   }
 
   get failoverSuspended(): boolean {
-    return this.#table.failoverSuspended;
+    return this.#leases.failoverSuspended;
   }
 
   /**
@@ -94,61 +94,65 @@ export class PresenceLoop extends Controller {
    * before the next tick and would see stale data: silence caused only by the pause, or nodes that seem connected but
    * are not.
    */
-  catchUp(): void {
-    if (this.context.clock.bootMs() - this.#table.tickedMs > TICK_MS) this.#judge();
+  refreshIfStale(): void {
+    if (this.context.clock.bootMs() - this.#leases.lastTickMs > TICK_MS) this.#evaluate();
   }
 
   heartbeat(id: NodeId): void {
-    this.#table = heartbeatReceived(this.#table, id, this.context.clock.bootMs());
-    if (this.#presence.get(id) !== "ready") this.#judgeSoon();
+    this.#leases = heartbeatReceived(this.#leases, id, this.context.clock.bootMs());
+    if (this.#presence.get(id) !== "ready") this.#scheduleEvaluation();
   }
 
   contactLost(id: NodeId): void {
-    this.#table = contactLost(this.#table, id);
-    this.#judgeSoon();
+    this.#leases = contactLost(this.#leases, id);
+    this.#scheduleEvaluation();
   }
 
   /** Evaluates at most once per event loop turn, because all connections may break at the same time. */
-  #judgeSoon(): void {
-    this.#soon ??= this.context.clock.after(0, () => {
-      this.#soon = undefined;
-      if (!this.isStopped) this.#judge();
+  #scheduleEvaluation(): void {
+    this.#evaluateTimer ??= this.context.clock.after(0, () => {
+      this.#evaluateTimer = undefined;
+      if (!this.isStopped) this.#evaluate();
     });
   }
 
-  #judge(): void {
+  #evaluate(): void {
     const { queue, clock } = this.context;
-    const known = [...queue.state.node.values()];
-    const dead = new Set(known.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
-    const wasSuspended = this.#table.failoverSuspended;
+    const nodes = [...queue.state.node.values()];
+    const dead = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
+    const wasSuspended = this.#leases.failoverSuspended;
     const tick = tickLeases(
-      this.#table,
-      known.map((node) => node.id),
+      this.#leases,
+      nodes.map((node) => node.id),
       dead,
       clock.bootMs(),
     );
-    this.#table = tick.table;
-    for (const id of tick.toProbe) void this.#look(id);
+    this.#leases = tick.table;
+    for (const id of tick.toProbe) void this.#probe(id);
     const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);
     // Keep the same map while nothing changes, because the planner compares it by identity.
     if (changed.length > 0 || tick.presence.size !== this.#presence.size) this.#presence = tick.presence;
-    if (wasSuspended !== tick.table.failoverSuspended) this.#announceFailover(tick.table.failoverSuspended);
-    const hadConnecting = this.#connecting.size;
+    if (wasSuspended !== tick.table.failoverSuspended) this.#emitFailoverEvent(tick.table.failoverSuspended);
+    const previousConnectingCount = this.#connecting.size;
     this.#connecting = tick.connecting;
-    if (changed.length === 0 && wasSuspended === tick.table.failoverSuspended && hadConnecting === tick.connecting.size)
+    if (
+      changed.length === 0 &&
+      wasSuspended === tick.table.failoverSuspended &&
+      previousConnectingCount === tick.connecting.size
+    )
       return;
-    this.#record();
+    this.#save();
     this.#input.onChange();
   }
 
-  async #look(id: NodeId): Promise<void> {
-    const found = await this.#input.probeThrough(id).catch(() => false);
-    if (found) return;
-    this.#table = indirectProbeFailed(this.#table, id);
-    this.#judge();
+  async #probe(id: NodeId): Promise<void> {
+    const isReachable = await this.#input.probeThrough(id).catch(() => false);
+    if (isReachable) return;
+    this.#leases = indirectProbeFailed(this.#leases, id);
+    this.#evaluate();
   }
 
-  #announceFailover(isSuspended: boolean): void {
+  #emitFailoverEvent(isSuspended: boolean): void {
     const { queue, log } = this.context;
     const message = isSuspended
       ? "failover is suspended: more than half of the nodes stopped responding at the same time, so the coordinator itself may be cut off. Run davit node ls. If a node is really dead, run davit node confirm-dead NODE"
@@ -167,41 +171,41 @@ export class PresenceLoop extends Controller {
   }
 
   /** Saves which nodes are lost or have returned, so that users and the planner can see since when. */
-  #record(): void {
+  #save(): void {
     // A pending commit reads the latest presence when it runs.
-    if (this.#isRecording) return;
-    this.#isRecording = true;
+    if (this.#isSavePending) return;
+    this.#isSavePending = true;
     const { queue, clock } = this.context;
     queue
       .commit((state) => {
-        this.#isRecording = false;
+        this.#isSavePending = false;
         // Use the time of the evaluation, which is earlier than now if the disk is slow. Round it, because boot time is
         // fractional.
-        const judgedMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#table.tickedMs));
+        const evaluatedAtMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#leases.lastTickMs));
         const { isLeaving, isRefusing } = this.#input;
-        return { ...lossesAndReturns(state, this.#presence, judgedMs, isLeaving, isRefusing), result: undefined };
+        return { ...presenceChanges(state, this.#presence, evaluatedAtMs, isLeaving, isRefusing), result: undefined };
       })
-      .then(() => void (this.#failure = undefined))
+      .then(() => void (this.#lastSaveError = undefined))
       .catch((error: unknown) => {
         const reason = reasonOf(error);
-        if (reason !== this.#failure) this.context.log.error("cannot save which nodes are lost", { reason });
-        this.#failure = reason;
-        this.#recordAgain();
+        if (reason !== this.#lastSaveError) this.context.log.error("cannot save which nodes are lost", { reason });
+        this.#lastSaveError = reason;
+        this.#retrySave();
       });
   }
 
   /** Retries after a failure such as a full disk. Otherwise nothing would be saved until the next change. */
-  #recordAgain(): void {
-    this.#isRecording = true;
-    this.context.clock.after(RECORD_AGAIN_MS, () => {
-      this.#isRecording = false;
-      if (!this.isStopped) this.#record();
+  #retrySave(): void {
+    this.#isSavePending = true;
+    this.context.clock.after(SAVE_RETRY_MS, () => {
+      this.#isSavePending = false;
+      if (!this.isStopped) this.#save();
     });
   }
 }
 
 /** Returns the NodeStatus changes and events for nodes that were lost or have returned. Pure. */
-export function lossesAndReturns(
+export function presenceChanges(
   state: State,
   presence: ReadonlyMap<NodeId, Presence>,
   nowMs: number,
@@ -212,9 +216,9 @@ export function lossesAndReturns(
   const events: EventDraft[] = [];
   for (const [key, status] of state.nodeStatus) {
     const id: NodeId = asId(key);
-    const now = presence.get(id);
-    if (now === "lost" && status.unseenSinceMs === undefined) {
-      const lostAtMs = isLeaving(id) ? status.lostAtMs : [...status.lostAtMs, nowMs].slice(-KEPT_LOSSES);
+    const current = presence.get(id);
+    if (current === "lost" && status.unseenSinceMs === undefined) {
+      const lostAtMs = isLeaving(id) ? status.lostAtMs : [...status.lostAtMs, nowMs].slice(-LOSS_HISTORY_LIMIT);
       changes.push({ op: "put", kind: "nodeStatus", record: { ...status, unseenSinceMs: nowMs, lostAtMs } });
       const cause = isRefusing(id)
         ? "it refuses this coordinator"
@@ -227,7 +231,7 @@ export function lossesAndReturns(
           isLeaving(id) ? "is off: its host was shut down" : `is lost: ${cause}. Its tasks start on other nodes`,
         ),
       );
-    } else if (now === "ready" && status.unseenSinceMs !== undefined) {
+    } else if (current === "ready" && status.unseenSinceMs !== undefined) {
       const { unseenSinceMs: _since, ...rest } = status;
       changes.push({ op: "put", kind: "nodeStatus", record: rest });
       events.push(nodeEvent(state, id, "node.returned", "is back: its running containers are kept"));

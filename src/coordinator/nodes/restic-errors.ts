@@ -19,7 +19,7 @@ type ErrorLine = {
 };
 
 /** Older restic versions report the Linux error number, newer ones these messages. */
-const REASONS: Readonly<Record<number, string>> = {
+const ERRNO_MESSAGES: Readonly<Record<number, string>> = {
   1: "operation not permitted",
   2: "no such file or directory",
   5: "input/output error",
@@ -28,18 +28,18 @@ const REASONS: Readonly<Record<number, string>> = {
   40: "too many levels of symbolic links",
 };
 /** The last message means that a file was replaced with a symbolic link. */
-const VANISHED = /^(no such file or directory|not a directory|too many levels of symbolic links)$/i;
+const VANISHED_PATTERN = /^(no such file or directory|not a directory|too many levels of symbolic links)$/i;
 
 /** Parses a stderr line of `restic backup --json`. Returns undefined unless it is an error about a file. */
-export function fileErrorOf(line: string): FileError | undefined {
+export function parseFileError(line: string): FileError | undefined {
   if (!line.startsWith("{")) return undefined;
   const { message_type: type, during, item: path = "", error } = JSON.parse(line) as ErrorLine;
   if (type !== "error") return undefined;
-  const number = error?.Err;
+  const errno = error?.Err;
   const message = error?.message ?? "";
-  const reason = typeof number === "number" ? (REASONS[number] ?? `error ${number}`) : lastPart(message);
+  const reason = typeof errno === "number" ? (ERRNO_MESSAGES[errno] ?? `error ${errno}`) : rootCauseOf(message);
   // Ignore scan errors: the scan only estimates the size, and the backup reports unreadable files separately.
-  if (during === "scan" || VANISHED.test(reason)) return { path, reason, kind: "vanished" };
+  if (during === "scan" || VANISHED_PATTERN.test(reason)) return { path, reason, kind: "vanished" };
   const isUnclear = reason === "" || /changed type, refusing to archive$|readlink .*: invalid argument$/.test(message);
   // restic replaces bytes that are not valid UTF-8, so such a path cannot be looked up.
   return { path, reason, kind: isUnclear && !path.includes("\uFFFD") ? "unclear" : "unreadable" };
@@ -50,10 +50,10 @@ export function fileErrorOf(line: string): FileError | undefined {
  * error message of stat.
  */
 export function hasVanished(stat: string, backupStartS: number): boolean {
-  const [, born, changed] = /^([\d.]+) ([\d.]+)$/.exec(stat) ?? [];
-  if (born === undefined) return VANISHED.test(lastPart(stat));
+  const [, birthTime, changeTime] = /^([\d.]+) ([\d.]+)$/.exec(stat) ?? [];
+  if (birthTime === undefined) return VANISHED_PATTERN.test(rootCauseOf(stat));
   // A birth time of 0 means that the file system does not record it.
-  return (Number(born) || Number(changed)) >= backupStartS;
+  return (Number(birthTime) || Number(changeTime)) >= backupStartS;
 }
 
 /** Formats an error like "a/b (permission denied)". */
@@ -62,6 +62,6 @@ export function describeFileError({ path, reason }: FileError): string {
   return reason === "" ? name : `${name} (${reason})`;
 }
 
-function lastPart(message: string): string {
+function rootCauseOf(message: string): string {
   return message.split(": ").at(-1) ?? "";
 }

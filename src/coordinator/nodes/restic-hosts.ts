@@ -4,7 +4,7 @@
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
-import { textOf } from "../../images/streams.ts";
+import { readAsText } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { installPackages } from "../../ssh/bootstrap/engine.ts";
 import {
@@ -14,23 +14,23 @@ import {
   connectToServer,
   fileTimesArgv,
   forgetBackupsArgv,
-  INCOMPLETE,
+  INCOMPLETE_TAG,
   markIncompleteArgv,
   restoreArgv,
-  type ResticPlace,
+  type ResticTarget,
   resultFile,
   sftpServerArgv,
   snapshotsArgv,
   verifyBackupArgv,
 } from "../../ssh/restic-scripts.ts";
-import { incomingName } from "../../ssh/volume-scripts.ts";
-import { drain } from "../agent-client/host-stream.ts";
-import { describeFileError, type FileError, fileErrorOf, hasVanished } from "./restic-errors.ts";
+import { incomingVolumeName } from "../../ssh/volume-scripts.ts";
+import { discardOutput } from "../agent-client/host-stream.ts";
+import { describeFileError, type FileError, parseFileError, hasVanished } from "./restic-errors.ts";
 import { differencesOf } from "./trial-restore.ts";
-import type { VolumeHostsInput } from "./volume-hosts.ts";
+import type { VolumeClientInput } from "./volume-hosts.ts";
 
 /** A volume on a node, and the repository for its backups. */
-export type BackupPlace = {
+export type BackupTarget = {
   readonly node: Node;
   readonly volume: Volume;
   readonly repository: BackupRepository;
@@ -63,97 +63,100 @@ export type BackupOutcome = {
 
 export type VerifyOutcome = { readonly files: number; readonly bytes: number };
 
-export type ResticHosts = {
+export type ResticClient = {
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
-  readonly backUp: (place: BackupPlace, options: BackupRequest) => Promise<BackupOutcome>;
+  readonly backUp: (target: BackupTarget, options: BackupRequest) => Promise<BackupOutcome>;
   /** Returns the newest repository format that all these nodes can read. */
   readonly newFormat: (nodes: readonly Node[]) => Promise<number>;
-  readonly snapshots: (place: BackupPlace) => Promise<readonly Snapshot[]>;
+  readonly snapshots: (target: BackupTarget) => Promise<readonly Snapshot[]>;
   /** Restores a snapshot into a staging volume, and resolves once it is on disk. `bytes` is the estimated size. */
-  readonly restore: (place: BackupPlace, snapshot: string, bytes: number) => Promise<void>;
+  readonly restore: (target: BackupTarget, snapshot: string, bytes: number) => Promise<void>;
   /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
-  readonly verify: (place: BackupPlace, bytes: number) => Promise<VerifyOutcome>;
+  readonly verify: (target: BackupTarget, bytes: number) => Promise<VerifyOutcome>;
 };
 
 /** Result files are numbered modulo this value. There are never this many at once. */
-const MAX_CALLS = 100;
+const MAX_RESULT_FILES = 100;
 
 /** The kernel timestamps files with a clock that can lag by one tick. */
 const CLOCK_TICK_MS = 20;
 /** The maximum number of files that an error message lists. */
-const NAMED_FILES = 3;
+const MAX_LISTED_FILES = 3;
 
 /**
  * Runs a restic script and streams its result file, which can be large. Read the stream to its end, so that the file is
  * deleted.
  */
-type Run = (place: BackupPlace, argvOf: (where: ResticPlace) => readonly string[]) => AsyncGenerator<Uint8Array>;
-type Runner = Pick<VolumeHostsInput, "clusterId" | "stream"> & { readonly run: Run };
+type RunScript = (
+  target: BackupTarget,
+  argvOf: (location: ResticTarget) => readonly string[],
+) => AsyncGenerator<Uint8Array>;
+type Runner = Pick<VolumeClientInput, "clusterId" | "stream"> & { readonly run: RunScript };
 
-function createRun({ shell, stream, pipe }: VolumeHostsInput): Run {
+function createRunScript({ shell, stream, pipe }: VolumeClientInput): RunScript {
   let calls = 0;
-  return async function* (place, argvOf) {
-    const { node, volume } = place;
+  return async function* (target, argvOf) {
+    const { node, volume } = target;
     await installRestic(shell(node));
-    calls = (calls + 1) % MAX_CALLS;
+    calls = (calls + 1) % MAX_RESULT_FILES;
     const result = resultFile(volume.id, calls);
-    const argv = argvOf({ ...resticPlace(place), result });
-    const head = new TextEncoder().encode(secretLines(place.secrets));
-    const other = place.repositoryNode;
-    if (place.repository.kind === "node" && other !== undefined && other.id !== node.id)
-      await pipe({ node, argv, head }, { node: other, argv: sftpServerArgv() });
-    else await drain(stream(node, argv, [head]));
+    const argv = argvOf({ ...resticLocation(target), result });
+    const head = new TextEncoder().encode(secretLines(target.secrets));
+    const repositoryNode = target.repositoryNode;
+    if (target.repository.kind === "node" && repositoryNode !== undefined && repositoryNode.id !== node.id)
+      await pipe({ node, argv, head }, { node: repositoryNode, argv: sftpServerArgv() });
+    else await discardOutput(stream(node, argv, [head]));
     yield* stream(node, ["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", result]);
   };
 }
 
-export function createResticHosts(input: VolumeHostsInput): ResticHosts {
+export function createResticClient(input: VolumeClientInput): ResticClient {
   const { clusterId, shell, stream } = input;
-  const run = createRun(input);
+  const run = createRunScript(input);
   const runner = { clusterId, stream, run };
   return {
-    backUp: (place, options) => backUp(runner, place, options),
+    backUp: (target, options) => backUp(runner, target, options),
     newFormat: async (nodes) => {
       const versions = nodes.map(async (node) => {
         // Treat the version of an unreachable node as unknown.
         const { stdout } = await shell(node)
-          .exec(["sh", "-c", RESTIC_VERSION], { root: true })
+          .exec(["sh", "-c", RESTIC_VERSION_SCRIPT], { root: true })
           .catch(() => ({ stdout: "" }));
         return stdout.trim();
       });
       return repositoryFormat(await Promise.all(versions));
     },
-    snapshots: (place) => listSnapshots(runner, place),
-    restore: async (place, wanted, bytes) => {
-      const into = incomingName(place.volume.id);
-      const snapshot = wanted === "latest" ? (await newestComplete(runner, place)).id : wanted;
-      await drain(run(place, (where) => restoreArgv(where, { into, clusterId, snapshot, bytes })));
+    snapshots: (target) => listSnapshots(runner, target),
+    restore: async (target, requested, bytes) => {
+      const into = incomingVolumeName(target.volume.id);
+      const snapshot = requested === "latest" ? (await newestComplete(runner, target)).id : requested;
+      await discardOutput(run(target, (location) => restoreArgv(location, { into, clusterId, snapshot, bytes })));
     },
-    verify: (place, bytes) => verify(runner, place, bytes),
+    verify: (target, bytes) => verify(runner, target, bytes),
   };
 }
 
-async function backUp(runner: Runner, place: BackupPlace, options: BackupRequest): Promise<BackupOutcome> {
+async function backUp(runner: Runner, target: BackupTarget, options: BackupRequest): Promise<BackupOutcome> {
   const { run } = runner;
-  const lines = split(
-    run(place, (where) => backupArgv(where, { ...options, volume: place.volume.name })),
+  const lines = splitRecords(
+    run(target, (location) => backupArgv(location, { ...options, volume: target.volume.name })),
     "\n",
   );
-  const [code, startS = 0] = (await nextOf(lines)).split(" ").map(Number);
-  const summary = JSON.parse(await nextOf(lines)) as Summary;
+  const [code, startS = 0] = (await nextRecord(lines)).split(" ").map(Number);
+  const summary = JSON.parse(await nextRecord(lines)) as Summary;
   const snapshot = summary.snapshot_id.slice(0, 8);
-  const failure = await backupFailure(runner, place, lines, { hasErrors: code !== 0, startS });
+  const failure = await backupFailure(runner, target, lines, { hasErrors: code !== 0, startS });
   if (failure !== undefined) {
-    const marked = await drain(run(place, (where) => markIncompleteArgv(where, snapshot))).then(
+    const markingError = await discardOutput(run(target, (location) => markIncompleteArgv(location, snapshot))).then(
       () => "",
       (error: unknown) => `; the incomplete snapshot ${snapshot} could not be marked as such: ${reasonOf(error)}`,
     );
-    throw new DavitError("unavailable", `${failure}${marked}`);
+    throw new DavitError("unavailable", `${failure}${markingError}`);
   }
   const note =
     options.keep.length === 0
       ? ""
-      : await drain(run(place, (where) => forgetBackupsArgv(where, options.keep))).then(
+      : await discardOutput(run(target, (location) => forgetBackupsArgv(location, options.keep))).then(
           () => "",
           (error: unknown) => `old backups were not removed: ${reasonOf(error)}`,
         );
@@ -166,77 +169,80 @@ async function backUp(runner: Runner, place: BackupPlace, options: BackupRequest
  */
 async function backupFailure(
   { stream }: Runner,
-  { node, volume }: BackupPlace,
+  { node, volume }: BackupTarget,
   lines: AsyncIterable<string>,
   { hasErrors, startS }: { readonly hasErrors: boolean; readonly startS: number },
 ): Promise<string | undefined> {
   const [unreadable, unclear]: [FileError[], FileError[]] = [[], []];
-  let [isExplained, lastLine] = [false, ""];
+  let [hasFileError, lastLine] = [false, ""];
   for await (const line of lines) {
-    const error = hasErrors ? fileErrorOf(line) : undefined;
+    const error = hasErrors ? parseFileError(line) : undefined;
     if (error?.kind === "unreadable") unreadable.push(error);
     if (error?.kind === "unclear") unclear.push(error);
-    [isExplained, lastLine] = [isExplained || error !== undefined, line];
+    [hasFileError, lastLine] = [hasFileError || error !== undefined, line];
   }
   if (!hasErrors) return undefined;
-  if (!isExplained) return `restic could not read all files on ${node.name}: ${lastLine}`;
+  if (!hasFileError) return `restic could not read all files on ${node.name}: ${lastLine}`;
   const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
   const times =
-    unclear.length === 0 ? [] : (await textOf(stream(node, fileTimesArgv(volume.name), [paths]))).split("\n");
-  const missed = [...unreadable, ...unclear.filter((_, at) => !hasVanished(times[at] ?? "", startS))];
+    unclear.length === 0 ? [] : (await readAsText(stream(node, fileTimesArgv(volume.name), [paths]))).split("\n");
+  const missed = [...unreadable, ...unclear.filter((_, index) => !hasVanished(times[index] ?? "", startS))];
   if (missed.length === 0) return undefined;
-  return `cannot read these files on ${node.name}: ${someOf(missed, describeFileError)}. Repair or delete them; no old backup was removed`;
+  return `cannot read these files on ${node.name}: ${listFirstItems(missed, describeFileError)}. Repair or delete them; no old backup was removed`;
 }
 
-async function verify(runner: Runner, place: BackupPlace, roomBytes: number): Promise<VerifyOutcome> {
-  const { id: snapshot, atMs } = await newestComplete(runner, place);
-  const { id, name: volume } = place.volume;
-  const trial = { into: `davit-trial-${id}`, clusterId: runner.clusterId, snapshot, bytes: roomBytes, volume };
-  const result = runner.run(place, (where) =>
-    verifyBackupArgv(where, { ...trial, unchangedSinceMs: atMs - CLOCK_TICK_MS }),
+async function verify(runner: Runner, target: BackupTarget, estimatedBytes: number): Promise<VerifyOutcome> {
+  const { id: snapshot, atMs } = await newestComplete(runner, target);
+  const { id, name: volume } = target.volume;
+  const trial = { into: `davit-trial-${id}`, clusterId: runner.clusterId, snapshot, bytes: estimatedBytes, volume };
+  const result = runner.run(target, (location) =>
+    verifyBackupArgv(location, { ...trial, unchangedSinceMs: atMs - CLOCK_TICK_MS }),
   );
-  const records = split(result, "\0");
-  const [files = 0, bytes = 0] = (await nextOf(records)).split(" ").map(Number);
+  const records = splitRecords(result, "\0");
+  const [files = 0, bytes = 0] = (await nextRecord(records)).split(" ").map(Number);
   const differences = await differencesOf(records);
   await Array.fromAsync(records);
   if (differences.length === 0) return { files, bytes };
-  const named = someOf(differences, ({ path, kind }) => `${path} ${kind === "missing" ? "is missing" : "differs"}`);
+  const listed = listFirstItems(
+    differences,
+    ({ path, kind }) => `${path} ${kind === "missing" ? "is missing" : "differs"}`,
+  );
   throw new DavitError(
     "conflict",
-    `backup ${snapshot} differs from the volume in files that have not changed since: ${named}. Make a new backup and verify it`,
+    `backup ${snapshot} differs from the volume in files that have not changed since: ${listed}. Make a new backup and verify it`,
   );
 }
 
-async function newestComplete(runner: Runner, place: BackupPlace): Promise<Snapshot> {
-  const all = await listSnapshots(runner, place);
+async function newestComplete(runner: Runner, target: BackupTarget): Promise<Snapshot> {
+  const all = await listSnapshots(runner, target);
   const newest = all.findLast(({ isIncomplete }) => isIncomplete !== true);
   if (newest !== undefined) return newest;
-  const { name } = place.volume;
-  const why =
+  const { name } = target.volume;
+  const reason =
     all.length === 0
       ? `the repository has no backup of ${name}`
       : `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${name} --snapshot ${all.at(-1)?.id}`;
-  throw new DavitError("not_found", why);
+  throw new DavitError("not_found", reason);
 }
 
-function someOf<Item>(items: readonly Item[], describe: (item: Item) => string): string {
-  const named = items.slice(0, NAMED_FILES).map(describe).join(", ");
-  return items.length > NAMED_FILES ? `${named} and ${items.length - NAMED_FILES} more` : named;
+function listFirstItems<Item>(items: readonly Item[], describe: (item: Item) => string): string {
+  const listed = items.slice(0, MAX_LISTED_FILES).map(describe).join(", ");
+  return items.length > MAX_LISTED_FILES ? `${listed} and ${items.length - MAX_LISTED_FILES} more` : listed;
 }
 
 /** Splits a stream into records that each end with `separator`. */
-async function* split(bytes: AsyncIterable<Uint8Array>, separator: string): AsyncGenerator<string, void> {
+async function* splitRecords(bytes: AsyncIterable<Uint8Array>, separator: string): AsyncGenerator<string, void> {
   const decoder = new TextDecoder();
-  let rest = "";
-  for await (const piece of bytes) {
-    const records = (rest + decoder.decode(piece, { stream: true })).split(separator);
-    rest = records.pop() ?? "";
+  let buffered = "";
+  for await (const chunk of bytes) {
+    const records = (buffered + decoder.decode(chunk, { stream: true })).split(separator);
+    buffered = records.pop() ?? "";
     yield* records;
   }
-  if (rest !== "") yield rest;
+  if (buffered !== "") yield buffered;
 }
 
-async function nextOf(records: AsyncGenerator<string, void>): Promise<string> {
+async function nextRecord(records: AsyncGenerator<string, void>): Promise<string> {
   return (await records.next()).value ?? "";
 }
 
@@ -244,31 +250,31 @@ async function nextOf(records: AsyncGenerator<string, void>): Promise<string> {
  * Prints the restic version that a host has or would install. Distributions with dnf have always shipped a version that
  * is new enough.
  */
-const RESTIC_VERSION = `version=$(restic version 2>/dev/null | cut -d' ' -f2)
+const RESTIC_VERSION_SCRIPT = `version=$(restic version 2>/dev/null | cut -d' ' -f2)
 [ -n "$version" ] || version=$(apt-cache policy restic 2>/dev/null | sed -n 's/^ *Candidate: //p')
 [ -n "$version" ] || ! command -v dnf >/dev/null || version=0.16
 echo "$version"`;
 
 /** Format 2 supports compression, but needs restic 0.14 on every node. */
 export function repositoryFormat(versions: readonly string[]): 1 | 2 {
-  const isNewer = (version: string): boolean => {
+  const supportsFormat2 = (version: string): boolean => {
     const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)/.exec(version) ?? [];
     return Number(major) > 0 || Number(minor) >= 14;
   };
-  return versions.every(isNewer) ? 2 : 1;
+  return versions.every(supportsFormat2) ? 2 : 1;
 }
 
 /** Installs restic on first use. */
 async function installRestic(host: HostCommands): Promise<void> {
-  const found = await host.exec(["sh", "-c", "for name in restic apt-get dnf; do command -v $name; done"], {
+  const lookup = await host.exec(["sh", "-c", "for name in restic apt-get dnf; do command -v $name; done"], {
     root: true,
   });
-  if (found.stdout.includes("/restic")) return;
-  const packager = found.stdout.includes("/apt-get") ? "apt" : "dnf";
-  await installPackages(host, { with: packager, packages: ["restic"], refresh: false });
+  if (lookup.stdout.includes("/restic")) return;
+  const packageManager = lookup.stdout.includes("/apt-get") ? "apt" : "dnf";
+  await installPackages(host, { with: packageManager, packages: ["restic"], refresh: false });
 }
 
-function resticPlace({ node, volume, repository, repositoryNode }: BackupPlace): Omit<ResticPlace, "result"> {
+function resticLocation({ node, volume, repository, repositoryNode }: BackupTarget): Omit<ResticTarget, "result"> {
   const common = { volumeId: volume.id, lockName: `davit-${node.id}`, label: volume.name };
   switch (repository.kind) {
     case "s3":
@@ -305,13 +311,13 @@ type Summary = {
 type ListedSnapshot = { readonly short_id: string; readonly time: string; readonly tags?: readonly string[] };
 
 /** Lists the snapshots, oldest first. */
-async function listSnapshots({ run }: Runner, place: BackupPlace): Promise<readonly Snapshot[]> {
-  const found = JSON.parse(await textOf(run(place, snapshotsArgv))) as readonly ListedSnapshot[] | null;
-  return (found ?? [])
+async function listSnapshots({ run }: Runner, target: BackupTarget): Promise<readonly Snapshot[]> {
+  const snapshots = JSON.parse(await readAsText(run(target, snapshotsArgv))) as readonly ListedSnapshot[] | null;
+  return (snapshots ?? [])
     .map(({ short_id: id, time, tags = [] }): Snapshot => ({
       id,
       atMs: Date.parse(time),
-      ...(tags.includes(INCOMPLETE) ? { isIncomplete: true } : {}),
+      ...(tags.includes(INCOMPLETE_TAG) ? { isIncomplete: true } : {}),
     }))
     .sort((a, b) => a.atMs - b.atMs);
 }

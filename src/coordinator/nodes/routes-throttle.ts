@@ -6,12 +6,12 @@ import type { Clock } from "../../ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";
 
 /** Sending for longer than this would noticeably delay requests. */
-const TURN_MS = 10;
+const TIME_SLICE_MS = 10;
 
 export class RoutesThrottle {
   readonly #clock: Clock;
-  readonly #waiting = new Set<Pick<NodeSession, "sendRoutes">>();
-  #isUnderWay = false;
+  readonly #pending = new Set<Pick<NodeSession, "sendRoutes">>();
+  #isActive = false;
   #spentMs = 0;
 
   constructor(clock: Clock) {
@@ -20,28 +20,28 @@ export class RoutesThrottle {
 
   /** Queues sessions that may have routes to send. */
   add(sessions: readonly Pick<NodeSession, "sendRoutes">[]): void {
-    for (const session of sessions) this.#waiting.add(session);
-    if (!this.#isUnderWay) this.#turn();
+    for (const session of sessions) this.#pending.add(session);
+    if (!this.#isActive) this.#runSlice();
   }
 
-  #turn(): void {
-    this.#isUnderWay = true;
+  #runSlice(): void {
+    this.#isActive = true;
     const startedMs = this.#clock.bootMs();
-    let tookMs = 0;
-    for (const session of this.#waiting) {
-      this.#waiting.delete(session);
+    let elapsedMs = 0;
+    for (const session of this.#pending) {
+      this.#pending.delete(session);
       session.sendRoutes();
-      tookMs = this.#clock.bootMs() - startedMs;
-      if (tookMs >= TURN_MS) break;
+      elapsedMs = this.#clock.bootMs() - startedMs;
+      if (elapsedMs >= TIME_SLICE_MS) break;
     }
-    this.#spentMs += tookMs;
-    const isLong = this.#spentMs >= TURN_MS;
-    if (this.#waiting.size > 0) this.#clock.after(1, () => this.#turn());
-    else if (isLong) {
-      this.#clock.after(this.#spentMs, () => this.#turn());
+    this.#spentMs += elapsedMs;
+    const needsPause = this.#spentMs >= TIME_SLICE_MS;
+    if (this.#pending.size > 0) this.#clock.after(1, () => this.#runSlice());
+    else if (needsPause) {
+      this.#clock.after(this.#spentMs, () => this.#runSlice());
       this.#spentMs = 0;
     } else {
-      this.#isUnderWay = false;
+      this.#isActive = false;
       this.#spentMs = 0;
     }
   }

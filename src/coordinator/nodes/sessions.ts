@@ -8,7 +8,7 @@ import type { State } from "../../core/model/world.ts";
 import type { Timer } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { Random } from "../../ports/random.ts";
-import { RoutesChanges } from "../documents/routes-sender.ts";
+import { RoutesUpdateCache } from "../documents/routes-sender.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
 
@@ -21,7 +21,7 @@ export type ReconnectPolicy = (attempt: number, fraction: number) => number;
 /** The number of other nodes through which a silent node is probed at the same time. */
 const MAX_INDIRECT_PROBES = 2;
 
-type Link = {
+type NodeConnection = {
   node: Node;
   session: NodeSession | undefined;
   /** The result of the last connection attempt. Users see it while the node is disconnected. */
@@ -29,7 +29,7 @@ type Link = {
   needsUpgrade: boolean;
   attempt: number;
   timer: Timer | undefined;
-  dialing: boolean;
+  isDialing: boolean;
 };
 
 export type SessionsInput = {
@@ -37,8 +37,8 @@ export type SessionsInput = {
   readonly random: Random;
   readonly reconnectMs: ReconnectPolicy;
   readonly state: () => State;
-  readonly context: Omit<SessionContext, "isFreeForRoutes" | "routesChanges">;
-  readonly onContact: (id: NodeId) => void;
+  readonly context: Omit<SessionContext, "onReadyForRoutes" | "routesUpdateCache">;
+  readonly onConnected: (id: NodeId) => void;
   /** Returns the reason why no session may stay open now, or undefined if sessions are allowed. */
   readonly pauseReason: () => string | undefined;
 };
@@ -46,26 +46,26 @@ export type SessionsInput = {
 export class Sessions {
   readonly #input: SessionsInput;
   readonly #context: SessionContext;
-  readonly #links = new Map<NodeId, Link>();
-  readonly #routes: RoutesThrottle;
-  #stopped = false;
+  readonly #connections = new Map<NodeId, NodeConnection>();
+  readonly #routesThrottle: RoutesThrottle;
+  #isStopped = false;
 
   constructor(input: SessionsInput) {
     this.#input = input;
-    this.#routes = new RoutesThrottle(input.context.clock);
+    this.#routesThrottle = new RoutesThrottle(input.context.clock);
     this.#context = {
       ...input.context,
       events: {
         ...input.context.events,
         // Reject before the first heartbeat, so that the node does not become ready.
-        welcomed: (id, welcome) => {
-          const welcomed = input.context.events.welcomed(id, welcome);
+        onWelcome: (id, welcome) => {
+          const welcomed = input.context.events.onWelcome(id, welcome);
           const reason = input.pauseReason();
           return reason === undefined ? welcomed : Promise.reject(new DavitError("unavailable", reason));
         },
       },
-      routesChanges: new RoutesChanges(),
-      isFreeForRoutes: (session) => this.#routes.add([session]),
+      routesUpdateCache: new RoutesUpdateCache(),
+      onReadyForRoutes: (session) => this.#routesThrottle.add([session]),
     };
   }
 
@@ -74,194 +74,203 @@ export class Sessions {
    * nodes.
    */
   sync(): void {
-    if (this.#stopped) return;
+    if (this.#isStopped) return;
     const { node: nodes } = this.#input.state();
     for (const node of nodes.values()) {
-      const link = this.#links.get(node.id);
-      if (link === undefined) {
-        this.#links.set(node.id, {
+      const connection = this.#connections.get(node.id);
+      if (connection === undefined) {
+        this.#connections.set(node.id, {
           node,
           session: undefined,
           message: "not connected yet",
           needsUpgrade: false,
           attempt: 0,
           timer: undefined,
-          dialing: false,
+          isDialing: false,
         });
-        this.#dialSoon(node.id);
-      } else if (link.node !== node) {
-        this.#replaceNode(link, node);
+        this.#scheduleDial(node.id);
+      } else if (connection.node !== node) {
+        this.#replaceNode(connection, node);
       }
     }
-    for (const [id, link] of this.#links) {
+    for (const [id, connection] of this.#connections) {
       if (nodes.has(id)) continue;
-      this.#links.delete(id);
-      link.timer?.cancel();
-      link.session?.close("the node was removed", true);
+      this.#connections.delete(id);
+      connection.timer?.cancel();
+      connection.session?.close("the node was removed", true);
     }
   }
 
-  #replaceNode(link: Link, node: Node): void {
-    const moved =
-      JSON.stringify(link.node.address) !== JSON.stringify(node.address) || link.node.hostKey !== node.hostKey;
-    link.node = node;
-    if (!moved) return;
-    link.session?.close("the node's address changed");
-    this.#retryNow(link);
+  #replaceNode(connection: NodeConnection, node: Node): void {
+    const hasAddressChanged =
+      JSON.stringify(connection.node.address) !== JSON.stringify(node.address) ||
+      connection.node.hostKey !== node.hostKey;
+    connection.node = node;
+    if (!hasAddressChanged) return;
+    connection.session?.close("the node's address changed");
+    this.#retryNow(connection);
   }
 
-  #retryNow(link: Link): void {
-    link.timer?.cancel();
-    link.timer = undefined;
-    link.attempt = 0;
-    this.#dialSoon(link.node.id);
+  #retryNow(connection: NodeConnection): void {
+    connection.timer?.cancel();
+    connection.timer = undefined;
+    connection.attempt = 0;
+    this.#scheduleDial(connection.node.id);
   }
 
   /** Immediately retries all nodes that have no session. */
   retryAll(): void {
-    for (const link of this.#links.values()) if (link.session === undefined) this.#retryNow(link);
+    for (const connection of this.#connections.values())
+      if (connection.session === undefined) this.#retryNow(connection);
   }
 
   /** Returns error messages about assignments that cannot be sent to a connected node. */
-  workProblemsOf(id: NodeId): readonly string[] {
-    return this.#links.get(id)?.session?.workProblems ?? [];
+  assignmentProblemsOf(id: NodeId): readonly string[] {
+    return this.#connections.get(id)?.session?.assignmentProblems ?? [];
   }
 
   /** Returns the message to show for a disconnected node. */
   messageOf(id: NodeId): string {
-    const link = this.#links.get(id);
-    if (link === undefined) return "not connected yet";
-    return link.session === undefined ? link.message : "";
+    const connection = this.#connections.get(id);
+    if (connection === undefined) return "not connected yet";
+    return connection.session === undefined ? connection.message : "";
   }
 
   /** True if the last attempt failed because the agent and coordinator versions are incompatible. */
   needsUpgrade(id: NodeId): boolean {
-    const link = this.#links.get(id);
-    return link?.session === undefined && link?.needsUpgrade === true;
+    const connection = this.#connections.get(id);
+    return connection?.session === undefined && connection?.needsUpgrade === true;
   }
 
   isOpen(id: NodeId): boolean {
-    return this.#links.get(id)?.session !== undefined;
+    return this.#connections.get(id)?.session !== undefined;
   }
 
   /** Sends changed assignments to these nodes. */
-  pushWork(touched: ReadonlySet<NodeId>): void {
-    for (const id of touched) this.#links.get(id)?.session?.sendWork();
+  pushAssignments(affectedNodes: ReadonlySet<NodeId>): void {
+    for (const id of affectedNodes) this.#connections.get(id)?.session?.sendAssignments();
   }
 
   /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
-  tellMoving(id: NodeId, tasks: number): void {
-    this.#links.get(id)?.session?.sendMoving(tasks);
+  sendMovingCount(id: NodeId, tasks: number): void {
+    this.#connections.get(id)?.session?.sendMoving(tasks);
   }
 
   /** Sends changed routes to all nodes. */
   pushRoutes(): void {
-    this.#routes.add([...this.#links.values()].flatMap(({ session }) => session ?? []));
+    this.#routesThrottle.add([...this.#connections.values()].flatMap(({ session }) => session ?? []));
   }
 
   /** Returns how long a connected node has had unapplied routes. */
   routesBehindMs(id: NodeId): number {
-    return this.#links.get(id)?.session?.routesBehindMs ?? 0;
+    return this.#connections.get(id)?.session?.routesBehindMs ?? 0;
   }
 
   /** Tries to reach a silent node through connected ones. Resolves with true if it has a session afterwards. */
   async probeThrough(id: NodeId): Promise<boolean> {
-    const link = this.#links.get(id);
-    if (link === undefined) return false;
+    const connection = this.#connections.get(id);
+    if (connection === undefined) return false;
     // The direct connection may work again by now.
-    if (link.session === undefined) this.#retryNow(link);
-    const others = [...this.#links.values()]
+    if (connection.session === undefined) this.#retryNow(connection);
+    const others = [...this.#connections.values()]
       .filter((other) => other.node.id !== id && other.session !== undefined)
       .slice(0, MAX_INDIRECT_PROBES);
-    const tries = others.map(async (other) => {
-      const stream = await this.#input.dialer.control(link.node, other.node);
-      await this.#adopt(link, stream);
+    const probes = others.map(async (other) => {
+      const stream = await this.#input.dialer.control(connection.node, other.node);
+      await this.#openSession(connection, stream);
     });
-    const results = await Promise.allSettled(tries);
-    return results.some((result) => result.status === "fulfilled") || link.session !== undefined;
+    const results = await Promise.allSettled(probes);
+    return results.some((result) => result.status === "fulfilled") || connection.session !== undefined;
   }
 
   /** Closes all sessions. They reconnect immediately. */
   reopen(reason: string): void {
-    for (const link of this.#links.values()) link.session?.close(reason);
+    for (const connection of this.#connections.values()) connection.session?.close(reason);
   }
 
   /** Closes all sessions and opens no more. */
   stop(reason: string): void {
-    this.#stopped = true;
-    for (const link of this.#links.values()) {
-      link.timer?.cancel();
-      link.session?.close(reason, true);
+    this.#isStopped = true;
+    for (const connection of this.#connections.values()) {
+      connection.timer?.cancel();
+      connection.session?.close(reason, true);
     }
   }
 
   /** Schedules a reconnect. Call it when a session has closed. */
   sessionClosed(session: NodeSession, reason: string): void {
-    const link = this.#links.get(session.node.id);
-    if (link === undefined || link.session !== session) return;
-    link.session = undefined;
-    link.message = `the connection ended: ${reason}`;
-    link.needsUpgrade = false;
-    link.attempt = 0;
-    this.#dialSoon(session.node.id);
+    const connection = this.#connections.get(session.node.id);
+    if (connection === undefined || connection.session !== session) return;
+    connection.session = undefined;
+    connection.message = `the connection ended: ${reason}`;
+    connection.needsUpgrade = false;
+    connection.attempt = 0;
+    this.#scheduleDial(session.node.id);
   }
 
-  #dialSoon(id: NodeId): void {
-    const link = this.#links.get(id);
-    if (link === undefined || this.#stopped || link.timer !== undefined || link.session !== undefined) return;
+  #scheduleDial(id: NodeId): void {
+    const connection = this.#connections.get(id);
+    if (
+      connection === undefined ||
+      this.#isStopped ||
+      connection.timer !== undefined ||
+      connection.session !== undefined
+    )
+      return;
     const { random, reconnectMs, context } = this.#input;
-    const waitMs = reconnectMs(link.attempt, random.fraction());
-    link.attempt += 1;
-    link.timer = context.clock.after(waitMs, () => {
-      link.timer = undefined;
-      void this.#dial(link);
+    const waitMs = reconnectMs(connection.attempt, random.fraction());
+    connection.attempt += 1;
+    connection.timer = context.clock.after(waitMs, () => {
+      connection.timer = undefined;
+      void this.#dial(connection);
     });
   }
 
-  async #dial(link: Link): Promise<void> {
-    if (link.dialing || link.session !== undefined || this.#stopped) return;
-    link.dialing = true;
+  async #dial(connection: NodeConnection): Promise<void> {
+    if (connection.isDialing || connection.session !== undefined || this.#isStopped) return;
+    connection.isDialing = true;
     try {
-      const stream = await this.#input.dialer.control(link.node);
-      await this.#adopt(link, stream);
+      const stream = await this.#input.dialer.control(connection.node);
+      await this.#openSession(connection, stream);
     } catch (error) {
-      link.message = reasonOf(error);
-      link.needsUpgrade = error instanceof DavitError && error.code === "not_supported";
-      this.#input.context.log.debug("not connected", { node: link.node.name, reason: link.message });
+      connection.message = reasonOf(error);
+      connection.needsUpgrade = error instanceof DavitError && error.code === "not_supported";
+      this.#input.context.log.debug("not connected", { node: connection.node.name, reason: connection.message });
     } finally {
-      link.dialing = false;
+      connection.isDialing = false;
     }
-    if (this.#links.get(link.node.id) === link) this.#dialSoon(link.node.id);
+    if (this.#connections.get(connection.node.id) === connection) this.#scheduleDial(connection.node.id);
   }
 
   /** Opens a session on a stream. It replaces an older session of the node, which the agent closes too. */
-  async #adopt(link: Link, stream: ControlStream): Promise<void> {
-    const session = await NodeSession.open(link.node, stream, this.#context);
-    if (this.#stopped || this.#links.get(link.node.id) !== link) return session.close("no longer wanted");
+  async #openSession(connection: NodeConnection, stream: ControlStream): Promise<void> {
+    const session = await NodeSession.open(connection.node, stream, this.#context);
+    if (this.#isStopped || this.#connections.get(connection.node.id) !== connection)
+      return session.close("no longer wanted");
     const pauseReason = this.#input.pauseReason();
     if (pauseReason !== undefined) {
       session.close(pauseReason);
       throw new DavitError("unavailable", pauseReason);
     }
-    const older = link.session;
-    link.session = session;
-    link.message = "";
-    link.attempt = 0;
-    older?.close("replaced by a newer connection");
-    this.#input.onContact(link.node.id);
+    const previous = connection.session;
+    connection.session = session;
+    connection.message = "";
+    connection.attempt = 0;
+    previous?.close("replaced by a newer connection");
+    this.#input.onConnected(connection.node.id);
     // Send the routes first, because a container may start only after the routes that include it are applied.
     session.sendRoutes();
-    session.sendWork();
+    session.sendAssignments();
   }
 }
 
 /** Indexes tasks by node, to find the nodes whose assignments a commit affects. */
-export class WorkIndex {
+export class NodeTaskIndex {
   readonly #nodeOfTask = new Map<string, NodeId>();
   readonly #tasksOfNode = new Map<NodeId, Set<string>>();
 
   constructor(state: State) {
-    for (const task of state.task.values()) if (task.nodeId !== undefined) this.#place(task.id, task.nodeId);
+    for (const task of state.task.values()) if (task.nodeId !== undefined) this.#addTask(task.id, task.nodeId);
   }
 
   tasksOf(id: NodeId): ReadonlySet<string> {
@@ -269,42 +278,42 @@ export class WorkIndex {
   }
 
   /** Updates the index with committed changes, and returns the nodes whose assignments may have changed. */
-  follow(changes: readonly Change[], state: State): ReadonlySet<NodeId> {
-    const touched = new Set<NodeId>();
+  trackChanges(changes: readonly Change[], state: State): ReadonlySet<NodeId> {
+    const affectedNodes = new Set<NodeId>();
     for (const change of changes) {
       switch (change.kind) {
         case "task":
-          this.#followTask(change, touched);
+          this.#trackTask(change, affectedNodes);
           break;
         case "node":
-          touched.add(asId(change.op === "put" ? change.record.id : change.id));
+          affectedNodes.add(asId(change.op === "put" ? change.record.id : change.id));
           break;
         case "volumePin":
-          if (change.op === "put") for (const id of change.record.nodeIds) touched.add(id);
+          if (change.op === "put") for (const id of change.record.nodeIds) affectedNodes.add(id);
           break;
         case "registryLogin":
         case "issuerKey":
-          for (const id of state.node.keys()) touched.add(asId(id));
+          for (const id of state.node.keys()) affectedNodes.add(asId(id));
           break;
         default:
       }
     }
-    return touched;
+    return affectedNodes;
   }
 
-  #followTask(change: Extract<Change, { kind: "task" }>, touched: Set<NodeId>): void {
+  #trackTask(change: Extract<Change, { kind: "task" }>, affectedNodes: Set<NodeId>): void {
     const id = change.op === "put" ? change.record.id : change.id;
     const before = this.#nodeOfTask.get(id);
     const after = change.op === "put" ? change.record.nodeId : undefined;
-    if (before !== undefined) touched.add(before);
-    if (after !== undefined) touched.add(after);
+    if (before !== undefined) affectedNodes.add(before);
+    if (after !== undefined) affectedNodes.add(after);
     if (before === after) return;
     if (before !== undefined) this.#tasksOfNode.get(before)?.delete(id);
     this.#nodeOfTask.delete(id);
-    if (after !== undefined) this.#place(id, after);
+    if (after !== undefined) this.#addTask(id, after);
   }
 
-  #place(taskId: string, nodeId: NodeId): void {
+  #addTask(taskId: string, nodeId: NodeId): void {
     this.#nodeOfTask.set(taskId, nodeId);
     const tasks = this.#tasksOfNode.get(nodeId) ?? new Set<string>();
     this.#tasksOfNode.set(nodeId, tasks.add(taskId));

@@ -3,32 +3,32 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
-import { withEndOnSuccess } from "../../core/protocol/whole-archive.ts";
-import { textOf } from "../../images/streams.ts";
+import { withholdEndUntilSuccess } from "../../core/protocol/whole-archive.ts";
+import { readAsText } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { checkMove, type MoveCheck } from "../../ssh/check-move.ts";
 import { volumeSizes } from "../../ssh/host-volumes.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import {
-  arrivedArgv,
+  completePassArgv,
   compareArgv,
   discardArgv,
   exportArgv,
-  forgetArgv,
-  incomingName,
+  removeWorkDirArgv,
+  incomingVolumeName,
   listArgv,
-  placeArgv,
-  type Placing,
+  swapInArgv,
+  type SwapOptions,
   receiveArgv,
   removeArgv,
   sendArgv,
   unpackArgv,
   verifyArgv,
 } from "../../ssh/volume-scripts.ts";
-import { drain, type HostStream } from "../agent-client/host-stream.ts";
+import { discardOutput, type HostStream } from "../agent-client/host-stream.ts";
 import type { NodePipe } from "./node-pipes.ts";
 
-export type VolumeHosts = {
+export type VolumeClient = {
   /**
    * Returns the disk usage of volumes on a node, in bytes, keyed by name. Omits volumes that cannot be measured within
    * a few seconds.
@@ -54,56 +54,60 @@ export type VolumeHosts = {
     transfer: Pick<MoveCheck, "transferId" | "replaces">,
   ) => Promise<void>;
   /** Puts the data that has arrived in the volume's place. Resolves with true if the volume `keepAs` holds replaced data. */
-  readonly place: (
+  readonly activate: (
     node: Node,
     volume: Volume,
-    how: Pick<Placing, "transferId" | "replaces" | "keepAs">,
+    options: Pick<SwapOptions, "transferId" | "replaces" | "keepAs">,
   ) => Promise<boolean>;
   /** Deletes staged data that is no longer needed. Never rejects. */
   readonly discard: (node: Node, volume: Volume) => Promise<void>;
   /** Deletes the temporary files that a move left on the source node. Never rejects. */
-  readonly tidy: (from: Node, volume: Volume) => Promise<void>;
+  readonly cleanUpSource: (from: Node, volume: Volume) => Promise<void>;
 };
 
-export type VolumeHostsInput = {
+export type VolumeClientInput = {
   readonly clusterId: string;
   readonly shell: (node: Node) => HostCommands;
   readonly stream: HostStream;
   readonly pipe: NodePipe;
 };
 
-export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHostsInput): VolumeHosts {
-  const receiving = new Set<string>();
+export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeClientInput): VolumeClient {
+  const importsInProgress = new Set<string>();
   const discard = async (node: Node, { id }: Volume): Promise<void> => {
-    await drain(stream(node, discardArgv(incomingName(id)))).catch(() => undefined);
+    await discardOutput(stream(node, discardArgv(incomingVolumeName(id)))).catch(() => undefined);
   };
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
-    read: (node, { name }) => withEndOnSuccess(stream(node, exportArgv(name))),
+    read: (node, { name }) => withholdEndUntilSuccess(stream(node, exportArgv(name))),
     receive: async (node, volume, archive) => {
-      if (receiving.has(volume.id))
+      if (importsInProgress.has(volume.id))
         throw new DavitError("conflict", `cannot import ${volume.name}: somebody else is doing that`, {
           wayOut: "wait for its end",
         });
-      receiving.add(volume.id);
+      importsInProgress.add(volume.id);
       try {
         return Number(
-          await textOf(stream(node, receiveArgv(incomingName(volume.id), clusterId, volume.name), archive)),
+          await readAsText(stream(node, receiveArgv(incomingVolumeName(volume.id), clusterId, volume.name), archive)),
         );
       } catch (error) {
         await discard(node, volume);
         throw error;
       } finally {
-        receiving.delete(volume.id);
+        importsInProgress.delete(volume.id);
       }
     },
     copy: async (from, to, { id, name }, isLast) => {
-      const incoming = incomingName(id);
-      const pass = { volume: name, work: workOf(id), isLast };
-      const arrived = (): AsyncIterable<Uint8Array> => stream(to, listArgv(incoming, clusterId));
-      await drain(stream(to, removeArgv(incoming, clusterId), stream(from, compareArgv(pass), arrived())));
-      await pipe({ node: from, argv: sendArgv(pass) }, { node: to, argv: unpackArgv(incoming) });
-      await drain(isLast ? stream(from, verifyArgv(pass), arrived()) : stream(from, arrivedArgv(pass.work)));
+      const stagingName = incomingVolumeName(id);
+      const pass = { volume: name, work: workDirOf(id), isLast };
+      const listStaged = (): AsyncIterable<Uint8Array> => stream(to, listArgv(stagingName, clusterId));
+      await discardOutput(
+        stream(to, removeArgv(stagingName, clusterId), stream(from, compareArgv(pass), listStaged())),
+      );
+      await pipe({ node: from, argv: sendArgv(pass) }, { node: to, argv: unpackArgv(stagingName) });
+      await discardOutput(
+        isLast ? stream(from, verifyArgv(pass), listStaged()) : stream(from, completePassArgv(pass.work)),
+      );
     },
     checkMove: (from, to, { name, labels }, transfer) =>
       checkMove({
@@ -113,18 +117,19 @@ export function createVolumeHosts({ clusterId, shell, stream, pipe }: VolumeHost
         volume: name,
         labels,
       }),
-    place: async (node, { id, name, labels }, how) => {
+    activate: async (node, { id, name, labels }, options) => {
       const allLabels = { ...labels, "davit.cluster": clusterId };
-      const argv = placeArgv({ ...how, incoming: incomingName(id), volume: name, labels: allLabels });
-      return (await textOf(stream(node, argv))).trim() !== "";
+      const argv = swapInArgv({ ...options, incoming: incomingVolumeName(id), volume: name, labels: allLabels });
+      return (await readAsText(stream(node, argv))).trim() !== "";
     },
     // An upload in progress uses the same staging volume.
-    discard: async (node, volume) => (receiving.has(volume.id) ? undefined : await discard(node, volume)),
-    tidy: (from, { id }) => drain(stream(from, forgetArgv(workOf(id)))).catch(() => undefined),
+    discard: async (node, volume) => (importsInProgress.has(volume.id) ? undefined : await discard(node, volume)),
+    cleanUpSource: (from, { id }) =>
+      discardOutput(stream(from, removeWorkDirArgv(workDirOf(id)))).catch(() => undefined),
   };
 }
 
 /** Returns the directory in which the source node keeps the file lists of a volume that is being moved. */
-function workOf(id: VolumeId): string {
+function workDirOf(id: VolumeId): string {
   return `${STATE_DIR}/moves/${id}`;
 }

@@ -4,10 +4,10 @@
 import { replacedDataName } from "../../core/commands/replaced-data.ts";
 import {
   endTransfer,
-  holdTransfer,
-  stageOf,
-  transferArrived,
-  transferFailed,
+  beginCutover,
+  transferStage,
+  completeTransfer,
+  recordTransferFailure,
   type TransferStage,
 } from "../../core/commands/volume-transfers.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
@@ -15,10 +15,10 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
-import { DATA_GONE } from "../../ssh/volume-scripts.ts";
+import { INCOMING_DATA_MISSING_MESSAGE } from "../../ssh/volume-scripts.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import type { VolumeHosts } from "./volume-hosts.ts";
+import type { VolumeClient } from "./volume-hosts.ts";
 
 /**
  * Copy passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
@@ -27,19 +27,22 @@ import type { VolumeHosts } from "./volume-hosts.ts";
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
-export type VolumeTransfersInput = {
-  readonly hosts: Pick<VolumeHosts, "checkMove" | "copy" | "place" | "discard" | "tidy">;
+export type VolumeTransferControllerInput = {
+  readonly hosts: Pick<VolumeClient, "checkMove" | "copy" | "activate" | "discard" | "cleanUpSource">;
 };
 
-export class VolumeTransfers extends Controller {
-  readonly #input: VolumeTransfersInput;
+export class VolumeTransferController extends Controller {
+  readonly #input: VolumeTransferControllerInput;
   /**
    * Transfers whose temporary data has not been deleted yet. Their volumes are kept here too, because those records may
    * be removed meanwhile.
    */
-  readonly #unfinished = new Map<string, { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }>();
+  readonly #needingCleanup = new Map<
+    string,
+    { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }
+  >();
 
-  constructor(context: ControllerContext, input: VolumeTransfersInput) {
+  constructor(context: ControllerContext, input: VolumeTransferControllerInput) {
     super(context, { name: "volume-transfers", wakeOn: "any change" });
     this.#input = input;
   }
@@ -47,15 +50,16 @@ export class VolumeTransfers extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     const { state } = queue;
-    for (const [id, { transfer, volumes }] of this.#unfinished) {
+    for (const [id, { transfer, volumes }] of this.#needingCleanup) {
       if (state.volumeTransfer.has(id) || this.jobs.isRunning(id)) continue;
       if (!state.node.has(transfer.to) || worldOf(state).presence.get(transfer.to) === "ready")
         this.jobs.run(`clean up ${id}`, () => this.#cleanUp(transfer, volumes));
     }
     for (const transfer of state.volumeTransfer.values()) {
       const { id } = transfer;
-      if (!this.#unfinished.has(id)) this.#unfinished.set(id, { transfer, volumes: volumesOf(state, transfer) });
-      const stage = stageOf(worldOf(state), transfer);
+      if (!this.#needingCleanup.has(id))
+        this.#needingCleanup.set(id, { transfer, volumes: volumesOf(state, transfer) });
+      const stage = transferStage(worldOf(state), transfer);
       if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer))
         this.jobs.run(id, () => this.#runStage(transfer, stage), stage.kind);
     }
@@ -76,7 +80,7 @@ export class VolumeTransfers extends Controller {
 
   /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
   #overlapsEndedTransfer({ id, volumeIds }: VolumeTransfer): boolean {
-    return [...this.#unfinished].some(
+    return [...this.#needingCleanup].some(
       ([otherId, { transfer }]) =>
         otherId !== id &&
         transfer.volumeIds.some((volumeId) => volumeIds.includes(volumeId)) &&
@@ -93,8 +97,8 @@ export class VolumeTransfers extends Controller {
     } catch (error) {
       const reason = reasonOf(error);
       log.warn("data of a volume has not arrived yet", { transfer: id, reason });
-      const isGone = transfer.from === undefined && reason.includes(DATA_GONE);
-      await queue.commit(isGone ? endTransfer(id, reason) : transferFailed(id, reason));
+      const isDataLost = transfer.from === undefined && reason.includes(INCOMING_DATA_MISSING_MESSAGE);
+      await queue.commit(isDataLost ? endTransfer(id, reason) : recordTransferFailure(id, reason));
       return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
     }
   }
@@ -107,27 +111,31 @@ export class VolumeTransfers extends Controller {
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     const volumes = volumesOf(state, transfer);
     if (stage.kind === "end" || to === undefined) {
-      await queue.commit(endTransfer(id, stage.kind === "end" ? stage.why : "ended"));
+      await queue.commit(endTransfer(id, stage.kind === "end" ? stage.reason : "ended"));
     } else if (stage.kind === "release") {
-      throw new Error(stage.why);
+      throw new Error(stage.reason);
     } else if (stage.kind === "copy" && from !== undefined) {
       await this.#copyWhileRunning(id, from, to, volumes);
       // Copying may take hours, so repeat the check that ran when the move was requested.
-      const refusal = await this.#refusalOf(transfer);
-      await queue.commit(refusal === undefined ? holdTransfer(id, worldOf, clock.nowMs()) : endTransfer(id, refusal));
+      const conflict = await this.#conflictOf(transfer);
+      await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
     } else {
       if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
       let keepsReplaced = false;
       for (const volume of volumes) {
         // a move replaces only an older copy of the same data
         const keepAs = from === undefined ? replacedDataName(volume, transfer) : undefined;
-        keepsReplaced = await hosts.place(to, volume, { transferId: id, replaces: hasData(state, volume, to), keepAs });
+        keepsReplaced = await hosts.activate(to, volume, {
+          transferId: id,
+          replaces: hasData(state, volume, to),
+          keepAs,
+        });
       }
-      await queue.commit(transferArrived(id, keepsReplaced));
+      await queue.commit(completeTransfer(id, keepsReplaced));
     }
   }
 
-  async #refusalOf(transfer: VolumeTransfer): Promise<string | undefined> {
+  async #conflictOf(transfer: VolumeTransfer): Promise<string | undefined> {
     try {
       await this.checkMove(transfer);
       return undefined;
@@ -144,10 +152,10 @@ export class VolumeTransfers extends Controller {
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     for (const volume of volumes) {
       // A later transfer of the volume may already use the same temporary locations.
-      if (from !== undefined && transferOf(state, volume.id)?.from !== from.id) await hosts.tidy(from, volume);
+      if (from !== undefined && transferOf(state, volume.id)?.from !== from.id) await hosts.cleanUpSource(from, volume);
       if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await hosts.discard(to, volume);
     }
-    this.#unfinished.delete(transfer.id);
+    this.#needingCleanup.delete(transfer.id);
   }
 
   async #copyWhileRunning(id: string, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {

@@ -1,31 +1,31 @@
 // Builds the preview of a restore that the user confirms. Pure.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
-import { type CopyPosition, positionOfCopy } from "../../core/model/state-copy.ts";
+import { type StateBackupVersion, parseStateBackupName } from "../../core/model/state-copy.ts";
 import type { Adoption } from "../../core/restore/adopt.ts";
 import type { NodePreview, RestorePreview } from "../../ports/restorer.ts";
-import type { Loaded } from "../../ports/store.ts";
-import type { NodeAnswer } from "./ask-node.ts";
+import type { LoadedState } from "../../ports/store.ts";
+import type { NodeQueryResult } from "./ask-node.ts";
 
 export function previewOf(
-  { state, chain, revision }: Loaded,
-  answers: readonly NodeAnswer[],
+  { state, chain, revision }: LoadedState,
+  results: readonly NodeQueryResult[],
   { notes }: Adoption,
 ): RestorePreview {
   const position = { epoch: chain.at(-1)?.epoch ?? 0, revision };
-  const nodes = answers.map((answer) => nodeOf(answer, position)).sort((a, b) => (a.name < b.name ? -1 : 1));
-  const silent = nodes.filter(({ tasks }) => tasks === undefined).map(({ name }) => name);
-  return { clusterId: clusterOf(state).id, revision, nodes, notes: [...notes, ...noteSilent(silent)] };
+  const nodes = results.map((result) => nodePreviewOf(result, position)).sort((a, b) => (a.name < b.name ? -1 : 1));
+  const unreachable = nodes.filter(({ tasks }) => tasks === undefined).map(({ name }) => name);
+  return { clusterId: clusterOf(state).id, revision, nodes, notes: [...notes, ...unreachableNotes(unreachable)] };
 }
 
-function noteSilent(names: readonly string[]): readonly string[] {
+function unreachableNotes(names: readonly string[]): readonly string[] {
   if (names.length === 0) return [];
   return [
     `${names.join(", ")} did not answer: containers that started there after the backup was made stop when the coordinator connects. To keep them, solve the problem first, then run the command again`,
   ];
 }
 
-function nodeOf({ node, report, problem }: NodeAnswer, position: CopyPosition): NodePreview {
+function nodePreviewOf({ node, report, problem }: NodeQueryResult, position: StateBackupVersion): NodePreview {
   const newest = report?.copies
     .filter((name) => isNewer(name, position))
     .sort()
@@ -39,7 +39,7 @@ function nodeOf({ node, report, problem }: NodeAnswer, position: CopyPosition): 
   };
 }
 
-function isNewer(name: string, { epoch, revision }: CopyPosition): boolean {
-  const copy = positionOfCopy(name);
-  return copy !== undefined && (copy.epoch > epoch || (copy.epoch === epoch && copy.revision > revision));
+function isNewer(name: string, { epoch, revision }: StateBackupVersion): boolean {
+  const backup = parseStateBackupName(name);
+  return backup !== undefined && (backup.epoch > epoch || (backup.epoch === epoch && backup.revision > revision));
 }

@@ -4,35 +4,35 @@
 
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { openCopy } from "../../auth/recovery-key.ts";
+import { decryptStateBackup } from "../../auth/recovery-key.ts";
 import { unseal } from "../../auth/seal.ts";
 import { createVerifier } from "../../auth/verifier.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { HeldReport } from "../../core/model/held-report.ts";
+import type { NodeStateReport } from "../../core/model/held-report.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "../../core/model/ids.ts";
 import type { EpochChain } from "../../core/model/lease.ts";
 import type { State } from "../../core/model/world.ts";
 import { type Adoption, adopt } from "../../core/restore/adopt.ts";
-import { refusalToReplace } from "../../core/restore/judge.ts";
+import { overwriteError } from "../../core/restore/judge.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Random } from "../../ports/random.ts";
 import type { PreparedRestore, Restorer, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
-import type { Loaded, Store } from "../../ports/store.ts";
-import { issuerSigners } from "../keys/begin.ts";
+import type { LoadedState, Store } from "../../ports/store.ts";
+import { signerFactory } from "../keys/begin.ts";
 import { loadSecretKey, writePrivate } from "../keys/secret-key.ts";
 import { createTrust, signersOf } from "../keys/trust.ts";
-import { askNodes, type NodeAnswer, type NodeAsker } from "./ask-node.ts";
+import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./ask-node.ts";
 import { previewOf } from "./preview.ts";
 
 /** The subdirectory of the data directory in which a backup is unpacked. */
-const UNPACKED = "restoring";
+const STAGING_DIR = "restoring";
 /** The setting that records which backup was restored, so that a repeated command can be detected. */
-const RESTORED = "restored-from";
+const RESTORED_FROM_SETTING = "restored-from";
 /** After the coordinator's machine loses power, a node reports itself as connected until its lease expires. */
 const LEASE_WAIT_MS = 8_000;
-const ASK_AGAIN_MS = 1_000;
+const QUERY_RETRY_MS = 1_000;
 
 /** Access to the database and key of a stopped coordinator. */
 export type DataFiles = {
@@ -53,41 +53,44 @@ export type RestorerInput = {
   readonly dial: (
     state: State,
     unseal: (sealed: string) => string,
-  ) => Pick<NodeAsker, "dialer" | "readOld"> & { readonly close: () => void };
+  ) => Pick<NodeQueryInput, "dialer" | "readLegacyAgent"> & { readonly close: () => void };
 };
 
 export function createRestorer(input: RestorerInput): Restorer {
-  return { openCopy: (copy, key) => openCopy(key, copy), prepare: (request) => prepare(input, request) };
+  return {
+    decryptStateBackup: (copy, key) => decryptStateBackup(key, copy),
+    prepare: (request) => prepare(input, request),
+  };
 }
 
 async function prepare(input: RestorerInput, request: RestoreRequest): Promise<PreparedRestore> {
   const { dataDir, backup, force } = request;
   const isNew = !hasFiles(dataDir);
-  if (isNew && backup === undefined) throw noData(dataDir);
-  const present = backup === undefined ? undefined : await lookAtPresent(input, dataDir, force);
+  if (isNew && backup === undefined) throw noDataError(dataDir);
+  const existing = backup === undefined ? undefined : await loadExistingState(input, dataDir, force);
   const directory = backup === undefined ? dataDir : unpack(dataDir, backup);
-  const clear = (): void => {
+  const cleanUp = (): void => {
     if (backup === undefined) return;
     rmSync(directory, { recursive: true, force: true });
-    if (isNew) removeEmpty(dataDir);
+    if (isNew) removeIfEmpty(dataDir);
   };
   try {
     const opened = await input.files.open(directory);
     try {
       const loaded = await opened.store.load();
-      if (loaded.state.cluster.size === 0) throw noData(dataDir);
-      if (present !== undefined && backup !== undefined && !force) refuse(dataDir, present, loaded, backup);
-      const answers = await ask(input, directory, loaded, force);
-      const adoption = adoptionOf(input, loaded.state, answers);
+      if (loaded.state.cluster.size === 0) throw noDataError(dataDir);
+      if (existing !== undefined && backup !== undefined && !force) checkReplaceable(dataDir, existing, loaded, backup);
+      const results = await queryAllNodes(input, directory, loaded, force);
+      const adoption = adoptionOf(input, loaded.state, results);
       return {
-        preview: previewOf(loaded, answers, adoption),
+        preview: previewOf(loaded, results, adoption),
         finish: async () => {
-          await save(input, opened, adoption, answers, backup);
-          return backup === undefined ? undefined : await place(input, dataDir);
+          await save(input, opened, adoption, results, backup);
+          return backup === undefined ? undefined : await replaceData(input, dataDir);
         },
         discard: async () => {
           await opened.store.close();
-          clear();
+          cleanUp();
         },
       };
     } catch (error) {
@@ -95,12 +98,12 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
       throw error;
     }
   } catch (error) {
-    clear();
+    cleanUp();
     throw error;
   }
 }
 
-function noData(dataDir: string): DavitError {
+function noDataError(dataDir: string): DavitError {
   return new DavitError("not_found", `cannot restore: ${dataDir} has no data of a coordinator`, {
     wayOut: "name a backup: davit restore FILE",
   });
@@ -114,7 +117,7 @@ function hasFiles(dataDir: string): boolean {
   }
 }
 
-function removeEmpty(dataDir: string): void {
+function removeIfEmpty(dataDir: string): void {
   try {
     rmSync(join(dataDir, "lock"), { force: true });
     rmdirSync(dataDir);
@@ -124,7 +127,11 @@ function removeEmpty(dataDir: string): void {
 }
 
 /** Loads the state that is currently in the data directory. Returns undefined if there is none. */
-async function lookAtPresent({ files }: RestorerInput, dataDir: string, force: boolean): Promise<Loaded | undefined> {
+async function loadExistingState(
+  { files }: RestorerInput,
+  dataDir: string,
+  force: boolean,
+): Promise<LoadedState | undefined> {
   if (!hasFiles(dataDir) || !readdirSync(dataDir).includes("davit.db")) return undefined;
   try {
     const { store } = await files.open(dataDir);
@@ -145,21 +152,26 @@ async function lookAtPresent({ files }: RestorerInput, dataDir: string, force: b
   }
 }
 
-function refuse(dataDir: string, present: Loaded, loaded: Loaded, { manifest }: UnpackedBackup): void {
-  if (present.settings.get(RESTORED) === sourceOf(manifest))
+function checkReplaceable(
+  dataDir: string,
+  existing: LoadedState,
+  loaded: LoadedState,
+  { manifest }: UnpackedBackup,
+): void {
+  if (existing.settings.get(RESTORED_FROM_SETTING) === backupIdOf(manifest))
     throw new DavitError("already_exists", `${dataDir} was restored from this backup already`, {
       wayOut: "start the coordinator. To go back to the backup once more, use --force",
     });
-  const refusal = refusalToReplace(dataDir, present, loaded);
+  const refusal = overwriteError(dataDir, existing, loaded);
   if (refusal !== undefined) throw refusal;
 }
 
-function sourceOf({ clusterId, epoch, revision, createdAt }: UnpackedBackup["manifest"]): string {
+function backupIdOf({ clusterId, epoch, revision, createdAt }: UnpackedBackup["manifest"]): string {
   return `${clusterId} ${epoch} ${revision} ${createdAt}`;
 }
 
 function unpack(dataDir: string, { files }: UnpackedBackup): string {
-  const directory = join(dataDir, UNPACKED);
+  const directory = join(dataDir, STAGING_DIR);
   try {
     rmSync(directory, { recursive: true, force: true });
     mkdirSync(directory, { recursive: true, mode: 0o700 });
@@ -175,42 +187,46 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
 }
 
 /** Queries all nodes. Throws `conflict` if another coordinator is connected to one of them, unless `force` is set. */
-async function ask(
+async function queryAllNodes(
   { clock, random, dial }: RestorerInput,
   directory: string,
-  { state, chain }: Loaded,
+  { state, chain }: LoadedState,
   force: boolean,
-): Promise<readonly NodeAnswer[]> {
+): Promise<readonly NodeQueryResult[]> {
   const secretKey = loadSecretKey(directory, random, true);
-  const opened = (sealed: string): string => unseal(secretKey, sealed);
-  const { close, ...ways } = dial(state, opened);
+  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
+  const { close, ...connections } = dial(state, decrypt);
   const trust = createTrust({
     cluster: clusterOf(state),
     epoch: chain.at(-1) ?? { epoch: 0, nonce: "" },
     clock,
     verifierOf: (jwk) => createVerifier(() => [jwk]),
-    ...signersOf(() => state, issuerSigners(opened)),
+    ...signersOf(() => state, signerFactory(decrypt)),
   });
   const startedMs = clock.bootMs();
   try {
     for (;;) {
-      const answers = await askNodes({ ...ways, trust, clock }, [...state.node.values()]);
-      const driven = answers.find(({ report }) => report?.isDriven === true);
-      if (driven === undefined || force) return answers;
+      const results = await queryNodes({ ...connections, trust, clock }, [...state.node.values()]);
+      const connected = results.find(({ report }) => report?.isDriven === true);
+      if (connected === undefined || force) return results;
       if (clock.bootMs() - startedMs > LEASE_WAIT_MS)
-        throw new DavitError("conflict", `cannot restore: a coordinator is connected to ${driven.node.name}`, {
+        throw new DavitError("conflict", `cannot restore: a coordinator is connected to ${connected.node.name}`, {
           wayOut: "stop that coordinator first. If you cannot, use --force: the nodes then leave it",
         });
-      await clock.sleep(ASK_AGAIN_MS);
+      await clock.sleep(QUERY_RETRY_MS);
     }
   } finally {
     close();
   }
 }
 
-function adoptionOf({ clock, random, hasher }: RestorerInput, state: State, answers: readonly NodeAnswer[]): Adoption {
-  const reports = new Map<NodeId, HeldReport>(
-    answers.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report] as const])),
+function adoptionOf(
+  { clock, random, hasher }: RestorerInput,
+  state: State,
+  results: readonly NodeQueryResult[],
+): Adoption {
+  const reports = new Map<NodeId, NodeStateReport>(
+    results.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report] as const])),
   );
   const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
   return adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => hasher.hash(text) });
@@ -224,10 +240,10 @@ async function save(
   { clock }: RestorerInput,
   { store, adoptEpochs }: Awaited<ReturnType<DataFiles["open"]>>,
   { changes, notes }: Adoption,
-  answers: readonly NodeAnswer[],
+  results: readonly NodeQueryResult[],
   backup: UnpackedBackup | undefined,
 ): Promise<void> {
-  const epoch = await adoptEpochs(answers.flatMap(({ report }) => report?.chain ?? []));
+  const epoch = await adoptEpochs(results.flatMap(({ report }) => report?.chain ?? []));
   const from = backup === undefined ? "its present data" : `a backup of ${backup.manifest.createdAt}`;
   const subject = { kind: "cluster", id: "cluster", name: "cluster" };
   const events = [`the coordinator was restored from ${from}`, ...notes].map((message) => ({
@@ -236,11 +252,11 @@ async function save(
     message,
   }));
   await store.commit({ epoch, atMs: clock.nowMs(), changes, guards: [], events, audit: [] });
-  if (backup !== undefined) await store.putSetting(epoch, RESTORED, sourceOf(backup.manifest));
+  if (backup !== undefined) await store.putSetting(epoch, RESTORED_FROM_SETTING, backupIdOf(backup.manifest));
   await store.close();
 }
 
-async function place({ clock, files }: RestorerInput, dataDir: string): Promise<string | undefined> {
+async function replaceData({ clock, files }: RestorerInput, dataDir: string): Promise<string | undefined> {
   const name = `replaced-${new Date(clock.nowMs()).toISOString().slice(0, 19).replaceAll(":", "-")}`;
-  return (await files.replace(dataDir, UNPACKED, name)) ? join(dataDir, name) : undefined;
+  return (await files.replace(dataDir, STAGING_DIR, name)) ? join(dataDir, name) : undefined;
 }

@@ -13,7 +13,7 @@ const SERIES_BYTES = SERIES_LENGTH * Float32Array.BYTES_PER_ELEMENT;
 /** Allows 100 bytes for each series key. */
 const MAX_BYTES = MAX_SERIES * (SERIES_BYTES + 100);
 
-type Head = { readonly format: number; readonly minute: number; readonly keys: readonly string[] };
+type Header = { readonly format: number; readonly minute: number; readonly keys: readonly string[] };
 
 export type HistoryFile = {
   /** Resolves with an empty history if there is no file. Rejects if the file is corrupt. */
@@ -21,7 +21,7 @@ export type HistoryFile = {
   readonly write: (history: History) => Promise<void>;
 };
 
-export function historyFileIn(dataDir: string): HistoryFile {
+export function createHistoryFile(dataDir: string): HistoryFile {
   const path = join(dataDir, "usage.gz");
   return {
     read: async () => {
@@ -45,17 +45,19 @@ export function historyFileIn(dataDir: string): HistoryFile {
 }
 
 function encode({ minute, series }: History): Buffer {
-  const head: Head = { format: FORMAT, minute, keys: [...series.keys()] };
+  const header: Header = { format: FORMAT, minute, keys: [...series.keys()] };
   const values = [...series.values()].map(({ buffer }) => new Uint8Array(buffer));
-  return Buffer.concat([Buffer.from(`${JSON.stringify(head)}\n`), ...values]);
+  return Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), ...values]);
 }
 
 function decode(bytes: Buffer): History {
   const start = bytes.indexOf("\n") + 1;
-  const { format, minute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Head;
+  const { format, minute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Header;
   if (format !== FORMAT || bytes.length !== start + keys.length * SERIES_BYTES)
     throw new Error("it has the format of another version of davit");
-  const all = new Float32Array(new Uint8Array(bytes.subarray(start)).buffer);
-  const series = keys.map((key, at) => [key, all.slice(at * SERIES_LENGTH, (at + 1) * SERIES_LENGTH)] as const);
+  const values = new Float32Array(new Uint8Array(bytes.subarray(start)).buffer);
+  const series = keys.map(
+    (key, index) => [key, values.slice(index * SERIES_LENGTH, (index + 1) * SERIES_LENGTH)] as const,
+  );
   return { minute, series: new Map(series) };
 }

@@ -7,33 +7,38 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { UsageReading } from "../../core/model/usage-counters.ts";
 import type { World } from "../../core/model/world.ts";
-import { checkedReading } from "../../core/usage/reading.ts";
-import { isSpan, type NodeSample, usageView } from "../../core/usage/usage-view.ts";
+import { parseReading } from "../../core/usage/reading.ts";
+import { canComputeRates, type NodeSample, usageView } from "../../core/usage/usage-view.ts";
 import type { Clock } from "../../ports/clock.ts";
 
 /** Time between the two readings for a first rate. The kernel counts a host's CPU time in steps of 10 ms. */
-const FIRST_SPAN_MS = 1_000;
+const FIRST_SAMPLE_INTERVAL_MS = 1_000;
 /** Includes the time to connect. Shorter than the 5 s between two events of a watch. */
-const ANSWER_MS = 4_000;
+const RESPONSE_TIMEOUT_MS = 4_000;
 
 export type SamplerInput = {
   readonly clock: Clock;
   readonly world: () => World;
   /** Fetches the raw counters from a node's agent. */
-  readonly ask: (node: Node) => Promise<unknown>;
+  readonly fetchCounters: (node: Node) => Promise<unknown>;
 };
 
 /** Resolves with a node's counters, or with the reason why there are none. Never rejects. */
-export async function readNode({ clock, world, ask }: SamplerInput, node: Node): Promise<UsageReading | string> {
+export async function readNode(
+  { clock, world, fetchCounters }: SamplerInput,
+  node: Node,
+): Promise<UsageReading | string> {
   const presence = world().presence.get(node.id);
   if (presence !== "ready") return `it is ${presence ?? "not connected"}`;
-  const late = Promise.withResolvers<string>();
-  const timer = clock.after(ANSWER_MS, () => late.resolve(`it did not answer within ${ANSWER_MS / 1_000} s`));
+  const timeout = Promise.withResolvers<string>();
+  const timer = clock.after(RESPONSE_TIMEOUT_MS, () =>
+    timeout.resolve(`it did not answer within ${RESPONSE_TIMEOUT_MS / 1_000} s`),
+  );
   try {
-    return await Promise.race([ask(node).then(checkedReading), late.promise]);
+    return await Promise.race([fetchCounters(node).then(parseReading), timeout.promise]);
   } catch (error) {
-    const isOld = error instanceof DavitError && error.code === "not_found";
-    return isOld ? "its agent is too old to measure usage: run davit upgrade" : reasonOf(error);
+    const isAgentTooOld = error instanceof DavitError && error.code === "not_found";
+    return isAgentTooOld ? "its agent is too old to measure usage: run davit upgrade" : reasonOf(error);
   } finally {
     timer.cancel();
   }
@@ -45,20 +50,22 @@ export async function readNode({ clock, world, ask }: SamplerInput, node: Node):
  */
 export function createSampler(input: SamplerInput, maxSpanMs: number): () => Promise<UsageView> {
   const { clock, world } = input;
-  let last = new Map<string, UsageReading>();
+  let lastReadings = new Map<string, UsageReading>();
   const sample = async (node: Node): Promise<NodeSample> => {
-    const before = last.get(node.id);
+    const before = lastReadings.get(node.id);
     const first = await readNode(input, node);
     if (typeof first === "string") return { node, reason: first };
-    if (before !== undefined && isSpan(before, first, maxSpanMs)) return { node, before, after: first };
-    await clock.sleep(FIRST_SPAN_MS);
+    if (before !== undefined && canComputeRates(before, first, maxSpanMs)) return { node, before, after: first };
+    await clock.sleep(FIRST_SAMPLE_INTERVAL_MS);
     const second = await readNode(input, node);
     if (typeof second === "string") return { node, reason: second };
-    return isSpan(first, second, Infinity) ? { node, before: first, after: second } : { node, reason: "it restarted" };
+    return canComputeRates(first, second, Infinity)
+      ? { node, before: first, after: second }
+      : { node, reason: "it restarted" };
   };
   return async () => {
     const samples = await Promise.all([...world().state.node.values()].map(sample));
-    last = new Map(samples.flatMap((one) => ("after" in one ? [[one.node.id, one.after]] : [])));
+    lastReadings = new Map(samples.flatMap((entry) => ("after" in entry ? [[entry.node.id, entry.after]] : [])));
     return usageView(world().state, samples, iso(clock.nowMs()));
   };
 }

@@ -2,44 +2,44 @@
 // so requests do not affect the history. Nothing here uses the commit queue.
 
 import { iso } from "../../api/time.ts";
-import type { Usage } from "../../api/usage-backend.ts";
+import type { UsageBackend } from "../../api/usage-backend.ts";
 import { reasonOf } from "../../core/model/errors.ts";
-import { emptyHistory, historyView, MINUTE_MS, record } from "../../core/usage/history.ts";
+import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "../../core/usage/history.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
 
 /** A mean over a longer time no longer counts as current usage. */
-const PRESENT_SPAN_MS = 12_000;
+const CURRENT_USAGE_SPAN_MS = 12_000;
 /** Nodes are queried at most this often, however many requests arrive. */
-const REUSE_MS = 1_500;
+const CACHE_TTL_MS = 1_500;
 /** A crash loses at most this much of the history. Each save writes the whole file. */
-const SAVE_EVERY_MINUTES = 5;
+const SAVE_INTERVAL_MINUTES = 5;
 
-export type UsageMeterInput = Pick<SamplerInput, "ask"> & { readonly file: HistoryFile };
+export type UsageControllerInput = Pick<SamplerInput, "fetchCounters"> & { readonly file: HistoryFile };
 
-export class UsageMeter extends Controller implements Usage {
-  readonly present: Usage["present"];
-  readonly readings: Usage["readings"];
+export class UsageController extends Controller implements UsageBackend {
+  readonly present: UsageBackend["present"];
+  readonly readings: UsageBackend["readings"];
   readonly #file: HistoryFile;
-  readonly #sampleMinute: Usage["present"];
+  readonly #sampleMinute: UsageBackend["present"];
   #history = emptyHistory();
   #isSaved = true;
   /** Serialises reads and writes of the file. Never rejects. */
-  #fileWork: Promise<void>;
+  #fileQueue: Promise<void>;
 
-  constructor(context: ControllerContext, { ask, file }: UsageMeterInput) {
+  constructor(context: ControllerContext, { fetchCounters, file }: UsageControllerInput) {
     super(context, { name: "usage", firstRunAfterMs: untilNextMinuteMs(context.clock), retryMs: MINUTE_MS });
     const { queue, clock, log, worldOf } = this.context;
-    const input: SamplerInput = { clock, ask, world: () => worldOf(queue.state) };
+    const input: SamplerInput = { clock, fetchCounters, world: () => worldOf(queue.state) };
     this.#file = file;
-    this.present = reused(clock, createSampler(input, PRESENT_SPAN_MS));
-    this.readings = reused(clock, () =>
+    this.present = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
+    this.readings = cached(clock, () =>
       Promise.all([...queue.state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) }))),
     );
     this.#sampleMinute = createSampler(input, 2 * MINUTE_MS);
-    this.#fileWork = file.read().then(
+    this.#fileQueue = file.read().then(
       (history) => void (this.#history = history),
       (error: unknown) => log.warn("cannot read the history of usage; it starts empty", { reason: reasonOf(error) }),
     );
@@ -55,8 +55,8 @@ export class UsageMeter extends Controller implements Usage {
     return this.#save();
   }
 
-  async history(key: string, seconds: number): ReturnType<Usage["history"]> {
-    await this.#fileWork;
+  async history(key: string, seconds: number): ReturnType<UsageBackend["history"]> {
+    await this.#fileQueue;
     // Leave out the minute that is still being measured, so that it does not show as a gap.
     const minute = this.#lastMinute() - (this.isReconciling ? 1 : 0);
     const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
@@ -66,12 +66,12 @@ export class UsageMeter extends Controller implements Usage {
   /** Measures the minute that has just ended. */
   async recordMinute(): Promise<void> {
     const minute = this.#lastMinute();
-    const [usage] = await Promise.all([this.#sampleMinute(), this.#fileWork]);
+    const [usage] = await Promise.all([this.#sampleMinute(), this.#fileQueue]);
     if (this.isStopped) return;
     const { node, service } = this.context.queue.state;
-    record(this.#history, minute, usage, (id) => node.has(id) || service.has(id));
+    recordUsage(this.#history, minute, usage, (id) => node.has(id) || service.has(id));
     this.#isSaved = false;
-    if (minute % SAVE_EVERY_MINUTES === 0) void this.#save();
+    if (minute % SAVE_INTERVAL_MINUTES === 0) void this.#save();
   }
 
   #lastMinute(): number {
@@ -80,7 +80,7 @@ export class UsageMeter extends Controller implements Usage {
 
   #save(): Promise<void> {
     const { log } = this.context;
-    this.#fileWork = this.#fileWork.then(async () => {
+    this.#fileQueue = this.#fileQueue.then(async () => {
       if (this.#isSaved) return;
       try {
         await this.#file.write(this.#history);
@@ -89,7 +89,7 @@ export class UsageMeter extends Controller implements Usage {
         log.warn("cannot save the history of usage; a restart would leave a gap", { reason: reasonOf(error) });
       }
     });
-    return this.#fileWork;
+    return this.#fileQueue;
   }
 }
 
@@ -99,13 +99,13 @@ function untilNextMinuteMs(clock: Clock): number {
 }
 
 /** Caches a measurement: callers share it while it runs and for a short time afterwards. */
-function reused<Result>(clock: Clock, measure: () => Promise<Result>): () => Promise<Result> {
+function cached<Result>(clock: Clock, measure: () => Promise<Result>): () => Promise<Result> {
   let result: Promise<Result> | undefined;
-  let untilMs = 0;
+  let expiresAtMs = 0;
   return () => {
-    if (result !== undefined && clock.bootMs() < untilMs) return result;
-    untilMs = Infinity;
-    result = measure().finally(() => void (untilMs = clock.bootMs() + REUSE_MS));
+    if (result !== undefined && clock.bootMs() < expiresAtMs) return result;
+    expiresAtMs = Infinity;
+    result = measure().finally(() => void (expiresAtMs = clock.bootMs() + CACHE_TTL_MS));
     return result;
   };
 }

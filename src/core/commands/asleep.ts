@@ -4,10 +4,10 @@
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { Service } from "../model/records.ts";
-import { awake } from "../model/scale.ts";
+import { withoutSleep } from "../model/scale.ts";
 import type { State, World } from "../model/world.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
-import { Draft } from "./draft.ts";
+import { ChangeSet } from "./draft.ts";
 import { serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
@@ -15,48 +15,52 @@ import { currentVersion } from "./versions.ts";
  * True if scaling to zero applies to the service and would stop tasks. A service stays active while a rollout is in
  * progress.
  */
-export function mayFallAsleep(state: State, service: Service): boolean {
+export function canScaleDown(state: State, service: Service): boolean {
   const { scale } = currentVersion(state, service).spec;
   const rollout = state.rollout.get(service.id)?.state;
-  const isAtRest = rollout === undefined || rollout === "completed" || rollout === "rolled_back";
+  const isStable = rollout === undefined || rollout === "completed" || rollout === "rolled_back";
   const { mode, asleep } = service;
   return (
-    scale !== undefined && asleep === undefined && isAtRest && mode.kind === "replicated" && mode.replicas > scale.min
+    scale !== undefined && asleep === undefined && isStable && mode.kind === "replicated" && mode.replicas > scale.min
   );
 }
 
 /** Scales down these services, which have had no connections for their idle time. */
-export function fallAsleep(state: State, ids: readonly ServiceId[]): CommandOutcome<void> {
-  const draft = new Draft();
+export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
   for (const id of ids) {
     const service = state.service.get(id);
-    if (service === undefined || !mayFallAsleep(state, service)) continue;
+    if (service === undefined || !canScaleDown(state, service)) continue;
     const min = currentVersion(state, service).spec.scale?.min ?? 0;
-    const next = draft.replace("service", service, { ...service, asleep: min });
-    draft.event(serviceEvent("service.asleep", next, `no connections; ${tasks(min)} until the next one`));
+    const next = changeSet.replace("service", service, { ...service, asleep: min });
+    changeSet.event(serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next one`));
   }
-  return draft.finish(undefined);
+  return changeSet.finish(undefined);
 }
 
 /** Scales these services up again, because a connection arrived on the named node. */
-export function wakeUp(state: State, ids: readonly ServiceId[], nodeName: string): CommandOutcome<void> {
-  const asleep = ids.flatMap((id) => state.service.get(id) ?? []).filter((service) => service.asleep !== undefined);
-  if (asleep.length === 0) return unchanged(undefined);
-  const draft = new Draft();
-  for (const service of asleep) {
-    draft.event(
-      serviceEvent("service.woken", draft.replace("service", service, awake(service)), `connection on ${nodeName}`),
+export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: string): CommandOutcome<void> {
+  const sleeping = ids.flatMap((id) => state.service.get(id) ?? []).filter((service) => service.asleep !== undefined);
+  if (sleeping.length === 0) return unchanged(undefined);
+  const changeSet = new ChangeSet();
+  for (const service of sleeping) {
+    changeSet.event(
+      serviceEvent(
+        "service.woken",
+        changeSet.replace("service", service, withoutSleep(service)),
+        `connection on ${nodeName}`,
+      ),
     );
   }
-  return draft.finish(undefined);
+  return changeSet.finish(undefined);
 }
 
-function tasks(count: number): string {
+function formatTaskCount(count: number): string {
   return count === 0 ? "no task" : count === 1 ? "one task" : `${count} tasks`;
 }
 
 export type ScalePlan = {
-  readonly asleep: readonly ServiceId[];
+  readonly idle: readonly ServiceId[];
   /** When to check again (boot time in milliseconds). If undefined, check only after an event. */
   readonly nextMs: number | undefined;
 };
@@ -65,19 +69,19 @@ export type ScalePlan = {
  * Finds the idle services. `lastActivityMs` returns the time of a service's last known connection. All times use the
  * coordinator's boot clock.
  */
-export function planScale(world: World, calledAtMs: (id: ServiceId) => number, nowMs: number): ScalePlan {
-  const asleep: ServiceId[] = [];
+export function planScale(world: World, lastActivityMs: (id: ServiceId) => number, nowMs: number): ScalePlan {
+  const idle: ServiceId[] = [];
   let nextMs: number | undefined;
   // Scale down only if all live nodes are connected, because a disconnected node cannot report its traffic.
-  const isHeard = [...world.state.node.values()].every(
+  const areAllNodesReporting = [...world.state.node.values()].every(
     ({ id }) => world.presence.get(id) === "ready" || isLost(world, id),
   );
   for (const service of world.state.service.values()) {
-    if (!mayFallAsleep(world.state, service)) continue;
+    if (!canScaleDown(world.state, service)) continue;
     const { scale } = currentVersion(world.state, service).spec;
-    const atMs = calledAtMs(service.id) + (scale?.idleMs ?? 0);
-    if (atMs > nowMs) nextMs = Math.min(nextMs ?? atMs, atMs);
-    else if (isHeard) asleep.push(service.id);
+    const idleAtMs = lastActivityMs(service.id) + (scale?.idleMs ?? 0);
+    if (idleAtMs > nowMs) nextMs = Math.min(nextMs ?? idleAtMs, idleAtMs);
+    else if (areAllNodesReporting) idle.push(service.id);
   }
-  return { asleep, nextMs };
+  return { idle, nextMs };
 }

@@ -7,7 +7,7 @@ import type { SecretValue } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
 import { SSH_KEY_VARIABLE, type VolumeBackup } from "../model/volume-backup.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
-import { Draft } from "./draft.ts";
+import { ChangeSet } from "./draft.ts";
 import { isEncryptedWith } from "./secret-users.ts";
 import { secretNamed, storeSecret } from "./stack-secrets.ts";
 
@@ -18,16 +18,20 @@ export const PASSWORD_SECRET = "volume_backup_password";
  * Stores the generated password unless one exists. Throws `not_found` if the secret was deleted although backups are
  * encrypted with it.
  */
-export function keepPassword(state: State, value: SecretValue, context: CommandContext): CommandOutcome<void> {
+export function ensureDefaultPassword(state: State, value: SecretValue, context: CommandContext): CommandOutcome<void> {
   if (secretNamed(state, PASSWORD_SECRET) !== undefined) return unchanged(undefined);
-  const user = [...state.volume.values()].find((volume) => isEncryptedWith(state, volume, PASSWORD_SECRET));
-  if (user !== undefined)
-    throw new DavitError("not_found", `the secret ${PASSWORD_SECRET} is gone, with which ${user.name} was backed up`, {
-      wayOut: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
-    });
-  const draft = new Draft();
-  storeSecret(state, { name: PASSWORD_SECRET, value }, undefined, context, draft);
-  return draft.finish(undefined);
+  const encryptedVolume = [...state.volume.values()].find((volume) => isEncryptedWith(state, volume, PASSWORD_SECRET));
+  if (encryptedVolume !== undefined)
+    throw new DavitError(
+      "not_found",
+      `the secret ${PASSWORD_SECRET} is gone, with which ${encryptedVolume.name} was backed up`,
+      {
+        wayOut: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
+      },
+    );
+  const changeSet = new ChangeSet();
+  storeSecret(state, { name: PASSWORD_SECRET, value }, undefined, context, changeSet);
+  return changeSet.finish(undefined);
 }
 
 /** Returns the name of the secret that holds the password of a volume's repository. */
@@ -36,7 +40,7 @@ function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
 }
 
 /** Returns the settings that a later restore needs to read the backups now written to `repository`. */
-export function accessTo(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
+export function repositoryAccess(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
   const { secretEnv, sshKey } = volume.backup ?? {};
   return {
     repository,
@@ -53,13 +57,13 @@ export function backupSecrets(
   unseal: (sealed: string) => string,
 ): Readonly<Record<string, string>> {
   const { secretEnv = {}, sshKey } = volume.backup ?? {};
-  const wanted = {
+  const secretByVariable = {
     ...secretEnv,
     RESTIC_PASSWORD: passwordSecretOf(volume),
     ...(sshKey === undefined ? {} : { [SSH_KEY_VARIABLE]: sshKey }),
   };
   return Object.fromEntries(
-    Object.entries(wanted).map(([variable, name]) => {
+    Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(secretNamed(state, name)?.value ?? "");
       if (value !== undefined) return [variable, unseal(value.sealed)];
       throw new DavitError("not_found", `the backups of ${volume.name} need the secret ${name}, which is not there`, {

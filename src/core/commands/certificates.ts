@@ -3,31 +3,33 @@
 
 import type { Certificate } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
-import { certificateName, covers, hostProblem } from "../model/ingress.ts";
-import { nearest } from "../model/nearest.ts";
+import { certificateName, coversHost, hostProblem } from "../model/ingress.ts";
+import { closestMatch } from "../model/nearest.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, Draft } from "./draft.ts";
-import { type Fault, invalid } from "./fault.ts";
+import { checkIndex, ChangeSet } from "./draft.ts";
+import { type ValidationError, validationError } from "./fault.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 
-const NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/;
+const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
 export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "sealedPem">;
 
 /** Stores or replaces a user's certificate. If its name is a host name, it replaces that host's automatic certificate. */
 export function putCertificate(name: string, sealed: SealedCertificate): Command<Certificate> {
   return (state) => {
-    if (!NAME.test(name) && hostProblem(name) !== undefined)
+    if (!CERTIFICATE_NAME_PATTERN.test(name) && hostProblem(name) !== undefined)
       throw new DavitError("invalid_input", `cannot add certificate: '${name.slice(0, 80)}' is not a valid name`, {
         wayOut: "use a host name, or up to 63 characters of [a-z0-9._-]",
       });
-    const before = state.certificate.get(name);
-    const uses = routesWith(state, name).filter(({ host }) => !sealed.hosts.some((pattern) => covers(pattern, host)));
-    const [first] = uses;
+    const existing = state.certificate.get(name);
+    const uncoveredRoutes = routesUsing(state, name).filter(
+      ({ host }) => !sealed.hosts.some((pattern) => coversHost(pattern, host)),
+    );
+    const [first] = uncoveredRoutes;
     if (first !== undefined)
       throw new DavitError(
         "conflict",
@@ -37,49 +39,49 @@ export function putCertificate(name: string, sealed: SealedCertificate): Command
         },
       );
     const record = { id: name, source: "own" as const, ...sealed };
-    const draft = new Draft();
-    if (before === undefined) draft.create("certificate", record);
-    else draft.replace("certificate", before, record);
-    const message = `certificate ${name} ${before === undefined ? "added" : "replaced"}: ${sealed.hosts.join(", ")}`;
-    draft.event({ type: "certificate.added", subject: { kind: "certificate", id: name, name }, message });
-    return draft.finish({ ...record, index: (before?.index ?? 0) + 1 });
+    const changeSet = new ChangeSet();
+    if (existing === undefined) changeSet.create("certificate", record);
+    else changeSet.replace("certificate", existing, record);
+    const message = `certificate ${name} ${existing === undefined ? "added" : "replaced"}: ${sealed.hosts.join(", ")}`;
+    changeSet.event({ type: "certificate.added", subject: { kind: "certificate", id: name, name }, message });
+    return changeSet.finish({ ...record, index: (existing?.index ?? 0) + 1 });
   };
 }
 
 /** Deletes a user's certificate. Throws `in_use` while a route uses it. */
 export function removeCertificate(name: string): Command<Certificate> {
   return (state) => {
-    const record = find(state, "remove", name);
-    const [use] = routesWith(state, name);
+    const record = findCertificate(state, "remove", name);
+    const [use] = routesUsing(state, name);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
         wayOut: "davit removes it with the last of these routes. To replace it now: davit certificate renew",
       });
-    if (use !== undefined && use.isNamed)
+    if (use !== undefined && use.isExplicit)
       throw new DavitError("in_use", `cannot remove certificate ${name}: ${use.service} uses it for ${use.host}`, {
         wayOut: "change the route's tls first",
       });
-    const draft = new Draft();
-    draft.remove("certificate", record);
+    const changeSet = new ChangeSet();
+    changeSet.remove("certificate", record);
     const message = `certificate ${name} removed`;
-    draft.event({ type: "certificate.removed", subject: { kind: "certificate", id: name, name }, message });
-    return draft.finish(record);
+    changeSet.event({ type: "certificate.removed", subject: { kind: "certificate", id: name, name }, message });
+    return changeSet.finish(record);
   };
 }
 
 /** Requests an immediate renewal, even after failures. Throws `conflict` for a certificate that the user added. */
 export function renewCertificate(name: string): Command<Certificate> {
   return (state) => {
-    const record = find(state, "renew", name);
+    const record = findCertificate(state, "renew", name);
     if (record.source === "own")
       throw new DavitError("conflict", `cannot renew certificate ${name}: you added it yourself`, {
         wayOut: "add the new one under the same name: davit certificate add",
       });
-    const draft = new Draft();
-    draft.replace("certificate", record, { ...record, isAsked: true });
+    const changeSet = new ChangeSet();
+    changeSet.replace("certificate", record, { ...record, isAsked: true });
     const message = `certificate ${name}: renewal requested`;
-    draft.event({ type: "certificate.asked", subject: { kind: "certificate", id: name, name }, message });
-    return draft.finish({ ...record, isAsked: true, index: record.index + 1 });
+    changeSet.event({ type: "certificate.asked", subject: { kind: "certificate", id: name, name }, message });
+    return changeSet.finish({ ...record, isAsked: true, index: record.index + 1 });
   };
 }
 
@@ -95,52 +97,52 @@ export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): 
         wayOut: "add x-davit.ingress to the service, or scale it to 0",
       });
     const { maintenance: _maintenance, ...rest } = service;
-    const draft = new Draft();
-    const next = draft.replace("service", service, {
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, {
       ...rest,
       updatedAtMs: nowMs,
       ...(input.isOn ? { maintenance: true as const } : {}),
     });
-    draft.event(serviceEvent("service.maintenance", next, input.isOn ? "on" : "off"));
-    return draft.finish(next);
+    changeSet.event(serviceEvent("service.maintenance", next, input.isOn ? "on" : "off"));
+    return changeSet.finish(next);
   };
 }
 
 /** Returns an error for each route whose certificate does not exist or does not cover its host. */
-export function certificateFaults(specs: readonly ServiceSpec[], state: State): readonly Fault[] {
+export function validateCertificateReferences(specs: readonly ServiceSpec[], state: State): readonly ValidationError[] {
   return specs.flatMap(({ name, ingress = [] }) =>
     ingress.flatMap(({ host, path, tls }) => {
       if (typeof tls === "string") return [];
       const where = `ingress ${host}${path}`;
       const record = state.certificate.get(tls.certificate);
       if (record?.sealedPem === undefined) {
-        const near = nearest(tls.certificate, state.certificate.keys());
-        const hint = near === undefined ? "add it first: davit certificate add" : `did you mean ${near}?`;
-        return [invalid(name, `${where}: there is no certificate '${tls.certificate}'; ${hint}`)];
+        const suggestion = closestMatch(tls.certificate, state.certificate.keys());
+        const hint = suggestion === undefined ? "add it first: davit certificate add" : `did you mean ${suggestion}?`;
+        return [validationError(name, `${where}: there is no certificate '${tls.certificate}'; ${hint}`)];
       }
-      return record.hosts.some((pattern) => covers(pattern, host))
+      return record.hosts.some((pattern) => coversHost(pattern, host))
         ? []
-        : [invalid(name, `${where}: certificate ${tls.certificate} is for ${record.hosts.join(", ")}`)];
+        : [validationError(name, `${where}: certificate ${tls.certificate} is for ${record.hosts.join(", ")}`)];
     }),
   );
 }
 
-type Use = { readonly service: string; readonly host: string; readonly isNamed: boolean };
+type CertificateUse = { readonly service: string; readonly host: string; readonly isExplicit: boolean };
 
-function routesWith(state: State, name: string): readonly Use[] {
+function routesUsing(state: State, name: string): readonly CertificateUse[] {
   return [...state.service.values()].flatMap((service) => {
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
     return (spec?.ingress ?? [])
       .filter((route) => certificateName(route) === name)
-      .map(({ host, tls }) => ({ service: service.name, host, isNamed: typeof tls !== "string" }));
+      .map(({ host, tls }) => ({ service: service.name, host, isExplicit: typeof tls !== "string" }));
   });
 }
 
-function find(state: State, verb: string, name: string): Certificate {
+function findCertificate(state: State, verb: string, name: string): Certificate {
   const record = state.certificate.get(name);
   if (record !== undefined) return record;
-  const near = nearest(name, state.certificate.keys());
+  const suggestion = closestMatch(name, state.certificate.keys());
   throw new DavitError("not_found", `there is no certificate '${name.slice(0, 80)}' to ${verb}`, {
-    wayOut: near === undefined ? "list the certificates: davit certificate ls" : `did you mean ${near}?`,
+    wayOut: suggestion === undefined ? "list the certificates: davit certificate ls" : `did you mean ${suggestion}?`,
   });
 }

@@ -6,12 +6,12 @@ import { decodeFolder } from "../model/folder-contents.ts";
 import { type ConfigFile, MAX_CONFIG_BYTES, MAX_STACK_CONFIG_BYTES } from "../model/mounts.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import { mountedConfigs } from "../work/work-of.ts";
-import { type Fault, invalid } from "./fault.ts";
+import { type ValidationError, validationError } from "./fault.ts";
 
-const MODES = 0o7777;
+const MAX_FILE_MODE = 0o7777;
 
 /** Returns all errors in a stack's configs and their mounts. */
-export function configFaults(spec: StackSpec, hashBytes: (bytes: Uint8Array) => string): readonly Fault[] {
+export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) => string): readonly ValidationError[] {
   const configs = spec.configs ?? [];
   const ids = new Set(configs.map(({ id }) => id));
   const volumes = spec.volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
@@ -19,18 +19,19 @@ export function configFaults(spec: StackSpec, hashBytes: (bytes: Uint8Array) => 
     ...spec.services.map((service) => service.template),
     { container: { mounts: [] }, volumes },
   ]);
-  const faults: Fault[] = [];
-  let total = 0;
-  for (const [at, config] of configs.entries()) {
+  const errors: ValidationError[] = [];
+  let totalBytes = 0;
+  for (const [index, config] of configs.entries()) {
     const bytes = Buffer.from(config.data, "base64");
-    total += bytes.length;
-    const fault = contentsFault(config, bytes, hashBytes);
-    if (fault !== undefined) faults.push(invalid(`configs[${at}]`, fault));
-    else if (!mounted.has(config.id)) faults.push(invalid(`configs[${at}]`, "is mounted by no service of the stack"));
+    totalBytes += bytes.length;
+    const problem = contentProblem(config, bytes, hashBytes);
+    if (problem !== undefined) errors.push(validationError(`configs[${index}]`, problem));
+    else if (!mounted.has(config.id))
+      errors.push(validationError(`configs[${index}]`, "is mounted by no service of the stack"));
   }
-  if (ids.size < configs.length) faults.push(invalid("configs", "the same contents are there twice"));
-  if (total > MAX_STACK_CONFIG_BYTES)
-    faults.push({
+  if (ids.size < configs.length) errors.push(validationError("configs", "the same contents are there twice"));
+  if (totalBytes > MAX_STACK_CONFIG_BYTES)
+    errors.push({
       code: "too_large",
       where: "configs",
       message: `are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
@@ -38,36 +39,37 @@ export function configFaults(spec: StackSpec, hashBytes: (bytes: Uint8Array) => 
     });
   const contents = new Map(configs.map(({ id, data }) => [id, data]));
   return [
-    ...faults,
-    ...spec.services.flatMap((service) => mountFaults(service, ids)),
+    ...errors,
+    ...spec.services.flatMap((service) => validateConfigMounts(service, ids)),
     ...spec.services.flatMap(({ name, template }) =>
       template.container.mounts.flatMap((mount) =>
-        mount.kind === "folder" ? folderFaults(name, mount.name, mount.parts, contents) : [],
+        mount.kind === "folder" ? validateFolder(name, mount.name, mount.parts, contents) : [],
       ),
     ),
     ...spec.volumes.flatMap(({ name, folder }) =>
-      folder?.parts === undefined ? [] : folderFaults(`volumes.${name}`, folder.path, folder.parts, contents),
+      folder?.parts === undefined ? [] : validateFolder(`volumes.${name}`, folder.path, folder.parts, contents),
     ),
   ];
 }
 
-function folderFaults(
+function validateFolder(
   where: string,
   name: string,
   parts: readonly string[],
   contents: ReadonlyMap<string, string>,
-): readonly Fault[] {
+): readonly ValidationError[] {
   const data = parts.flatMap((part) => contents.get(part) ?? []);
-  if (data.length < parts.length) return [invalid(where, `folder '${name}': not all of its files came with the stack`)];
+  if (data.length < parts.length)
+    return [validationError(where, `folder '${name}': not all of its files came with the stack`)];
   try {
     decodeFolder(Buffer.concat(data.map((part) => Buffer.from(part, "base64"))));
     return [];
   } catch (error) {
-    return [invalid(where, `folder '${name}': ${reasonOf(error)}`)];
+    return [validationError(where, `folder '${name}': ${reasonOf(error)}`)];
   }
 }
 
-function contentsFault(
+function contentProblem(
   config: ConfigFile,
   bytes: Uint8Array,
   hashBytes: (bytes: Uint8Array) => string,
@@ -78,14 +80,20 @@ function contentsFault(
   return hashBytes(bytes) === config.id ? undefined : "its id is not the SHA-256 of its contents";
 }
 
-function mountFaults(service: StackSpec["services"][number], ids: ReadonlySet<string>): readonly Fault[] {
+function validateConfigMounts(
+  service: StackSpec["services"][number],
+  ids: ReadonlySet<string>,
+): readonly ValidationError[] {
   return service.template.container.mounts.flatMap((mount) => {
     if (mount.kind !== "config") return [];
     if (!ids.has(mount.config))
-      return [invalid(service.name, `mounts config '${mount.name}', whose contents did not come with the stack`)];
+      return [
+        validationError(service.name, `mounts config '${mount.name}', whose contents did not come with the stack`),
+      ];
     if (!mount.target.startsWith("/"))
-      return [invalid(service.name, `config '${mount.name}': '${mount.target}' is no absolute path`)];
-    if (mount.mode > MODES) return [invalid(service.name, `config '${mount.name}': mode ${mount.mode} is above 07777`)];
+      return [validationError(service.name, `config '${mount.name}': '${mount.target}' is no absolute path`)];
+    if (mount.mode > MAX_FILE_MODE)
+      return [validationError(service.name, `config '${mount.name}': mode ${mount.mode} is above 07777`)];
     return [];
   });
 }

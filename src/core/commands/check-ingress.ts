@@ -2,7 +2,7 @@
 // path. Pure.
 
 import {
-  covers,
+  coversHost,
   hostProblem,
   type IngressSpec,
   isPublicName,
@@ -14,30 +14,30 @@ import {
 } from "../model/ingress.ts";
 import { isPort } from "../model/published-port.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
-import { type Fault, invalid } from "./fault.ts";
+import { type ValidationError, validationError } from "./fault.ts";
 
-const DOOR_PORTS = [80, 443];
+const INGRESS_PORTS = [80, 443];
 
 /** Returns the errors in a service's own routes. */
-export function ingressFaults(spec: ServiceSpec): readonly Fault[] {
+export function validateIngress(spec: ServiceSpec): readonly ValidationError[] {
   const { name, ingress = [], mode, template } = spec;
   if (ingress.length === 0) return [];
-  const faults: string[] = [];
+  const problems: string[] = [];
   if (ingress.length > MAX_ROUTES_PER_SERVICE)
-    faults.push(`has ${ingress.length} ingress routes: at most ${MAX_ROUTES_PER_SERVICE}`);
-  if (isJobMode(mode)) faults.push("is a job, and jobs cannot have ingress routes");
+    problems.push(`has ${ingress.length} ingress routes: at most ${MAX_ROUTES_PER_SERVICE}`);
+  if (isJobMode(mode)) problems.push("is a job, and jobs cannot have ingress routes");
   const { networkMode } = template.container;
   if (networkMode !== undefined)
-    faults.push(
+    problems.push(
       `has ingress routes and network mode ${networkMode}: its containers have no address in davit's network`,
     );
-  return [...faults, ...ingress.flatMap(routeProblems)].map((fault) => invalid(name, fault));
+  return [...problems, ...ingress.flatMap(routeProblems)].map((problem) => validationError(name, problem));
 }
 
 function routeProblems(route: IngressSpec): readonly string[] {
   const { host, path, port } = route;
-  const name = hostProblem(host) ?? pathProblem(path);
-  if (name !== undefined) return [`ingress: ${name}`];
+  const nameProblem = hostProblem(host) ?? pathProblem(path);
+  if (nameProblem !== undefined) return [`ingress: ${nameProblem}`];
   const problems = [
     ...(isPort(port) ? [] : [`port ${port} is not from 1 to 65535`]),
     ...optionsProblems(route),
@@ -50,41 +50,48 @@ function routeProblems(route: IngressSpec): readonly string[] {
  * Returns conflicts with other routes. `otherServices` are the services outside this stack. Wildcard certificates need
  * `hasDnsHook`.
  */
-export function ingressClashes(
+export function findIngressConflicts(
   specs: readonly ServiceSpec[],
-  outside: readonly ServiceSpec[],
+  otherServices: readonly ServiceSpec[],
   hasDnsHook: boolean,
-): readonly Fault[] {
+): readonly ValidationError[] {
   const owners = new Map<string, string>();
-  for (const { name, ingress = [] } of outside) for (const route of ingress) owners.set(routeKey(route), name);
-  const faults: Fault[] = [];
+  for (const { name, ingress = [] } of otherServices) for (const route of ingress) owners.set(routeKey(route), name);
+  const errors: ValidationError[] = [];
   for (const { name, ingress = [] } of specs) {
     for (const route of ingress) {
-      const shown = `${route.host}${route.path}`;
+      const routeName = `${route.host}${route.path}`;
       const owner = owners.get(routeKey(route));
       owners.set(routeKey(route), name);
       if (owner !== undefined)
-        faults.push({ code: "conflict", where: name, message: `ingress ${shown}: ${owner} already has this route` });
+        errors.push({
+          code: "conflict",
+          where: name,
+          message: `ingress ${routeName}: ${owner} already has this route`,
+        });
       if (route.tls === "auto" && route.host.startsWith("*.") && isPublicName(route.host) && !hasDnsHook)
-        faults.push(wildcard(name, route.host));
+        errors.push(wildcardError(name, route.host));
     }
   }
   return [
-    ...faults,
-    ...tcpFaults([...specs, ...outside], new Set(specs)),
-    ...doorFaults([...specs, ...outside], new Set(specs)),
+    ...errors,
+    ...passthroughConflicts([...specs, ...otherServices], new Set(specs)),
+    ...ingressPortConflicts([...specs, ...otherServices], new Set(specs)),
   ];
 }
 
 /** A TLS passthrough route receives all connections to its host, so no other route can serve a path on that host. */
-function tcpFaults(all: readonly ServiceSpec[], mine: ReadonlySet<ServiceSpec>): readonly Fault[] {
+function passthroughConflicts(
+  all: readonly ServiceSpec[],
+  stackServices: ReadonlySet<ServiceSpec>,
+): readonly ValidationError[] {
   const routes = all.flatMap((spec) => (spec.ingress ?? []).map((route) => ({ spec, route })));
   return routes
     .filter(({ route }) => route.protocol === "tcp")
     .flatMap(({ spec: owner, route: { host } }) =>
       routes
-        .filter(({ route }) => route.path !== "/" && covers(host, route.host))
-        .filter(({ spec }) => mine.has(spec) || mine.has(owner))
+        .filter(({ route }) => route.path !== "/" && coversHost(host, route.host))
+        .filter(({ spec }) => stackServices.has(spec) || stackServices.has(owner))
         .map(({ spec, route }) => ({
           code: "conflict" as const,
           where: spec.name,
@@ -93,7 +100,7 @@ function tcpFaults(all: readonly ServiceSpec[], mine: ReadonlySet<ServiceSpec>):
     );
 }
 
-function wildcard(where: string, host: string): Fault {
+function wildcardError(where: string, host: string): ValidationError {
   return {
     code: "invalid_input",
     where,
@@ -104,15 +111,18 @@ function wildcard(where: string, host: string): Fault {
 }
 
 /** If any route exists, the ingress proxy uses ports 80 and 443 on every node, so no service can publish them. */
-function doorFaults(all: readonly ServiceSpec[], mine: ReadonlySet<ServiceSpec>): readonly Fault[] {
+function ingressPortConflicts(
+  all: readonly ServiceSpec[],
+  stackServices: ReadonlySet<ServiceSpec>,
+): readonly ValidationError[] {
   const routed = all.find(({ ingress = [] }) => ingress.length > 0);
   if (routed === undefined) return [];
   return all.flatMap((spec) => {
     const port = spec.template.ports.find(
       ({ protocol, published }) =>
-        protocol === "tcp" && published.from === published.to && DOOR_PORTS.includes(published.from),
+        protocol === "tcp" && published.from === published.to && INGRESS_PORTS.includes(published.from),
     );
-    if (port === undefined || (!mine.has(spec) && !mine.has(routed))) return [];
+    if (port === undefined || (!stackServices.has(spec) && !stackServices.has(routed))) return [];
     const { from } = port.published;
     const message = `publishes tcp port ${from}, which the ingress routes of ${routed.name} need on every node`;
     const wayOut = "publish another port, or use an ingress route for this service too";

@@ -3,7 +3,7 @@
 
 import type { ServiceSpec, VolumeSpec } from "../model/service-spec.ts";
 import { describeSize, jsonBytes } from "../protocol/sizes.ts";
-import type { Fault } from "./fault.ts";
+import type { ValidationError } from "./fault.ts";
 
 /**
  * Linux cannot start a program with more than 2 MiB of environment and arguments. A task of this size still fits into
@@ -17,25 +17,30 @@ const MAX_INGRESS_BYTES = 2 * 1024 * 1024;
  * `volumes` are the stack's volumes. The settings of the mounted ones are sent with each task, so they count towards
  * the limit.
  */
-export function sizeFaults({ ingress = [], ...spec }: ServiceSpec, volumes: readonly VolumeSpec[]): readonly Fault[] {
-  const names = new Set(spec.template.container.mounts.flatMap((one) => (one.kind === "volume" ? one.volume : [])));
+export function validateSize(
+  { ingress = [], ...spec }: ServiceSpec,
+  volumes: readonly VolumeSpec[],
+): readonly ValidationError[] {
+  const names = new Set(
+    spec.template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : [])),
+  );
   const mounted = volumes.filter(({ name }) => names.has(name)).map(({ driverOpts, labels }) => [driverOpts, labels]);
   const serviceBytes = jsonBytes([spec, mounted]);
   const ingressBytes = jsonBytes(ingress);
-  const faults: Fault[] = [];
+  const errors: ValidationError[] = [];
   if (serviceBytes > MAX_SERVICE_BYTES)
-    faults.push({
+    errors.push({
       code: "too_large",
       where: spec.name,
       message: `its specification has ${describeSize(serviceBytes)}, and the limit is ${describeSize(MAX_SERVICE_BYTES)}`,
       wayOut: "move large values of environment, command and labels into configs. A YAML alias counts at each use",
     });
   if (ingressBytes > MAX_INGRESS_BYTES)
-    faults.push({
+    errors.push({
       code: "too_large",
       where: spec.name,
       message: `its ingress routes have ${describeSize(ingressBytes)}, and the limit is ${describeSize(MAX_INGRESS_BYTES)}`,
       wayOut: "shorten their headers and pages. A YAML alias counts at each use",
     });
-  return faults;
+  return errors;
 }

@@ -3,7 +3,7 @@
 // Pure.
 
 import { portOwner } from "../facts/ports.ts";
-import { MAX_OWN_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_OWN_LEASE_MS } from "../facts/tasks.ts";
+import { MAX_TASK_LEASE_MS, MAX_REPLACE_AFTER_MS, MIN_TASK_LEASE_MS } from "../facts/tasks.ts";
 import {
   isJobMode,
   MAX_DRAIN_MS,
@@ -15,21 +15,21 @@ import {
 import { isImageName } from "../model/image-name.ts";
 import { isStackName, STACK_NAME_RULE } from "../model/stack-name.ts";
 import { hostIpProblem, isPort, singlePort } from "../model/published-port.ts";
-import { backupFaults } from "./check-backups.ts";
-import { configFaults } from "./check-configs.ts";
-import { copyFaults } from "./check-copies.ts";
-import { ingressClashes, ingressFaults } from "./check-ingress.ts";
-import { scaleFaults } from "./check-scale.ts";
-import { sizeFaults } from "./check-size.ts";
-import { jobFaults, orderFaults } from "./check-jobs.ts";
-import { dependencyFaults } from "./check-dependencies.ts";
+import { validateBackup } from "./check-backups.ts";
+import { validateConfigs } from "./check-configs.ts";
+import { validateVolumeReplicas } from "./check-copies.ts";
+import { findIngressConflicts, validateIngress } from "./check-ingress.ts";
+import { validateScaleToZero } from "./check-scale.ts";
+import { validateSize } from "./check-size.ts";
+import { validateJob, validateJobOrder } from "./check-jobs.ts";
+import { validateDependencies } from "./check-dependencies.ts";
 import type { CommandContext } from "./command.ts";
-import { namedServiceFaults, placementFaults } from "./check-placement.ts";
-import { policyFaults } from "./check-policies.ts";
-import { networkNameFaults, textFaults } from "./check-texts.ts";
-import { secretUseFaults } from "./check-secrets.ts";
-import { replicaVolumeFaults } from "./replica-volumes.ts";
-import { type Fault, invalid, refuse } from "./fault.ts";
+import { validateServiceReferences, validatePlacement } from "./check-placement.ts";
+import { validateUpdatePolicies } from "./check-policies.ts";
+import { validateNetworkNames, validateTexts } from "./check-texts.ts";
+import { validateSecretUse } from "./check-secrets.ts";
+import { validatePerReplicaVolumes } from "./replica-volumes.ts";
+import { type ValidationError, validationError, throwIfInvalid } from "./fault.ts";
 
 /** More replicas than this are almost certainly a typo: ten nodes with a /24 subnet each could not hold them. */
 export const MAX_REPLICAS = 10_000;
@@ -43,106 +43,111 @@ const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
  * Throws one DavitError that lists all errors and has the code of the most serious one. `otherServices` are the
  * services outside this stack.
  */
-export function checkStack(spec: StackSpec, outside: readonly ServiceSpec[], context: CommandContext): void {
-  const faults: Fault[] = [];
+export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[], context: CommandContext): void {
+  const errors: ValidationError[] = [];
   if (!isStackName(spec.name))
-    faults.push(invalid("name", `'${spec.name}' is not a valid stack name: ${STACK_NAME_RULE}`));
+    errors.push(validationError("name", `'${spec.name}' is not a valid stack name: ${STACK_NAME_RULE}`));
   if (spec.services.length > MAX_SERVICES)
-    faults.push({
+    errors.push({
       code: "too_large",
       where: "services",
       message: `${spec.services.length} services are more than ${MAX_SERVICES}`,
     });
-  faults.push(...checkUnique(spec));
+  errors.push(...validateUniqueNames(spec));
   for (const service of spec.services) {
     if (service.stack !== spec.name)
-      faults.push(invalid(service.name, `belongs to stack '${service.stack ?? ""}', not to '${spec.name}'`));
-    faults.push(
-      ...serviceFaults(service, context),
-      ...sizeFaults(service, spec.volumes),
-      ...referenceFaults(service, spec),
+      errors.push(validationError(service.name, `belongs to stack '${service.stack ?? ""}', not to '${spec.name}'`));
+    errors.push(
+      ...validateService(service, context),
+      ...validateSize(service, spec.volumes),
+      ...validateReferences(service, spec),
     );
   }
-  faults.push(...networkNameFaults(spec.networks), ...foreignStackFaults(spec));
+  errors.push(...validateNetworkNames(spec.networks), ...validateStackOwnership(spec));
   for (const volume of spec.volumes)
-    if (!VOLUME_NAME.test(volume.name)) faults.push(invalid(`volumes.${volume.name}`, "is not a volume name"));
-  faults.push(
-    ...namedServiceFaults(spec.services, [...spec.services, ...outside]),
-    ...orderFaults(spec.services, outside),
-    ...dependencyFaults(spec.services),
-    ...ingressClashes(spec.services, outside, context.provesByDns === true),
-    ...configFaults(spec, context.hashBytes),
-    ...replicaVolumeFaults(spec),
-    ...spec.volumes.flatMap((volume) => backupFaults(volume, context)),
-    ...copyFaults(spec),
+    if (!VOLUME_NAME.test(volume.name)) errors.push(validationError(`volumes.${volume.name}`, "is not a volume name"));
+  errors.push(
+    ...validateServiceReferences(spec.services, [...spec.services, ...otherServices]),
+    ...validateJobOrder(spec.services, otherServices),
+    ...validateDependencies(spec.services),
+    ...findIngressConflicts(spec.services, otherServices, context.hasDnsHook === true),
+    ...validateConfigs(spec, context.hashBytes),
+    ...validatePerReplicaVolumes(spec),
+    ...spec.volumes.flatMap((volume) => validateBackup(volume, context)),
+    ...validateVolumeReplicas(spec),
   );
-  refuse(`deploy ${spec.name}`, faults);
+  throwIfInvalid(`deploy ${spec.name}`, errors);
 }
 
 /** Like `checkStack`, but for a single service. */
-export function checkService(what: string, spec: ServiceSpec, context: CommandContext): void {
-  refuse(what, [...serviceFaults(spec, context), ...sizeFaults(spec, [])]);
+export function checkService(action: string, spec: ServiceSpec, context: CommandContext): void {
+  throwIfInvalid(action, [...validateService(spec, context), ...validateSize(spec, [])]);
 }
 
 /** Throws `invalid_input` if the number of replicas is out of range. */
-export function checkReplicas(what: string, replicas: number): void {
-  refuse(what, replicaFaults(what, replicas));
+export function checkReplicas(action: string, replicas: number): void {
+  throwIfInvalid(action, validateReplicaCount(action, replicas));
 }
 
 /** The `stack` field of a volume or network can only name the stack that is deployed. */
-function foreignStackFaults({ name: own, volumes, networks }: StackSpec): readonly Fault[] {
+function validateStackOwnership({ name: stackName, volumes, networks }: StackSpec): readonly ValidationError[] {
   return Object.entries({ volumes, networks }).flatMap(([kind, items]) =>
-    items.flatMap(({ name, stack = own }) =>
-      stack === own ? [] : [invalid(`${kind}.${name}`, `belongs to stack '${stack}', not to '${own}'`)],
+    items.flatMap(({ name, stack = stackName }) =>
+      stack === stackName
+        ? []
+        : [validationError(`${kind}.${name}`, `belongs to stack '${stack}', not to '${stackName}'`)],
     ),
   );
 }
 
-function checkUnique(spec: StackSpec): readonly Fault[] {
+function validateUniqueNames(spec: StackSpec): readonly ValidationError[] {
   const kinds = { services: spec.services, volumes: spec.volumes, networks: spec.networks };
   return Object.entries(kinds).flatMap(([kind, items]) => {
     const seen = new Set<string>();
     return items.flatMap(({ name }) => {
-      const isTwice = seen.has(name);
+      const isDuplicate = seen.has(name);
       seen.add(name);
-      return isTwice ? [invalid(`${kind}.${name}`, "is defined twice")] : [];
+      return isDuplicate ? [validationError(`${kind}.${name}`, "is defined twice")] : [];
     });
   });
 }
 
-function serviceFaults(spec: ServiceSpec, context: CommandContext): readonly Fault[] {
+function validateService(spec: ServiceSpec, context: CommandContext): readonly ValidationError[] {
   const where = spec.name;
-  const faults: Fault[] = [];
+  const errors: ValidationError[] = [];
   if (!SERVICE_NAME.test(spec.name))
-    faults.push(invalid(where, "is not a service name: 1–63 characters of [a-z0-9_.-], the first a letter or digit"));
+    errors.push(
+      validationError(where, "is not a service name: 1–63 characters of [a-z0-9_.-], the first a letter or digit"),
+    );
   const { image } = spec.template.container;
-  if (image.trim() === "") faults.push(invalid(where, "has no image"));
-  else if (!isImageName(image)) faults.push(invalid(where, `'${image.slice(0, 200)}' is not the name of an image`));
-  faults.push(
-    ...(spec.mode.kind === "replicated" ? replicaFaults(where, spec.mode.replicas) : []),
-    ...jobFaults(spec, context),
-    ...ingressFaults(spec),
-    ...scaleFaults(spec),
-    ...portFaults(where, spec.template.ports),
-    ...networkFaults(where, spec.template),
-    ...reachFaults(spec),
-    ...placementFaults(spec),
-    ...policyFaults(spec),
-    ...textFaults(spec),
-    ...secretUseFaults(spec),
+  if (image.trim() === "") errors.push(validationError(where, "has no image"));
+  else if (!isImageName(image))
+    errors.push(validationError(where, `'${image.slice(0, 200)}' is not the name of an image`));
+  errors.push(
+    ...(spec.mode.kind === "replicated" ? validateReplicaCount(where, spec.mode.replicas) : []),
+    ...validateJob(spec, context),
+    ...validateIngress(spec),
+    ...validateScaleToZero(spec),
+    ...validatePorts(where, spec.template.ports),
+    ...validateNetworkMode(where, spec.template),
+    ...validateEndpoint(spec),
+    ...validatePlacement(spec),
+    ...validateUpdatePolicies(spec),
+    ...validateTexts(spec),
+    ...validateSecretUse(spec),
   );
-  return [...faults, ...lossFaults(spec, context)];
+  return [...errors, ...validateFailover(spec, context)];
 }
 
 /** Validates the settings that control what happens to tasks on a lost node. */
-function lossFaults(
+function validateFailover(
   { name, mode, template, replaceAfterMs }: ServiceSpec,
   { hasFence }: CommandContext,
-): readonly Fault[] {
+): readonly ValidationError[] {
   const { onLeaseLost, leaseMs } = template;
-  const faults: Fault[] = [];
+  const errors: ValidationError[] = [];
   if (onLeaseLost === "stop" && hasFence !== true)
-    faults.push({
+    errors.push({
       code: "not_supported",
       where: name,
       message:
@@ -151,104 +156,122 @@ function lossFaults(
         "leave it out. With a local volume, no second copy starts on another node anyway. To give a lost node time to return, set replace_after",
     });
   if (onLeaseLost === "stop" && isJobMode(mode))
-    faults.push(invalid(name, "x-davit.on_lease_lost: stop is not possible for jobs"));
+    errors.push(validationError(name, "x-davit.on_lease_lost: stop is not possible for jobs"));
   if (leaseMs !== undefined && onLeaseLost !== "stop")
-    faults.push(invalid(name, "x-davit.lease works only with on_lease_lost: stop"));
-  if (leaseMs !== undefined && !(leaseMs >= MIN_OWN_LEASE_MS && leaseMs <= MAX_OWN_LEASE_MS))
-    faults.push(
-      invalid(
+    errors.push(validationError(name, "x-davit.lease works only with on_lease_lost: stop"));
+  if (leaseMs !== undefined && !(leaseMs >= MIN_TASK_LEASE_MS && leaseMs <= MAX_TASK_LEASE_MS))
+    errors.push(
+      validationError(
         name,
-        `x-davit.lease is ${leaseMs / 1_000} s: it must be from ${MIN_OWN_LEASE_MS / 1_000} s to ${MAX_OWN_LEASE_MS / 3_600_000} h`,
+        `x-davit.lease is ${leaseMs / 1_000} s: it must be from ${MIN_TASK_LEASE_MS / 1_000} s to ${MAX_TASK_LEASE_MS / 3_600_000} h`,
       ),
     );
-  if (replaceAfterMs === undefined) return faults;
+  if (replaceAfterMs === undefined) return errors;
   if (isJobMode(mode))
-    faults.push(
-      invalid(name, "x-davit.replace_after is not possible for jobs: their tasks start again on another node at once"),
+    errors.push(
+      validationError(
+        name,
+        "x-davit.replace_after is not possible for jobs: their tasks start again on another node at once",
+      ),
     );
   if (mode.kind === "global")
-    faults.push(
-      invalid(name, "x-davit.replace_after has no effect on a global service: its tasks always wait for their node"),
+    errors.push(
+      validationError(
+        name,
+        "x-davit.replace_after has no effect on a global service: its tasks always wait for their node",
+      ),
     );
   if (!(replaceAfterMs >= 0 && replaceAfterMs <= MAX_REPLACE_AFTER_MS))
-    faults.push(
-      invalid(
+    errors.push(
+      validationError(
         name,
         `x-davit.replace_after is ${replaceAfterMs / 1_000} s: it must be from 0 to ${MAX_REPLACE_AFTER_MS / 86_400_000} days`,
       ),
     );
-  return faults;
+  return errors;
 }
 
 /** In network mode host, a container's ports are the host's own. In network mode none, the container is unreachable. */
-function networkFaults(where: string, { container, ports, networks, health }: TaskTemplate): readonly Fault[] {
+function validateNetworkMode(
+  where: string,
+  { container, ports, networks, health }: TaskTemplate,
+): readonly ValidationError[] {
   const mode = container.networkMode;
   if (mode === undefined) return [];
-  const faults: Fault[] = [];
-  if (ports.length > 0) faults.push(invalid(where, `has network mode ${mode}, so it cannot publish ports`));
-  if (networks.length > 0) faults.push(invalid(where, `has network mode ${mode}, so it cannot be on networks`));
+  const errors: ValidationError[] = [];
+  if (ports.length > 0) errors.push(validationError(where, `has network mode ${mode}, so it cannot publish ports`));
+  if (networks.length > 0) errors.push(validationError(where, `has network mode ${mode}, so it cannot be on networks`));
   if (mode === "none" && "port" in health.probe)
-    faults.push(invalid(where, `has network mode none, so a ${health.probe.kind} health check cannot reach it`));
-  return faults;
+    errors.push(
+      validationError(where, `has network mode none, so a ${health.probe.kind} health check cannot reach it`),
+    );
+  return errors;
 }
 
 /** Validates the settings for how clients reach the service, such as the drain time and the access policy. */
-function reachFaults({ name, mode, template, reach = {} }: ServiceSpec): readonly Fault[] {
+function validateEndpoint({ name, mode, template, reach = {} }: ServiceSpec): readonly ValidationError[] {
   const { drainMs = 0, policy = [] } = reach;
-  const faults: Fault[] = [];
+  const errors: ValidationError[] = [];
   if (drainMs < 0 || drainMs > MAX_DRAIN_MS)
-    faults.push(invalid(name, `drain is ${drainMs} ms: it must be from 0 to ${MAX_DRAIN_MS}`));
+    errors.push(validationError(name, `drain is ${drainMs} ms: it must be from 0 to ${MAX_DRAIN_MS}`));
   for (const { from, ports } of policy) {
-    if (ports.length === 0) faults.push(invalid(name, `policy: ${from} has no ports: list some, or remove the entry`));
-    const wrong = ports.find(({ port }) => !isPort(port));
-    if (wrong !== undefined) faults.push(invalid(name, `policy: ${from}: port ${wrong.port} is not from 1 to 65535`));
+    if (ports.length === 0)
+      errors.push(validationError(name, `policy: ${from} has no ports: list some, or remove the entry`));
+    const invalidPort = ports.find(({ port }) => !isPort(port));
+    if (invalidPort !== undefined)
+      errors.push(validationError(name, `policy: ${from}: port ${invalidPort.port} is not from 1 to 65535`));
   }
-  const isUnreached = isJobMode(mode) || template.container.networkMode !== undefined;
-  if (isUnreached && Object.keys(reach).length > 0)
-    faults.push(
-      invalid(name, "is a job or not on davit's network, so endpoint_mode, balance, drain and policy are not possible"),
+  const hasNoEndpoint = isJobMode(mode) || template.container.networkMode !== undefined;
+  if (hasNoEndpoint && Object.keys(reach).length > 0)
+    errors.push(
+      validationError(
+        name,
+        "is a job or not on davit's network, so endpoint_mode, balance, drain and policy are not possible",
+      ),
     );
-  return faults;
+  return errors;
 }
 
-function replicaFaults(where: string, replicas: number): readonly Fault[] {
-  const isFine = Number.isSafeInteger(replicas) && replicas >= 0 && replicas <= MAX_REPLICAS;
-  return isFine
+function validateReplicaCount(where: string, replicas: number): readonly ValidationError[] {
+  const isValid = Number.isSafeInteger(replicas) && replicas >= 0 && replicas <= MAX_REPLICAS;
+  return isValid
     ? []
-    : [invalid(where, `${replicas} replicas are not possible: use a whole number from 0 to ${MAX_REPLICAS}`)];
+    : [validationError(where, `${replicas} replicas are not possible: use a whole number from 0 to ${MAX_REPLICAS}`)];
 }
 
-function portFaults(where: string, ports: readonly PortSpec[]): readonly Fault[] {
-  const faults: Fault[] = [];
-  ports.forEach((port, at) => {
+function validatePorts(where: string, ports: readonly PortSpec[]): readonly ValidationError[] {
+  const errors: ValidationError[] = [];
+  ports.forEach((port, index) => {
     const { from, to } = port.published;
     if (![port.target, from, to].every(isPort) || from > to)
-      faults.push(
-        invalid(
+      errors.push(
+        validationError(
           where,
           `port ${from}-${to}:${port.target}: ports must be from 1 to 65535, and a range must not end before it starts`,
         ),
       );
-    const wrong = hostIpProblem(port.hostIp);
-    if (wrong !== undefined) faults.push(invalid(where, `port ${from}: ${wrong}`));
-    const earlier = ports.slice(0, at).flatMap(singlePort);
+    const problem = hostIpProblem(port.hostIp);
+    if (problem !== undefined) errors.push(validationError(where, `port ${from}: ${problem}`));
+    const earlier = ports.slice(0, index).flatMap(singlePort);
     if (singlePort(port).some((single) => portOwner(single, earlier) !== undefined))
-      faults.push({ code: "conflict", where, message: `publishes ${port.protocol} port ${from} twice` });
+      errors.push({ code: "conflict", where, message: `publishes ${port.protocol} port ${from} twice` });
   });
-  return faults;
+  return errors;
 }
 
-function referenceFaults(service: ServiceSpec, stack: StackSpec): readonly Fault[] {
+function validateReferences(service: ServiceSpec, stack: StackSpec): readonly ValidationError[] {
   const volumes = new Set(stack.volumes.map((volume) => volume.name));
   const networks = new Set(stack.networks.map((network) => network.name));
   const mounted = service.template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? [mount.volume] : []));
   return [
     ...mounted
       .filter((name) => !volumes.has(name))
-      .map((name) => invalid(service.name, `mounts volume '${name}', which is not defined in the stack`)),
+      .map((name) => validationError(service.name, `mounts volume '${name}', which is not defined in the stack`)),
     ...service.template.networks
       .filter(({ network }) => !networks.has(network))
-      .map(({ network }) => invalid(service.name, `is on network '${network}', which is not defined in the stack`)),
+      .map(({ network }) =>
+        validationError(service.name, `is on network '${network}', which is not defined in the stack`),
+      ),
   ];
 }
 
@@ -256,14 +279,14 @@ function referenceFaults(service: ServiceSpec, stack: StackSpec): readonly Fault
  * Returns a message if two services publish the same port and one of them runs on every node. The other could then
  * never be placed.
  */
-export function certainPortConflict(a: ServiceSpec, b: ServiceSpec): string | undefined {
-  const isEverywhere = (spec: ServiceSpec): boolean =>
+export function definitePortConflict(a: ServiceSpec, b: ServiceSpec): string | undefined {
+  const runsOnEveryNode = (spec: ServiceSpec): boolean =>
     spec.mode.kind === "global" &&
     spec.template.placement.constraints.length === 0 &&
     spec.template.placement.platforms.length === 0;
-  if (!isEverywhere(a) && !isEverywhere(b)) return undefined;
+  if (!runsOnEveryNode(a) && !runsOnEveryNode(b)) return undefined;
   const others = b.template.ports.flatMap(singlePort);
-  const port = a.template.ports.flatMap(singlePort).find((one) => portOwner(one, others) !== undefined);
+  const port = a.template.ports.flatMap(singlePort).find((candidate) => portOwner(candidate, others) !== undefined);
   if (port === undefined) return undefined;
   return `${port.protocol} port ${port.published} is published by both ${a.name} and ${b.name}, and one of them runs on every node`;
 }

@@ -3,12 +3,12 @@
 // Pure.
 
 import type { NetworkSpec, ServiceSpec } from "../model/service-spec.ts";
-import { type Fault, invalid } from "./fault.ts";
+import { type ValidationError, validationError } from "./fault.ts";
 
-const CONTROL = /[^\P{Cc}\t]/u;
+const CONTROL_CHARACTER = /[^\P{Cc}\t]/u;
 
 /** Returns the errors in a service's text values, each named by its Compose key. */
-export function textFaults({ name, template }: ServiceSpec): readonly Fault[] {
+export function validateTexts({ name, template }: ServiceSpec): readonly ValidationError[] {
   const { container, networks } = template;
   const { hostname, domainname, runtime } = container;
   const texts: Readonly<Record<string, readonly (string | undefined)[] | undefined>> = {
@@ -22,15 +22,17 @@ export function textFaults({ name, template }: ServiceSpec): readonly Fault[] {
     "networks.aliases": networks.flatMap(({ aliases }) => aliases),
   };
   return Object.entries(texts).flatMap(([key, values = []]) =>
-    values.some((value) => value !== undefined && CONTROL.test(value))
-      ? [invalid(name, `${key}: has a line break or another control character in it`)]
+    values.some((value) => value !== undefined && CONTROL_CHARACTER.test(value))
+      ? [validationError(name, `${key}: has a line break or another control character in it`)]
       : [],
   );
 }
 
 /** Network names must fit on one line, because they appear in tables and events. */
-export function networkNameFaults(networks: readonly NetworkSpec[]): readonly Fault[] {
+export function validateNetworkNames(networks: readonly NetworkSpec[]): readonly ValidationError[] {
   return networks
-    .filter(({ name }) => name === "" || name.length > 255 || CONTROL.test(name))
-    .map(({ name }) => invalid(`networks.${name.slice(0, 60)}`, "is not a network name: 1–255 characters on one line"));
+    .filter(({ name }) => name === "" || name.length > 255 || CONTROL_CHARACTER.test(name))
+    .map(({ name }) =>
+      validationError(`networks.${name.slice(0, 60)}`, "is not a network name: 1–255 characters on one line"),
+    );
 }

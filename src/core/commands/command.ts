@@ -1,7 +1,7 @@
 // Defines commands. A command is a pure function that maps the committed state to the changes for one request, or
 // throws. It runs inside the commit queue, so it changes exactly the state that it checked.
 
-import type { NextTick } from "../model/job.ts";
+import type { NextRunTime } from "../model/job.ts";
 import type { IdSource } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -15,7 +15,7 @@ export type CommandContext = {
   readonly hash: (text: string) => string;
   /** Returns the SHA-256 of bytes as lower-case hex. */
   readonly hashBytes: (bytes: Uint8Array) => string;
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
   /**
    * True if nodes have a watchdog that stops tasks when their lease expires, even if the agent is dead. No node has one
    * yet.
@@ -24,11 +24,11 @@ export type CommandContext = {
   /** The sender of the request: "socket" for the local socket, otherwise the token's name. */
   readonly actor?: string;
   /** True if the coordinator has a hook for ACME DNS challenges. */
-  readonly provesByDns?: boolean;
+  readonly hasDnsHook?: boolean;
 };
 
 /** The record must still have this index at commit time. Index 0 means that it must not exist. */
-export type RecordGuard = {
+export type RecordPrecondition = {
   readonly kind: RecordKind;
   readonly id: string;
   readonly index: number;
@@ -37,7 +37,7 @@ export type RecordGuard = {
 /** The data that a command commits, and its result. Without changes there are no events and no audit entry. */
 export type CommandOutcome<Result> = {
   readonly changes: readonly Change[];
-  readonly guards: readonly RecordGuard[];
+  readonly guards: readonly RecordPrecondition[];
   readonly events: readonly EventDraft[];
   readonly audit: readonly AuditDraft[];
   readonly result: Result;
@@ -47,16 +47,20 @@ export type CommandOutcome<Result> = {
 export type Command<Result> = (state: State, context: CommandContext) => CommandOutcome<Result>;
 
 /** Maximum length of an audit message, so that deploying a hundred services does not flood the audit log. */
-const MAX_AUDIT_MESSAGE = 500;
+const MAX_AUDIT_MESSAGE_CHARS = 500;
 /** Maximum length of an audit subject. No valid name is longer, but a name from a URL may be. */
-const MAX_AUDIT_SUBJECT = 255;
+const MAX_AUDIT_SUBJECT_CHARS = 255;
 
 /** Returns the audit entry with long texts truncated. */
 export function auditEntry(entry: AuditDraft): AuditDraft {
-  return { ...entry, subject: cut(entry.subject, MAX_AUDIT_SUBJECT), message: cut(entry.message, MAX_AUDIT_MESSAGE) };
+  return {
+    ...entry,
+    subject: truncate(entry.subject, MAX_AUDIT_SUBJECT_CHARS),
+    message: truncate(entry.message, MAX_AUDIT_MESSAGE_CHARS),
+  };
 }
 
-function cut(text: string, length: number): string {
+function truncate(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length)}…` : text;
 }
 

@@ -10,26 +10,26 @@ import type { State } from "../model/world.ts";
 import { canResize } from "../plan/rollout/resize.ts";
 import type { CommandContext } from "./command.ts";
 import { describeMode, describeSpecChange, joinDifferences, renderMode, renderRoutes } from "./describe-change.ts";
-import { giveBack, hasAddress } from "./service-address.ts";
+import { releaseAddress, needsVirtualAddress } from "./service-address.ts";
 import { applySpec, checkPorts, serviceEvent } from "./services.ts";
-import { keepService } from "./try-again.ts";
+import { deployUnchangedService } from "./try-again.ts";
 import { currentVersion, specOf, versionRecord } from "./versions.ts";
-import { type Deploy, taken, byName, step } from "./deployment.ts";
+import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
 
-export function deployService(deploy: Deploy, spec: ServiceSpec, all: readonly ServiceSpec[]): void {
+export function deployService(deploy: DeployContext, spec: ServiceSpec, all: readonly ServiceSpec[]): void {
   const { state } = deploy;
   const existing = [...state.service.values()].find((service) => service.name === spec.name);
   if (existing !== undefined && existing.stack !== spec.stack) {
-    throw taken("service", spec.name, existing.stack);
+    throw nameTakenError("service", spec.name, existing.stack);
   }
   checkPorts(spec, [...specsOutside(state, deploy.stack), ...all.slice(0, all.indexOf(spec))]);
   if (existing === undefined) createService(deploy, spec);
   else if (!updateExisting(deploy, existing, spec))
-    deploy.steps.push(keepService(state, deploy.draft, existing, deploy.context.nowMs));
+    deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
 }
 
-function createService(deploy: Deploy, spec: ServiceSpec): void {
-  const { context, draft } = deploy;
+function createService(deploy: DeployContext, spec: ServiceSpec): void {
+  const { context, changeSet } = deploy;
   const id = context.newId<"service">();
   const { nowMs } = context;
   const record = {
@@ -43,12 +43,12 @@ function createService(deploy: Deploy, spec: ServiceSpec): void {
     force: 0,
     isRollback: false,
     changeReason: "created",
-    ...(hasAddress(spec) ? { address: deploy.nextAddress() } : {}),
+    ...(needsVirtualAddress(spec) ? { address: deploy.nextAddress() } : {}),
     ...portsOf(deploy, spec),
     ...(isJobMode(spec.mode) ? { job: { suspended: false, requested: 0 } } : {}),
   };
-  draft.create("service", record);
-  draft.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+  changeSet.create("service", record);
+  changeSet.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
   const chosen = chosenPorts(spec, deploy.ports.get(spec.name) ?? []);
   const description = [
     shortReference(spec.template.container.image),
@@ -56,8 +56,8 @@ function createService(deploy: Deploy, spec: ServiceSpec): void {
     ...chosen,
     ...renderRoutes(spec.ingress ?? []),
   ].join(", ");
-  draft.event(serviceEvent("service.created", record, description));
-  step(deploy, "create", "service", spec.name, description, "service.created");
+  changeSet.event(serviceEvent("service.created", record, description));
+  addStep(deploy, "create", "service", spec.name, description, "service.created");
 }
 
 /** Returns the names of the existing services whose tasks the deployment replaces. */
@@ -67,17 +67,17 @@ export function changedTemplates(state: State, spec: StackSpec, context: Command
     const next = spec.services.find(({ name }) => name === service.name && service.stack === spec.name);
     if (next === undefined || isJobMode(next.mode)) continue;
     const { templateHash } = specHashes(next, context.hash);
-    const before = currentVersion(state, service);
-    if (templateHash !== before.templateHash && !canResize(before.spec.template, next.template))
+    const current = currentVersion(state, service);
+    if (templateHash !== current.templateHash && !canResize(current.spec.template, next.template))
       changed.add(service.name);
   }
   return changed;
 }
 
 /** Updates the service to match `spec`. Returns false if nothing differs. */
-function updateExisting(deploy: Deploy, service: Service, spec: ServiceSpec): boolean {
-  const { state, context, draft } = deploy;
-  const before = currentVersion(state, service);
+function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSpec): boolean {
+  const { state, context, changeSet } = deploy;
+  const current = currentVersion(state, service);
   if (service.mode.kind !== spec.mode.kind) {
     throw new DavitError(
       "not_supported",
@@ -88,55 +88,55 @@ function updateExisting(deploy: Deploy, service: Service, spec: ServiceSpec): bo
     );
   }
   const hashes = specHashes(spec, context.hash);
-  const isNew = hashes.hash !== before.hash;
-  const mode = describeMode(service.mode, spec.mode);
+  const isNewVersion = hashes.hash !== current.hash;
+  const modeChange = describeMode(service.mode, spec.mode);
   const force = deploy.restarted.has(spec.name) && !isJobMode(spec.mode);
-  if (!isNew && mode === undefined && !force) return false;
+  if (!isNewVersion && modeChange === undefined && !force) return false;
   const description = joinDifferences([
-    ...(isNew ? describeSpecChange(before.spec, spec) : []),
-    ...(mode === undefined ? [] : [mode]),
+    ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
+    ...(modeChange === undefined ? [] : [modeChange]),
     ...(force ? ["restarted with a service that it depends on"] : []),
   ]);
-  const change = { isNew, force, reason: description };
-  const next = applySpec(state, draft, addressed(deploy, service, spec), spec, change, context);
-  draft.event(serviceEvent("service.updated", next, description));
-  const isInPlace = canResize(before.spec.template, spec.template);
-  const replaces = force || (hashes.templateHash !== before.templateHash && !isInPlace);
-  step(deploy, "update", "service", spec.name, description, "service.updated", replaces);
+  const change = { isNew: isNewVersion, force, reason: description };
+  const next = applySpec(state, changeSet, withAddressAndPorts(deploy, service, spec), spec, change, context);
+  changeSet.event(serviceEvent("service.updated", next, description));
+  const isInPlace = canResize(current.spec.template, spec.template);
+  const replacesTasks = force || (hashes.templateHash !== current.templateHash && !isInPlace);
+  addStep(deploy, "update", "service", spec.name, description, "service.updated", replacesTasks);
   return true;
 }
 
 /** Describes which port was assigned to the service from each range. */
-function chosenPorts({ template }: ServiceSpec, given: readonly PublishedPort[]): readonly string[] {
+function chosenPorts({ template }: ServiceSpec, assigned: readonly PublishedPort[]): readonly string[] {
   const ranges = template.ports.filter(({ published }) => published.from !== published.to);
-  return given
+  return assigned
     .filter((port) => ranges.some((range) => isPublishedBy(port, range)))
     .map(({ published, target, protocol }) => `port ${published} for ${target}/${protocol}`);
 }
 
 /** Assigns the service its published ports, and allocates or releases its virtual address as needed. */
-function addressed(deploy: Deploy, service: Service, spec: ServiceSpec): Service {
+function withAddressAndPorts(deploy: DeployContext, service: Service, spec: ServiceSpec): Service {
   const { address, ports: _ports, ...rest } = service;
-  const ported = { ...rest, ...portsOf(deploy, spec) };
-  if (hasAddress(spec)) return { ...ported, address: address ?? deploy.nextAddress() };
-  giveBack(deploy.draft, service);
-  return ported;
+  const withPorts = { ...rest, ...portsOf(deploy, spec) };
+  if (needsVirtualAddress(spec)) return { ...withPorts, address: address ?? deploy.nextAddress() };
+  releaseAddress(deploy.changeSet, service);
+  return withPorts;
 }
 
-function portsOf({ ports }: Deploy, { name }: ServiceSpec): Pick<Service, "ports"> {
-  const given = ports.get(name);
-  return given === undefined ? {} : { ports: given };
+function portsOf({ ports }: DeployContext, { name }: ServiceSpec): Pick<Service, "ports"> {
+  const assigned = ports.get(name);
+  return assigned === undefined ? {} : { ports: assigned };
 }
 
-export function removeServices(deploy: Deploy, wanted: ReadonlySet<string>): void {
-  const gone = [...deploy.state.service.values()].filter(
-    (service) => service.stack === deploy.stack && !wanted.has(service.name),
+export function removeServices(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
+  const removed = [...deploy.state.service.values()].filter(
+    (service) => service.stack === deploy.stack && !namesToKeep.has(service.name),
   );
-  for (const service of gone.sort(byName)) {
-    deploy.draft.remove("service", service);
-    giveBack(deploy.draft, service);
-    deploy.draft.event(serviceEvent("service.removed", service, "its tasks stop"));
-    step(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
+  for (const service of removed.sort(byName)) {
+    deploy.changeSet.remove("service", service);
+    releaseAddress(deploy.changeSet, service);
+    deploy.changeSet.event(serviceEvent("service.removed", service, "its tasks stop"));
+    addStep(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
   }
 }
 

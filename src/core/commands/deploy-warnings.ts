@@ -4,19 +4,19 @@ import { declaredName, volumesWithData } from "../facts/replica-volumes.ts";
 import type { StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { placementWarnings } from "./placement-warnings.ts";
-import { keptDataNote } from "./replica-volumes.ts";
+import { retainedDataNote } from "./replica-volumes.ts";
 import { sharedVolumeWarning } from "./shared-volumes.ts";
 
 /** `state` is the state before the deployment. */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
-  const left = volumesWithData(state).filter(
+  const orphaned = volumesWithData(state).filter(
     (volume) => volume.stack === spec.name && !names.has(declaredName(volume)),
   );
   return [
-    ...left.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
+    ...orphaned.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
     ...placementWarnings(state, spec.services),
     ...spec.services.flatMap((service) => sharedVolumeWarning(service) ?? []),
-    ...spec.services.flatMap((service) => keptDataNote(service, state.volume.values()) ?? []),
+    ...spec.services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
   ];
 }

@@ -8,12 +8,12 @@ import type { NetworkSpec, VolumeSpec } from "../model/service-spec.ts";
 import type { DeployStepView } from "../../contract/stacks.ts";
 import type { State } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
-import { Draft } from "./draft.ts";
+import { ChangeSet } from "./draft.ts";
 
-export type Deploy = {
+export type DeployContext = {
   readonly state: State;
   readonly context: CommandContext;
-  readonly draft: Draft;
+  readonly changeSet: ChangeSet;
   readonly steps: DeployStepView[];
   readonly warnings: string[];
   readonly stack: string;
@@ -23,10 +23,10 @@ export type Deploy = {
   readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
 };
 
-export function taken(noun: string, name: string, owner: string | undefined): DavitError {
-  const whose = owner === undefined ? "belongs to no stack" : `belongs to stack ${owner}`;
-  return new DavitError("already_exists", `cannot create ${noun} ${name}: it exists and ${whose}`, {
-    wayOut: `give the stack or the ${noun} another name`,
+export function nameTakenError(resourceKind: string, name: string, owner: string | undefined): DavitError {
+  const ownership = owner === undefined ? "belongs to no stack" : `belongs to stack ${owner}`;
+  return new DavitError("already_exists", `cannot create ${resourceKind} ${name}: it exists and ${ownership}`, {
+    wayOut: `give the stack or the ${resourceKind} another name`,
   });
 }
 
@@ -40,23 +40,27 @@ export function byName(a: { readonly name: string }, b: { readonly name: string 
 }
 
 /** Adds a step for a volume or network, together with its event. */
-export function note(
-  deploy: Deploy,
+export function addStepWithEvent(
+  deploy: DeployContext,
   kind: "create" | "update" | "remove",
-  noun: "volume" | "network",
+  resourceKind: "volume" | "network",
   subject: { readonly id: string; readonly name: string },
   description: string,
 ): void {
-  const done = { create: "created", update: "updated", remove: "removed" }[kind];
-  const message = `${noun} ${subject.name} ${done}${description === "" ? "" : `: ${description}`}`;
-  deploy.draft.event({ type: `${noun}.${done}`, subject: { kind: noun, id: subject.id, name: subject.name }, message });
-  step(deploy, kind, noun, subject.name, description, `${noun}.${done}`);
+  const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
+  const message = `${resourceKind} ${subject.name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
+  deploy.changeSet.event({
+    type: `${resourceKind}.${pastTense}`,
+    subject: { kind: resourceKind, id: subject.id, name: subject.name },
+    message,
+  });
+  addStep(deploy, kind, resourceKind, subject.name, description, `${resourceKind}.${pastTense}`);
 }
 
-export function step(
-  deploy: Deploy,
+export function addStep(
+  deploy: DeployContext,
   kind: DeployStepView["kind"],
-  noun: DeployStepView["subject"]["kind"],
+  resourceKind: DeployStepView["subject"]["kind"],
   name: string,
   description: string,
   eventType?: string,
@@ -64,7 +68,7 @@ export function step(
 ): void {
   deploy.steps.push({
     kind,
-    subject: { kind: noun, name },
+    subject: { kind: resourceKind, name },
     description,
     replacesTasks,
     ...(eventType === undefined ? {} : { eventType }),

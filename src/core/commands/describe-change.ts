@@ -1,9 +1,9 @@
 // Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Values of
 // environment variables are omitted, because they may be secret. Pure.
 
-import { spanOf } from "../facts/rollouts.ts";
+import { formatSpan } from "../facts/rollouts.ts";
 import { BUNDLE_FOLDER } from "../model/function.ts";
-import { isSame } from "../model/canonical.ts";
+import { deepEqual } from "../model/canonical.ts";
 import { shortDigest, shortReference } from "../model/image.ts";
 import { type IngressSpec, needsReload, routeKey } from "../model/ingress.ts";
 import type { Mount } from "../model/mounts.ts";
@@ -11,41 +11,51 @@ import type { PortSpec, ServiceMode, ServiceSpec } from "../model/service-spec.t
 import type { UpdateStrategy } from "../model/update-policy.ts";
 
 /** The number of differences that are listed. Further ones are only counted. */
-const SHOWN = 8;
+const MAX_LISTED = 8;
 /** Longer values are truncated. */
-const MAX_VALUE = 60;
+const MAX_VALUE_CHARS = 60;
 
 /**
  * Custom descriptions of settings, matched by exact path. An empty description, or no entry, falls back to comparing
  * field by field.
  */
-const NAMED: readonly { readonly path: string; readonly tell: (before: unknown, after: unknown) => string }[] = [
-  { path: "template.container.image", tell: (before, after) => `image ${show(before)} → ${show(after)}` },
-  { path: "template.container.env", tell: (before, after) => `environment ${keys(before, after)}` },
-  { path: "template.container.secretEnv", tell: () => "secrets in environment variables" },
-  { path: "template.container.labels", tell: (before, after) => `container labels ${keys(before, after)}` },
-  { path: "template.container.mounts", tell: (before, after) => mounts(before, after) },
-  { path: "template.container.postStart", tell: () => "post_start hooks" },
-  { path: "template.container.preStop", tell: () => "pre_stop hooks" },
-  { path: "template.container", tell: () => "" },
-  { path: "template.ports", tell: (before, after) => `ports ${ports(before)} → ${ports(after)}` },
-  { path: "template.placement.constraints", tell: () => "placement constraints" },
-  { path: "template.health", tell: () => "health check" },
-  { path: "template.restart", tell: () => "restart policy" },
-  { path: "template.networks", tell: () => "networks" },
-  { path: "template", tell: () => "" },
-  { path: "imageCheck", tell: () => "timing of the image's health check" },
-  { path: "exposed", tell: () => "ports of expose that new tasks wait for" },
-  { path: "reach.policy", tell: () => "network policy" },
-  { path: "reach.names", tell: () => "network aliases" },
-  { path: "reach", tell: () => "" },
-  { path: "dependsOn", tell: () => "depends_on" },
-  { path: "links", tell: () => "links" },
-  { path: "update.strategy", tell: (before, after) => `update strategy ${strategy(before)} → ${strategy(after)}` },
-  { path: "ingress", tell: (before, after) => ingress(before, after) },
-  { path: "scale", tell: () => "scale-down when idle" },
-  { path: "labels", tell: (before, after) => `labels ${keys(before, after)}` },
-];
+const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: unknown, after: unknown) => string }[] =
+  [
+    {
+      path: "template.container.image",
+      describe: (before, after) => `image ${formatValue(before)} → ${formatValue(after)}`,
+    },
+    { path: "template.container.env", describe: (before, after) => `environment ${describeKeyChanges(before, after)}` },
+    { path: "template.container.secretEnv", describe: () => "secrets in environment variables" },
+    {
+      path: "template.container.labels",
+      describe: (before, after) => `container labels ${describeKeyChanges(before, after)}`,
+    },
+    { path: "template.container.mounts", describe: (before, after) => describeMountChanges(before, after) },
+    { path: "template.container.postStart", describe: () => "post_start hooks" },
+    { path: "template.container.preStop", describe: () => "pre_stop hooks" },
+    { path: "template.container", describe: () => "" },
+    { path: "template.ports", describe: (before, after) => `ports ${formatPorts(before)} → ${formatPorts(after)}` },
+    { path: "template.placement.constraints", describe: () => "placement constraints" },
+    { path: "template.health", describe: () => "health check" },
+    { path: "template.restart", describe: () => "restart policy" },
+    { path: "template.networks", describe: () => "networks" },
+    { path: "template", describe: () => "" },
+    { path: "imageCheck", describe: () => "timing of the image's health check" },
+    { path: "exposed", describe: () => "ports of expose that new tasks wait for" },
+    { path: "reach.policy", describe: () => "network policy" },
+    { path: "reach.names", describe: () => "network aliases" },
+    { path: "reach", describe: () => "" },
+    { path: "dependsOn", describe: () => "depends_on" },
+    { path: "links", describe: () => "links" },
+    {
+      path: "update.strategy",
+      describe: (before, after) => `update strategy ${formatStrategy(before)} → ${formatStrategy(after)}`,
+    },
+    { path: "ingress", describe: (before, after) => describeIngressChanges(before, after) },
+    { path: "scale", describe: () => "scale-down when idle" },
+    { path: "labels", describe: (before, after) => `labels ${describeKeyChanges(before, after)}` },
+  ];
 
 /** Returns the differences in a fixed order. Ignores `mode`: see `describeMode`. */
 export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): readonly string[] {
@@ -56,7 +66,7 @@ export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): rea
 
 /** Returns text like "replicas 2 → 3", or undefined if the modes are equal. */
 export function describeMode(before: ServiceMode, after: ServiceMode): string | undefined {
-  if (isSame(before, after)) return undefined;
+  if (deepEqual(before, after)) return undefined;
   if (before.kind === "replicated" && after.kind === "replicated")
     return `replicas ${before.replicas} → ${after.replicas}`;
   return before.kind === after.kind
@@ -85,17 +95,18 @@ export function renderMode(mode: ServiceMode): string {
 }
 
 /** Joins several differences into one line. */
-export function joinDifferences(differing: readonly string[]): string {
-  const shown = differing.slice(0, SHOWN).join(", ");
-  return differing.length > SHOWN ? `${shown} and ${differing.length - SHOWN} more` : shown;
+export function joinDifferences(descriptions: readonly string[]): string {
+  const listed = descriptions.slice(0, MAX_LISTED).join(", ");
+  return descriptions.length > MAX_LISTED ? `${listed} and ${descriptions.length - MAX_LISTED} more` : listed;
 }
 
 function differences(path: string, before: unknown, after: unknown): readonly string[] {
-  if (isSame(before, after)) return [];
-  const named = NAMED.find((entry) => entry.path === path);
-  const told = named?.tell(before, after) ?? "";
-  if (told !== "") return [told];
-  if (!isObject(before) || !isObject(after)) return [`${shortName(path)} ${show(before)} → ${show(after)}`];
+  if (deepEqual(before, after)) return [];
+  const describer = DESCRIBERS.find((entry) => entry.path === path);
+  const description = describer?.describe(before, after) ?? "";
+  if (description !== "") return [description];
+  if (!isObject(before) || !isObject(after))
+    return [`${shortName(path)} ${formatValue(before)} → ${formatValue(after)}`];
   const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(byImportance);
   return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
 }
@@ -114,41 +125,42 @@ function shortName(path: string): string {
   return path.replace(/^template\.(container\.)?|^reach\./, "");
 }
 
-function show(value: unknown): string {
+function formatValue(value: unknown): string {
   if (value === undefined) return "none";
   const text = typeof value === "string" ? shortDigest(shortReference(value)) : JSON.stringify(value);
-  return text.length > MAX_VALUE ? `${text.slice(0, MAX_VALUE)}…` : text;
+  return text.length > MAX_VALUE_CHARS ? `${text.slice(0, MAX_VALUE_CHARS)}…` : text;
 }
 
 /** Returns text like "+A -B ~C" for added, removed and changed keys. */
-function keys(before: unknown, after: unknown): string {
+function describeKeyChanges(before: unknown, after: unknown): string {
   const left = isObject(before) ? before : {};
   const right = isObject(after) ? after : {};
   const all = [...new Set([...Object.keys(left), ...Object.keys(right)])].sort();
   const changed = all.filter((key) => left[key] !== right[key]);
-  const shown = changed.slice(0, SHOWN).map((key) => `${key in left ? (key in right ? "~" : "-") : "+"}${key}`);
-  return `${shown.join(" ")}${changed.length > SHOWN ? ` and ${changed.length - SHOWN} more` : ""}`;
+  const listed = changed.slice(0, MAX_LISTED).map((key) => `${key in left ? (key in right ? "~" : "-") : "+"}${key}`);
+  return `${listed.join(" ")}${changed.length > MAX_LISTED ? ` and ${changed.length - MAX_LISTED} more` : ""}`;
 }
 
 /** Returns text like "config nginx.conf changed, mounts +/data -/cache". */
-function mounts(before: unknown, after: unknown): string {
+function describeMountChanges(before: unknown, after: unknown): string {
   const left = mountsByTarget(before);
   const right = mountsByTarget(after);
   const targets = [...new Set([...left.keys(), ...right.keys()])].sort();
-  const told: string[] = [];
-  const named: string[] = [];
+  const descriptions: string[] = [];
+  const changedTargets: string[] = [];
   for (const target of targets) {
-    const [was, is] = [left.get(target), right.get(target)];
-    if (isSame(was, is)) continue;
-    if (was?.kind === "config" && is?.kind === "config") told.push(`config ${is.name} changed`);
-    else if (was?.kind === "secret" && is?.kind === "secret" && was.value !== is.value)
-      told.push(`secret ${is.secret} changed`);
-    else if (was?.kind === "folder" && is?.kind === "folder")
-      told.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${is.name} changed`);
-    else named.push(`${was === undefined ? "+" : is === undefined ? "-" : "~"}${target}`);
+    const [oldMount, newMount] = [left.get(target), right.get(target)];
+    if (deepEqual(oldMount, newMount)) continue;
+    if (oldMount?.kind === "config" && newMount?.kind === "config")
+      descriptions.push(`config ${newMount.name} changed`);
+    else if (oldMount?.kind === "secret" && newMount?.kind === "secret" && oldMount.value !== newMount.value)
+      descriptions.push(`secret ${newMount.secret} changed`);
+    else if (oldMount?.kind === "folder" && newMount?.kind === "folder")
+      descriptions.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${newMount.name} changed`);
+    else changedTargets.push(`${oldMount === undefined ? "+" : newMount === undefined ? "-" : "~"}${target}`);
   }
-  if (told.length === 0 && named.length === 0) return "order of mounts";
-  return [...told, ...(named.length === 0 ? [] : [`mounts ${named.join(" ")}`])].join(", ");
+  if (descriptions.length === 0 && changedTargets.length === 0) return "order of mounts";
+  return [...descriptions, ...(changedTargets.length === 0 ? [] : [`mounts ${changedTargets.join(" ")}`])].join(", ");
 }
 
 function mountsByTarget(value: unknown): ReadonlyMap<string, Mount> {
@@ -157,28 +169,30 @@ function mountsByTarget(value: unknown): ReadonlyMap<string, Mount> {
 }
 
 /** Returns text like "canary of 20 %, weight 10, waits 5 min". */
-function strategy(value: unknown): string {
+function formatStrategy(value: unknown): string {
   if (value === undefined) return "rolling";
   const { holdMs, ...rest } = value as UpdateStrategy;
-  const held = holdMs === undefined ? "waits until promoted" : holdMs === 0 ? "no wait" : `waits ${spanOf(holdMs)}`;
-  if (rest.kind === "blue-green") return `${rest.kind}, ${held}, keeps the old tasks for ${spanOf(rest.keepMs)}`;
+  const holdText =
+    holdMs === undefined ? "waits until promoted" : holdMs === 0 ? "no wait" : `waits ${formatSpan(holdMs)}`;
+  if (rest.kind === "blue-green")
+    return `${rest.kind}, ${holdText}, keeps the old tasks for ${formatSpan(rest.keepMs)}`;
   const { canaries, weight } = rest;
-  const share = "tasks" in canaries ? canaries.tasks : `${canaries.percent} %`;
-  return `${rest.kind} of ${share}, weight ${weight}, ${held}`;
+  const canarySize = "tasks" in canaries ? canaries.tasks : `${canaries.percent} %`;
+  return `${rest.kind} of ${canarySize}, weight ${weight}, ${holdText}`;
 }
 
 /** Returns text like "ingress +shop.example.com/ ~api.example.com/", with a note if the change needs a proxy reload. */
-function ingress(before: unknown, after: unknown): string {
+function describeIngressChanges(before: unknown, after: unknown): string {
   const [left, right] = [routesByKey(before), routesByKey(after)];
   const changed = [...new Set([...left.keys(), ...right.keys()])]
     .sort()
-    .filter((key) => !isSame(left.get(key), right.get(key)));
-  const shown = changed.slice(0, SHOWN).map((key) => {
+    .filter((key) => !deepEqual(left.get(key), right.get(key)));
+  const listed = changed.slice(0, MAX_LISTED).map((key) => {
     const { host = "", path = "" } = right.get(key) ?? left.get(key) ?? {};
     return `${left.has(key) ? (right.has(key) ? "~" : "-") : "+"}${host}${path}`;
   });
-  const more = changed.length > SHOWN ? ` and ${changed.length - SHOWN} more` : "";
-  return `ingress ${shown.join(" ")}${more}${reloadNote(changed.flatMap((key) => right.get(key) ?? []))}`;
+  const more = changed.length > MAX_LISTED ? ` and ${changed.length - MAX_LISTED} more` : "";
+  return `ingress ${listed.join(" ")}${more}${reloadNote(changed.flatMap((key) => right.get(key) ?? []))}`;
 }
 
 /** Describes the routes of a new service. */
@@ -197,7 +211,7 @@ function routesByKey(value: unknown): ReadonlyMap<string, IngressSpec> {
   return new Map(list.map((route) => [routeKey(route), route]));
 }
 
-function ports(value: unknown): string {
+function formatPorts(value: unknown): string {
   const list = Array.isArray(value) ? (value as readonly PortSpec[]) : [];
   if (list.length === 0) return "none";
   return list

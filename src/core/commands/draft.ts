@@ -3,7 +3,7 @@
 
 import { DavitError } from "../model/errors.ts";
 import type { Change, EventDraft, RecordKinds } from "../model/records.ts";
-import type { CommandOutcome, RecordGuard } from "./command.ts";
+import type { CommandOutcome, RecordPrecondition } from "./command.ts";
 
 /** The kinds of records that have an index (a version counter). */
 export type IndexedKind =
@@ -18,27 +18,27 @@ export type IndexedKind =
 /** A record without its index. */
 export type Unindexed<Kind extends IndexedKind> = Omit<RecordKinds[Kind], "index">;
 
-export class Draft {
+export class ChangeSet {
   readonly #changes: Change[] = [];
-  readonly #guards: RecordGuard[] = [];
+  readonly #preconditions: RecordPrecondition[] = [];
   readonly #events: EventDraft[] = [];
 
   /** Creates a record with index 1. */
   create<Kind extends IndexedKind>(kind: Kind, record: Unindexed<Kind>): void {
-    this.#guards.push({ kind, id: record.id, index: 0 });
+    this.#preconditions.push({ kind, id: record.id, index: 0 });
     this.#changes.push({ op: "put", kind, record: { ...record, index: 1 } } as unknown as Change);
   }
 
   /** Updates a record and returns it with its new index. */
   replace<Kind extends IndexedKind>(kind: Kind, before: RecordKinds[Kind], after: Unindexed<Kind>): RecordKinds[Kind] {
     const record = { ...after, index: before.index + 1 } as unknown as RecordKinds[Kind];
-    this.#guards.push({ kind, id: before.id, index: before.index });
+    this.#preconditions.push({ kind, id: before.id, index: before.index });
     this.#changes.push({ op: "put", kind, record } as unknown as Change);
     return record;
   }
 
   remove<Kind extends IndexedKind>(kind: Kind, before: RecordKinds[Kind]): void {
-    this.#guards.push({ kind, id: before.id, index: before.index });
+    this.#preconditions.push({ kind, id: before.id, index: before.index });
     this.#changes.push({ op: "delete", kind, id: before.id });
   }
 
@@ -52,7 +52,7 @@ export class Draft {
   }
 
   finish<Result>(result: Result): CommandOutcome<Result> {
-    return { changes: this.#changes, guards: this.#guards, events: this.#events, audit: [], result };
+    return { changes: this.#changes, guards: this.#preconditions, events: this.#events, audit: [], result };
   }
 }
 
@@ -61,7 +61,7 @@ export type IfMatch = number | "any";
 
 /** Throws `out_of_sequence` if the record has a different index or no longer exists. */
 export function checkIndex(
-  what: string,
+  subject: string,
   record: { readonly index: number } | undefined,
   ifMatch: IfMatch | undefined,
 ): void {
@@ -70,7 +70,7 @@ export function checkIndex(
     record === undefined
       ? "it does not exist, and If-Match requires that it does"
       : `its index is ${record.index}, not ${ifMatch}: somebody changed it in the meantime`;
-  throw new DavitError("out_of_sequence", `cannot change ${what}: ${reason}`, {
+  throw new DavitError("out_of_sequence", `cannot change ${subject}: ${reason}`, {
     wayOut: "read it again, then repeat the change with the new index",
   });
 }

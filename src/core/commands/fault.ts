@@ -2,24 +2,24 @@
 
 import { DavitError, type ErrorCode, type ErrorDetail } from "../model/errors.ts";
 
-export type Fault = ErrorDetail & { readonly code: ErrorCode };
+export type ValidationError = ErrorDetail & { readonly code: ErrorCode };
 
-export function invalid(where: string, message: string): Fault {
+export function validationError(where: string, message: string): ValidationError {
   return { code: "invalid_input", where, message };
 }
 
 /** Throws one DavitError with all validation errors, if there are any. Its code is that of the most serious one. */
-export function refuse(what: string, faults: readonly Fault[]): void {
-  const [first] = faults;
+export function throwIfInvalid(action: string, errors: readonly ValidationError[]): void {
+  const [first] = errors;
   if (first === undefined) return;
-  const gravest = faults.find((fault) => fault.code === "invalid_input") ?? first;
+  const mostSerious = errors.find((error) => error.code === "invalid_input") ?? first;
   const message =
-    faults.length === 1
-      ? `cannot ${what}: ${first.where === undefined || what.endsWith(first.where) ? "" : `${first.where}: `}${first.message}`
-      : `cannot ${what}: ${faults.length} problems`;
-  const wayOut = faults.length === 1 ? first.wayOut : "nothing was changed. Correct these problems, then try again";
-  throw new DavitError(gravest.code, message, {
+    errors.length === 1
+      ? `cannot ${action}: ${first.where === undefined || action.endsWith(first.where) ? "" : `${first.where}: `}${first.message}`
+      : `cannot ${action}: ${errors.length} problems`;
+  const wayOut = errors.length === 1 ? first.wayOut : "nothing was changed. Correct these problems, then try again";
+  throw new DavitError(mostSerious.code, message, {
     ...(wayOut === undefined ? {} : { wayOut }),
-    details: faults.map(({ code: _code, ...detail }) => detail),
+    details: errors.map(({ code: _code, ...detail }) => detail),
   });
 }

@@ -2,7 +2,7 @@
 // which one belongs to which folder, so later deployments from any machine use the same data. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import { freeName } from "../model/folder-volume.ts";
+import { unusedVolumeName } from "../model/folder-volume.ts";
 import type { Volume } from "../model/records.ts";
 import type { Mount } from "../model/mounts.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
@@ -10,51 +10,53 @@ import type { State } from "../model/world.ts";
 import { mountedConfigs } from "../work/work-of.ts";
 
 /** Assigns each folder its existing volume, or a new volume with an unused name. */
-export function withKnownFolders(state: State, spec: StackSpec, hash: (text: string) => string): StackSpec {
-  const own = [...state.volume.values()].filter(({ stack, folder }) => stack === spec.name && folder !== undefined);
+export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text: string) => string): StackSpec {
+  const folderVolumes = [...state.volume.values()].filter(
+    ({ stack, folder }) => stack === spec.name && folder !== undefined,
+  );
   const declared = spec.volumes.filter(({ folder }) => folder === undefined);
-  for (const { name } of declared) refuseFolderOf(own.find((volume) => volume.name === name));
+  for (const { name } of declared) throwIfNameConflict(folderVolumes.find((volume) => volume.name === name));
   if (declared.length === spec.volumes.length) return spec;
-  const byFolder = new Map(own.map((volume) => [volume.folder?.path, volume]));
+  const byFolder = new Map(folderVolumes.map((volume) => [volume.folder?.path, volume]));
   const taken = new Set([...declared, ...state.volume.values()].map(({ name }) => name));
   const names = new Map<string, string>();
   const volumes = spec.volumes.map((volume): VolumeSpec => {
     if (volume.folder === undefined) return volume;
     const { path, isDevice } = volume.folder;
-    const older = isDevice === true ? olderDevice(state, volume) : undefined;
-    if (older !== undefined) return older;
-    const known = byFolder.get(path);
-    const name = known?.name ?? freeName(volume.name, path, taken, hash);
+    const legacy = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
+    if (legacy !== undefined) return legacy;
+    const existing = byFolder.get(path);
+    const name = existing?.name ?? unusedVolumeName(volume.name, path, taken, hash);
     names.set(volume.name, name);
-    return known === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };
+    return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };
   });
-  const services = spec.services.map((service) => withNames(service, names));
-  return { ...spec, volumes, services, ...withoutOldFiles(spec, volumes) };
+  const services = spec.services.map((service) => withRenamedVolumes(service, names));
+  return { ...spec, volumes, services, ...withoutUnneededFiles(spec, volumes) };
 }
 
 /**
  * Returns the existing volume if it was deployed before a `device` path could mean a folder on the user's machine. Its
  * node then has such a folder too, so the volume is kept as it is.
  */
-function olderDevice(state: State, { name, stack }: VolumeSpec): VolumeSpec | undefined {
-  const older = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);
-  if (older === undefined || older.folder !== undefined || older.driverOpts["device"]?.startsWith("/") !== true)
+function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSpec | undefined {
+  const legacy = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);
+  if (legacy === undefined || legacy.folder !== undefined || legacy.driverOpts["device"]?.startsWith("/") !== true)
     return undefined;
-  const { id: _id, index: _index, createdAtMs: _created, ...spec } = older;
+  const { id: _id, index: _index, createdAtMs: _created, ...spec } = legacy;
   return spec;
 }
 
 /** Drops the initial files of volumes that already exist. */
-function withoutOldFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
+function withoutUnneededFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
   const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);
   const used = mountedConfigs(spec.services.map(({ template }) => template));
   const kept = new Set(partsOf(volumes));
-  const old = new Set(partsOf(spec.volumes).filter((id) => !kept.has(id) && !used.has(id)));
-  return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !old.has(id)) };
+  const unneeded = new Set(partsOf(spec.volumes).filter((id) => !kept.has(id) && !used.has(id)));
+  return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !unneeded.has(id)) };
 }
 
 /** Throws because a declared volume has the same name as this folder volume. Does nothing if `volume` is undefined. */
-function refuseFolderOf(volume: Volume | undefined): void {
+function throwIfNameConflict(volume: Volume | undefined): void {
   if (volume === undefined) return;
   const { name, folder, stack } = volume;
   throw new DavitError(
@@ -66,7 +68,7 @@ function refuseFolderOf(volume: Volume | undefined): void {
   );
 }
 
-function withNames(service: ServiceSpec, names: ReadonlyMap<string, string>): ServiceSpec {
+function withRenamedVolumes(service: ServiceSpec, names: ReadonlyMap<string, string>): ServiceSpec {
   const { template } = service;
   const { mounts } = template.container;
   if (!mounts.some((mount) => mount.kind === "volume" && (names.get(mount.volume) ?? mount.volume) !== mount.volume))

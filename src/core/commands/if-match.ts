@@ -10,19 +10,19 @@ import { checkIndex, type IfMatch } from "./draft.ts";
  * Makes a command fail with `out_of_sequence` if `find` returns no record, or one whose index differs from `ifMatch`.
  */
 export function ifUnchanged<Result>(
-  what: string,
+  subject: string,
   ifMatch: IfMatch | undefined,
   find: (state: State, context: CommandContext) => { readonly index: number } | undefined,
   command: Command<Result>,
 ): Command<Result> {
   return (state, context) => {
-    if (ifMatch !== undefined) checkIndex(what, find(state, context), ifMatch);
+    if (ifMatch !== undefined) checkIndex(subject, find(state, context), ifMatch);
     return command(state, context);
   };
 }
 
 /** Makes a command conditional on the index of a whole stack, and adds the stack's new index to its result. */
-export function onStack<Result extends object>(
+export function ifStackUnchanged<Result extends object>(
   name: string,
   ifMatch: IfMatch | undefined,
   command: Command<Result>,
@@ -34,9 +34,9 @@ export function onStack<Result extends object>(
   };
 }
 
-const KINDS = ["service", "network", "volume"] as const;
+const STACK_RECORD_KINDS = ["service", "network", "volume"] as const;
 /** 12 hex digits are 48 bits, which fit the 15 decimal digits that If-Match accepts. */
-const INDEX_DIGITS = 12;
+const INDEX_HEX_DIGITS = 12;
 
 /**
  * Returns a number that changes whenever a service, network or volume of the stack changes, or undefined if the stack
@@ -49,7 +49,7 @@ export function stackIndex(
   changes: readonly Change[] = [],
 ): { readonly index: number } | undefined {
   const indexes = new Map<string, number>();
-  for (const kind of KINDS)
+  for (const kind of STACK_RECORD_KINDS)
     for (const { id, stack, index } of state[kind].values()) if (stack === name) indexes.set(`${kind}/${id}`, index);
   for (const change of changes) {
     if (change.kind !== "service" && change.kind !== "network" && change.kind !== "volume") continue;
@@ -58,5 +58,5 @@ export function stackIndex(
   }
   const parts = [...indexes].map(([key, index]) => `${key}@${index}`).sort();
   if (!parts.some((part) => part.startsWith("service/"))) return undefined;
-  return { index: Number.parseInt(hash(parts.join(" ")).slice(0, INDEX_DIGITS), 16) };
+  return { index: Number.parseInt(hash(parts.join(" ")).slice(0, INDEX_HEX_DIGITS), 16) };
 }

@@ -7,7 +7,7 @@ import {
   type ImageContent,
   isClusterImage,
   manifestOf,
-  normalName,
+  normalizeImageName,
   referenceOf,
   shortReference,
   type StoredImage,
@@ -16,39 +16,39 @@ import type { Change, EventDraft } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
-import { Draft } from "./draft.ts";
-import { invalid, refuse } from "./fault.ts";
+import { ChangeSet } from "./draft.ts";
+import { validationError, throwIfInvalid } from "./fault.ts";
 
 /**
  * How long an unused image is kept while it has its name. This leaves time to deploy a pushed image, or to redeploy a
  * removed stack.
  */
-export const KEEP_CURRENT_MS = 24 * 3_600_000;
+export const CURRENT_IMAGE_RETENTION_MS = 24 * 3_600_000;
 /** How long an unused image is kept after a newer push took its name. A concurrent deployment may still need it. */
-export const KEEP_REPLACED_MS = 10 * 60_000;
+export const REPLACED_IMAGE_RETENTION_MS = 10 * 60_000;
 /** Container engines accept 255 characters, including davit's own prefix. */
 const MAX_NAME_CHARS = 200;
 
-type Named = { readonly name: string; readonly stack?: string | undefined };
+type ImageSelector = { readonly name: string; readonly stack?: string | undefined };
 
 /** Validates and normalises the name under which an image is stored. Throws `invalid_input`. */
-export function pushedName(text: string): string {
-  if (isImageName(text) && !text.includes("@") && text.length <= MAX_NAME_CHARS) return normalName(text);
+export function parseImageName(text: string): string {
+  if (isImageName(text) && !text.includes("@") && text.length <= MAX_NAME_CHARS) return normalizeImageName(text);
   throw new DavitError("invalid_input", `cannot call an image '${text.slice(0, MAX_NAME_CHARS)}'`, {
     wayOut: `use a name such as app:1.2, in lower case, without a digest, with at most ${MAX_NAME_CHARS} characters`,
   });
 }
 
 /** Records an image whose blobs are already stored. Its name now refers to this image. */
-export function addImage({ name: given, stack }: Named, content: ImageContent): Command<StoredImage> {
+export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
   return (state, { hash, nowMs }) => {
-    const name = pushedName(given);
+    const name = parseImageName(rawName);
     const digest = `sha256:${hash(manifestOf(content))}`;
     const reference = referenceOf(name, digest);
     const id = `${stack ?? ""}/${reference}`;
-    const draft = new Draft();
+    const changeSet = new ChangeSet();
     for (const other of imagesNamed(state, { name, stack }))
-      if (other.isCurrent && other.id !== id) draft.change(put({ ...other, isCurrent: false }));
+      if (other.isCurrent && other.id !== id) changeSet.change(putImage({ ...other, isCurrent: false }));
     const image = {
       ...content,
       id,
@@ -59,9 +59,9 @@ export function addImage({ name: given, stack }: Named, content: ImageContent): 
       isCurrent: true,
       pushedAtMs: nowMs,
     };
-    draft.change(put(image));
-    draft.event(imageEvent("image.pushed", image, "pushed"));
-    return draft.finish(image);
+    changeSet.change(putImage(image));
+    changeSet.event(imageEvent("image.pushed", image, "pushed"));
+    return changeSet.finish(image);
   };
 }
 
@@ -69,42 +69,44 @@ export function addImage({ name: given, stack }: Named, content: ImageContent): 
  * Removes a name and its images. Images that a stored service version still needs are kept and returned. Throws
  * `not_found`.
  */
-export function removeImage(named: Named): Command<readonly StoredImage[]> {
+export function removeImage(selector: ImageSelector): Command<readonly StoredImage[]> {
   return (state) => {
-    const images = imagesNamed(state, named);
+    const images = imagesNamed(state, selector);
     if (images.length === 0)
-      throw new DavitError("not_found", `there is no image '${named.name}' in the cluster`, {
+      throw new DavitError("not_found", `there is no image '${selector.name}' in the cluster`, {
         wayOut: "list the images: davit image ls",
       });
     const users = imageUsers(state);
-    const draft = new Draft();
-    const staying: StoredImage[] = [];
+    const changeSet = new ChangeSet();
+    const retained: StoredImage[] = [];
     for (const image of images) {
       const isNeeded = users.has(image.reference);
       const unnamed = { ...image, isCurrent: false };
-      if (isNeeded) staying.push(unnamed);
-      draft.change(isNeeded ? put(unnamed) : { op: "delete", kind: "image", id: image.id });
-      draft.event(imageEvent("image.removed", image, isNeeded ? "lost its name; services still need it" : "removed"));
+      if (isNeeded) retained.push(unnamed);
+      changeSet.change(isNeeded ? putImage(unnamed) : { op: "delete", kind: "image", id: image.id });
+      changeSet.event(
+        imageEvent("image.removed", image, isNeeded ? "lost its name; services still need it" : "removed"),
+      );
     }
-    return draft.finish(staying);
+    return changeSet.finish(retained);
   };
 }
 
 /** Records when images become unused, and deletes those that have been unused for long enough. */
 export function collectImages(state: State, nowMs: number): CommandOutcome<void> {
   const users = imageUsers(state);
-  const draft = new Draft();
+  const changeSet = new ChangeSet();
   for (const { unusedSinceMs, ...image } of state.image.values()) {
     if (users.has(image.reference)) {
-      if (unusedSinceMs !== undefined) draft.change(put(image));
+      if (unusedSinceMs !== undefined) changeSet.change(putImage(image));
     } else if (unusedSinceMs === undefined || unusedSinceMs > nowMs) {
-      draft.change(put({ ...image, unusedSinceMs: nowMs }));
-    } else if (nowMs - unusedSinceMs >= (image.isCurrent ? KEEP_CURRENT_MS : KEEP_REPLACED_MS)) {
-      draft.change({ op: "delete", kind: "image", id: image.id });
-      draft.event(imageEvent("image.removed", image, "removed: no kept version of a service needs it"));
+      changeSet.change(putImage({ ...image, unusedSinceMs: nowMs }));
+    } else if (nowMs - unusedSinceMs >= (image.isCurrent ? CURRENT_IMAGE_RETENTION_MS : REPLACED_IMAGE_RETENTION_MS)) {
+      changeSet.change({ op: "delete", kind: "image", id: image.id });
+      changeSet.event(imageEvent("image.removed", image, "removed: no kept version of a service needs it"));
     }
   }
-  return draft.finish(undefined);
+  return changeSet.finish(undefined);
 }
 
 /** Maps each image reference to the names of the services that use it in a stored version. */
@@ -131,36 +133,36 @@ export function keptReferences(state: State): ReadonlySet<string> {
  * Replaces the image name with the reference of the matching stored image. Throws `invalid_input` if the spec refers to
  * a cluster image that does not exist.
  */
-export function withStoredImage(state: State, what: string, spec: ServiceSpec): ServiceSpec {
+export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
-  const name = normalName(container.image);
+  const name = normalizeImageName(container.image);
   const visible = [...state.image.values()].filter(({ stack }) => stack === undefined || stack === spec.stack);
-  const meant = visible.filter(
+  const matches = visible.filter(
     (image) => (image.isCurrent && image.name === name) || shortReference(image.reference) === container.image,
   );
-  const image = (meant.find(({ stack }) => stack !== undefined) ?? meant[0])?.reference;
+  const image = (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference;
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !keptReferences(state).has(container.image)) {
-    const fault = invalid(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
-    refuse(what, [{ ...fault, wayOut: "build and send it: davit deploy --build" }]);
+    const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
+    throwIfInvalid(action, [{ ...error, wayOut: "build and send it: davit deploy --build" }]);
   }
   return spec;
 }
 
 /** Returns the images with this name. Without `stack`, searches all stacks. */
-function imagesNamed(state: State, { name, stack }: Named): readonly StoredImage[] {
-  const wanted = normalName(name);
+function imagesNamed(state: State, { name, stack }: ImageSelector): readonly StoredImage[] {
+  const normalized = normalizeImageName(name);
   return [...state.image.values()].filter(
     (image) =>
-      (image.name === wanted || shortReference(image.reference) === name) &&
+      (image.name === normalized || shortReference(image.reference) === name) &&
       (stack === undefined || image.stack === stack),
   );
 }
 
-function put(record: StoredImage): Change {
+function putImage(record: StoredImage): Change {
   return { op: "put", kind: "image", record };
 }
 
-function imageEvent(type: string, { id, name, reference }: StoredImage, what: string): EventDraft {
-  return { type, subject: { kind: "image", id, name }, message: `image ${shortReference(reference)} ${what}` };
+function imageEvent(type: string, { id, name, reference }: StoredImage, text: string): EventDraft {
+  return { type, subject: { kind: "image", id, name }, message: `image ${shortReference(reference)} ${text}` };
 }

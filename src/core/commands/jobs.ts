@@ -6,7 +6,7 @@ import type { Service } from "../model/records.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, Draft } from "./draft.ts";
+import { checkIndex, ChangeSet } from "./draft.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";
@@ -23,7 +23,7 @@ export function resolveJob(state: State, ref: string): Service {
 /** Requests a run. Throws `conflict` while another run is active and runs must not overlap. */
 export function runJob(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
-    const service = find(state, "run", input);
+    const service = findJobForUpdate(state, "run", input);
     const overlap = currentVersion(state, service).spec.job?.overlap ?? "forbid";
     const active = [...state.run.values()].find((run) => run.serviceId === service.id && run.state === "running");
     if (active !== undefined && overlap === "forbid")
@@ -35,35 +35,35 @@ export function runJob(input: ServiceRef): Command<Service> {
         },
       );
     const job = service.job ?? { suspended: false, requested: 0 };
-    const draft = new Draft();
-    const next = draft.replace("service", service, {
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, {
       ...service,
       job: { ...job, requested: job.requested + 1 },
       updatedAtMs: nowMs,
     });
-    draft.event(serviceEvent("service.run_requested", next, ""));
-    return draft.finish(next);
+    changeSet.event(serviceEvent("service.run_requested", next, ""));
+    return changeSet.finish(next);
   };
 }
 
 /** Suspends or resumes a job. An active run continues. */
 export function suspendJob(input: ServiceRef & { readonly suspended: boolean }): Command<Service> {
   return (state, { nowMs }) => {
-    const service = find(state, input.suspended ? "suspend" : "resume", input);
+    const service = findJobForUpdate(state, input.suspended ? "suspend" : "resume", input);
     const job = service.job ?? { suspended: false, requested: 0 };
     if (job.suspended === input.suspended) return unchanged(service);
-    const draft = new Draft();
-    const next = draft.replace("service", service, {
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, {
       ...service,
       job: { ...job, suspended: input.suspended },
       updatedAtMs: nowMs,
     });
-    draft.event(serviceEvent(input.suspended ? "service.suspended" : "service.resumed", next, ""));
-    return draft.finish(next);
+    changeSet.event(serviceEvent(input.suspended ? "service.suspended" : "service.resumed", next, ""));
+    return changeSet.finish(next);
   };
 }
 
-function find(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
+function findJobForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
   const service = resolveJob(state, ref);
   checkIndex(`${service.name} (${verb})`, service, ifMatch);
   return service;

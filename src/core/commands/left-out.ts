@@ -6,10 +6,10 @@ import { hostIpProblem } from "../model/published-port.ts";
 import type { State } from "../model/world.ts";
 import { specOf } from "./versions.ts";
 
-export type LeftOut = { readonly service: string; readonly reason: string };
+export type IgnoredSetting = { readonly service: string; readonly reason: string };
 
 /** Lists the invalid published ports and error pages of all services. */
-export function leftOut(state: State): readonly LeftOut[] {
+export function findIgnoredSettings(state: State): readonly IgnoredSetting[] {
   return [...state.service.values()].flatMap((service) => {
     const { template, ingress = [] } = specOf(state, service);
     const ports = template.ports.flatMap(({ published, hostIp }) => {

@@ -2,14 +2,14 @@
 // the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. Pure.
 
 import type { NodeId } from "../model/ids.ts";
-import { CLEANUP_MS, type RemovedNode } from "../model/left-on-hosts.ts";
+import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../model/left-on-hosts.ts";
 import type { Change, Node, SshAddress, Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
-import { deletionWithout, putDeletion } from "./volume-deletions.ts";
+import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
 
 /** The result of cleaning a node's host during its removal. */
-export type Removal = {
+export type NodeRemoval = {
   /** False if the host was unreachable, so the agent and its containers may still run. */
   readonly isCleaned: boolean;
   /** The names of the volumes whose data was deleted from the host. */
@@ -17,7 +17,7 @@ export type Removal = {
 };
 
 /** Returns the volumes whose data is only on this node, sorted by name. Their services cannot run without it. */
-export function dataOnlyOn(state: State, id: NodeId): readonly Volume[] {
+export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
   return [...state.volume.values()]
     .filter((volume) => {
       const pin = state.volumePin.get(volume.id);
@@ -39,18 +39,18 @@ function isOnlyOn(state: State, volume: Volume, { nodeIds, madeOn = [], isRenewe
  * Returns the changes to volume pins and pending deletions for a node's removal, plus a record of the removed node if
  * one is still needed.
  */
-export function leaveData(state: State, node: Node, removal: Removal, nowMs: number): readonly Change[] {
+export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemoval, nowMs: number): readonly Change[] {
   const pins = [...state.volumePin.values()].flatMap((pin) => pinWithout(state, pin, node.id, removal.deleted));
   // Drop pending deletions on this node, unless the data is known to exist there.
-  const deletions = [...state.volumeDeletion.values()].flatMap((one) =>
-    deletionWithout(one, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(one.id)),
+  const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
+    removeNodeFromDeletion(deletion, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(deletion.id)),
   );
-  const left = [...pins, ...deletions];
+  const changes = [...pins, ...deletions];
   const { id, name, address, hostKey, jump } = node;
-  const cleanup = removal.isCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_MS } };
+  const cleanup = removal.isCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } };
   const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...cleanup };
-  if (!isNeeded(stateAfter(state, left), record)) return left;
-  return [...left, { op: "put", kind: "removedNode", record }];
+  if (!isRemovedNodeNeeded(stateAfter(state, changes), record)) return changes;
+  return [...changes, { op: "put", kind: "removedNode", record }];
 }
 
 type PinChange = Extract<Change, { kind: "volumePin" }>;
@@ -58,7 +58,7 @@ type PinChange = Extract<Change, { kind: "volumePin" }>;
 function pinWithout(state: State, pin: VolumePin, id: NodeId, deleted: ReadonlySet<string>): readonly PinChange[] {
   const volume = state.volume.get(pin.id);
   const isDeleted = volume === undefined || (deleted.has(volume.name) && !volume.external);
-  if (!idsOf(pin).has(id) || (!isDeleted && isOnlyOn(state, volume, pin, id))) return [];
+  if (!nodeIdsOf(pin).has(id) || (!isDeleted && isOnlyOn(state, volume, pin, id))) return [];
   const old = (pin.old ?? []).filter((other) => other !== id || !isDeleted);
   return [
     putPin({
@@ -83,19 +83,22 @@ export function putPin({ id, nodeIds, madeOn = [], old = [], isRenewed }: Volume
   return { op: "put", kind: "volumePin", record };
 }
 
-function idsOf({ nodeIds, madeOn = [], old = [] }: VolumePin): ReadonlySet<NodeId> {
+function nodeIdsOf({ nodeIds, madeOn = [], old = [] }: VolumePin): ReadonlySet<NodeId> {
   return new Set([...nodeIds, ...madeOn, ...old]);
 }
 
 /** True if a removed node's record must be kept: its host still needs cleaning, or has data that a volume refers to. */
-export function isNeeded(state: Pick<State, "volumePin" | "volumeDeletion">, { id, cleanup }: RemovedNode): boolean {
+export function isRemovedNodeNeeded(
+  state: Pick<State, "volumePin" | "volumeDeletion">,
+  { id, cleanup }: RemovedNode,
+): boolean {
   if (cleanup !== undefined) return true;
-  if ([...state.volumePin.values()].some((pin) => idsOf(pin).has(id))) return true;
+  if ([...state.volumePin.values()].some((pin) => nodeIdsOf(pin).has(id))) return true;
   return [...state.volumeDeletion.values()].some(({ copies }) => copies.some(({ nodeId }) => nodeId === id));
 }
 
 /** The properties by which a joining host is recognised. */
-export type HostTraits = {
+export type HostIdentity = {
   readonly hostKey: string;
   readonly address: SshAddress;
   /** The previous node ID, according to davit's own files on the host. */
@@ -108,24 +111,26 @@ export type HostTraits = {
  * address with a different key means that the host was reinstalled, and its volumes then show whether it still has
  * data.
  */
-export function formerNode(state: State, { hostKey, address, formerId }: HostTraits): RemovedNode | undefined {
-  const known = state.removedNode.get(formerId ?? "");
-  if (known !== undefined) return known;
+export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
+  const byFormerId = state.removedNode.get(formerId ?? "");
+  if (byFormerId !== undefined) return byFormerId;
   const removed = [...state.removedNode.values()].sort(
     (a, b) => b.removedAtMs - a.removedAtMs || (a.id < b.id ? -1 : 1),
   );
-  const atAddress = removed.find((one) => one.address.host === address.host && one.address.port === address.port);
-  const alike = removed.filter((one) => one.hostKey === hostKey);
-  const isShared = alike.length > 1 || [...state.node.values()].some((node) => node.hostKey === hostKey);
-  return isShared ? atAddress : (alike[0] ?? atAddress);
+  const atAddress = removed.find(
+    (candidate) => candidate.address.host === address.host && candidate.address.port === address.port,
+  );
+  const withSameKey = removed.filter((candidate) => candidate.hostKey === hostKey);
+  const isKeyShared = withSameKey.length > 1 || [...state.node.values()].some((node) => node.hostKey === hostKey);
+  return isKeyShared ? atAddress : (withSameKey[0] ?? atAddress);
 }
 
 /** Returns the names of the volumes whose data a joining host may have. */
-export function awaitedVolumes(state: State): readonly string[] {
+export function volumesOnRemovedNodes(state: State): readonly string[] {
   const isRemoved = (id: NodeId): boolean => state.removedNode.has(id);
   const pinned = [...state.volume.values()].filter(({ id }) => {
     const pin = state.volumePin.get(id);
-    return pin !== undefined && [...idsOf(pin)].some(isRemoved);
+    return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
   });
   const deleted = [...state.volumeDeletion.values()].filter(({ copies }) =>
     copies.some(({ nodeId }) => isRemoved(nodeId)),
@@ -133,7 +138,7 @@ export function awaitedVolumes(state: State): readonly string[] {
   return [...new Set([...pinned.map(({ name }) => name), ...deleted.map(({ id }) => id)])].sort();
 }
 
-export type Returned = {
+export type RecoveredData = {
   readonly changes: readonly Change[];
   /** The names of the volumes whose data is on the host. */
   readonly found: readonly string[];
@@ -145,34 +150,36 @@ export type Returned = {
  * Reassigns a removed node's volume data to the new node of the same host. `volumes` states for each queried volume
  * whether the host still has it.
  */
-export function returnData(
+export function recoverData(
   state: State,
   removed: RemovedNode,
   id: NodeId,
   volumes: ReadonlyMap<string, boolean>,
-): Returned {
+): RecoveredData {
   const changes: Change[] = [];
   const found: string[] = [];
   const missing: string[] = [];
-  const renamed = (ids: readonly NodeId[] = []): readonly NodeId[] => ids.map((one) => (one === removed.id ? id : one));
-  const without = (ids: readonly NodeId[] = []): readonly NodeId[] => ids.filter((one) => one !== removed.id);
+  const withNewId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
+    ids.map((nodeId) => (nodeId === removed.id ? id : nodeId));
+  const withoutOldId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
+    ids.filter((nodeId) => nodeId !== removed.id);
   for (const volume of state.volume.values()) {
     const pin = state.volumePin.get(volume.id);
-    if (pin === undefined || !idsOf(pin).has(removed.id)) continue;
-    const isThere = volumes.get(volume.name);
-    const isWanted = pin.nodeIds.includes(removed.id);
-    if (isThere === true) {
+    if (pin === undefined || !nodeIdsOf(pin).has(removed.id)) continue;
+    const isOnHost = volumes.get(volume.name);
+    const isPinnedHere = pin.nodeIds.includes(removed.id);
+    if (isOnHost === true) {
       changes.push(
-        putPin({ ...pin, nodeIds: renamed(pin.nodeIds), madeOn: renamed(pin.madeOn), old: renamed(pin.old) }),
+        putPin({ ...pin, nodeIds: withNewId(pin.nodeIds), madeOn: withNewId(pin.madeOn), old: withNewId(pin.old) }),
       );
-      if (isWanted) found.push(volume.name);
-    } else if (isThere === false && isWanted) missing.push(volume.name);
-    else if (isThere === false) changes.push(putPin({ ...pin, old: without(pin.old) }));
+      if (isPinnedHere) found.push(volume.name);
+    } else if (isOnHost === false && isPinnedHere) missing.push(volume.name);
+    else if (isOnHost === false) changes.push(putPin({ ...pin, old: withoutOldId(pin.old) }));
   }
   for (const deletion of state.volumeDeletion.values()) {
-    const copies = deletion.copies.flatMap((copy) => {
-      if (copy.nodeId !== removed.id) return [copy];
-      return volumes.get(deletion.id) === false ? [] : [{ ...copy, nodeId: id }];
+    const copies = deletion.copies.flatMap((target) => {
+      if (target.nodeId !== removed.id) return [target];
+      return volumes.get(deletion.id) === false ? [] : [{ ...target, nodeId: id }];
     });
     if (deletion.copies.some(({ nodeId }) => nodeId === removed.id))
       changes.push(...putDeletion({ ...deletion, copies }));
@@ -181,7 +188,7 @@ export function returnData(
   const { cleanup: _cleanup, ...rest } = removed;
   const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { isWithoutData: true }) };
   changes.push(
-    isNeeded(stateAfter(state, changes), record)
+    isRemovedNodeNeeded(stateAfter(state, changes), record)
       ? { op: "put", kind: "removedNode", record }
       : { op: "delete", kind: "removedNode", id: removed.id },
   );

@@ -1,12 +1,12 @@
 // Warns about placement rules that no current node satisfies. The rule may be a typo, but a matching node may also be
 // added later, so the deployment continues. Pure.
 
-import { nearest } from "../model/nearest.ts";
+import { closestMatch } from "../model/nearest.ts";
 import type { Node } from "../model/records.ts";
 import type { Constraint, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { attributeOf, meets, renderConstraint, runsPlatform } from "../place/constraint.ts";
-import { genericOf } from "../place/node-usage.ts";
+import { attributeOf, meetsConstraint, renderConstraint, runsPlatform } from "../place/constraint.ts";
+import { genericCapacityOf } from "../place/node-usage.ts";
 
 /** Returns the warnings for all services, or none while the cluster has no nodes. */
 export function placementWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
@@ -20,26 +20,28 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
   const valueOn = (node: Node, attribute: string): string | undefined =>
     attributeOf(node, state.nodeStatus.get(node.id), attribute);
   const unmet = placement.constraints.filter(
-    (constraint) => !nodes.some((node) => meets(constraint, node, state.nodeStatus.get(node.id))),
+    (constraint) => !nodes.some((node) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))),
   );
-  const unspread = placement.spreadOver.filter(
+  const missingSpreadAttributes = placement.spreadOver.filter(
     (attribute) => !nodes.some((node) => valueOn(node, attribute) !== undefined),
   );
-  const lacking = Object.entries(resources.reservations.generic).filter(
-    ([kind, amount]) => !nodes.some((node) => genericOf(node, state.nodeStatus.get(node.id), kind) >= amount),
+  const missingResources = Object.entries(resources.reservations.generic).filter(
+    ([kind, amount]) => !nodes.some((node) => genericCapacityOf(node, state.nodeStatus.get(node.id), kind) >= amount),
   );
-  const isForeign =
+  const isPlatformUnavailable =
     placement.platforms.length > 0 &&
     !nodes.some((node) => runsPlatform(placement.platforms, state.nodeStatus.get(node.id)));
   return [
-    ...unmet.map((constraint) => `no node meets '${renderConstraint(constraint)}'${hintFor(state, nodes, constraint)}`),
-    ...unspread.map(
-      (attribute) => `no node has ${labelName(attribute)}, so nothing is spread over it${near(nodes, attribute)}`,
+    ...unmet.map(
+      (constraint) => `no node meets '${renderConstraint(constraint)}'${constraintHint(state, nodes, constraint)}`,
     ),
-    ...lacking.map(
+    ...missingSpreadAttributes.map(
+      (attribute) => `no node has ${labelName(attribute)}, so nothing is spread over it${labelHint(nodes, attribute)}`,
+    ),
+    ...missingResources.map(
       ([kind, amount]) => `no node has ${amount} ${kind}: davit node update NODE --generic ${kind}=${amount}`,
     ),
-    ...(isForeign ? [`no node can run ${placement.platforms.join(" or ")}`] : []),
+    ...(isPlatformUnavailable ? [`no node can run ${placement.platforms.join(" or ")}`] : []),
   ];
 }
 
@@ -48,21 +50,21 @@ function labelName(attribute: string): string {
 }
 
 /** Suggests the closest value that nodes have for the attribute, or the closest label if no node has the attribute. */
-function hintFor(state: State, nodes: readonly Node[], { attribute, value }: Constraint): string {
+function constraintHint(state: State, nodes: readonly Node[], { attribute, value }: Constraint): string {
   const values = nodes.flatMap((node) => attributeOf(node, state.nodeStatus.get(node.id), attribute) ?? []);
-  if (values.length === 0) return near(nodes, attribute);
-  const nearby = nearest(value, values);
-  return nearby === undefined || nearby === value ? "" : `; did you mean ${nearby}?`;
+  if (values.length === 0) return labelHint(nodes, attribute);
+  const suggestion = closestMatch(value, values);
+  return suggestion === undefined || suggestion === value ? "" : `; did you mean ${suggestion}?`;
 }
 
-function near(nodes: readonly Node[], attribute: string): string {
+function labelHint(nodes: readonly Node[], attribute: string): string {
   const match = /^node\.labels\.(.+)$/.exec(attribute);
-  const nearby =
+  const suggestion =
     match?.[1] === undefined
       ? undefined
-      : nearest(
+      : closestMatch(
           match[1],
           nodes.flatMap((node) => Object.keys(node.labels)),
         );
-  return nearby === undefined || nearby === match?.[1] ? "" : `; did you mean label ${nearby}?`;
+  return suggestion === undefined || suggestion === match?.[1] ? "" : `; did you mean label ${suggestion}?`;
 }

@@ -3,67 +3,71 @@
 // free port and keeps it while it stays in the range. If another service or a program on any host uses a port, the
 // error names that owner. Pure.
 
-import { firstFreePort, type PortPlace } from "../facts/ports.ts";
+import { firstFreePort, type HostPortBinding } from "../facts/ports.ts";
 import { DavitError } from "../model/errors.ts";
 import { isPublishedBy, type PublishedPort, singlePort } from "../model/published-port.ts";
 import { DEFAULT_MESH_PORT, type Listener } from "../model/records.ts";
 import { type Cidr, contains, parseCidr } from "../model/subnets.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
-import { placeOf } from "../place/node-usage.ts";
+import { bindingOf } from "../place/node-usage.ts";
 
 /** A port that is in use. `by` describes its owner, and `node` is the host on which a program listens on it. */
-type Taken = PortPlace & { readonly by: string; readonly node?: string; readonly wayOut?: string };
+type UsedPort = HostPortBinding & { readonly by: string; readonly node?: string; readonly wayOut?: string };
 
 /**
  * Returns the assigned ports, keyed by full service name. Throws `conflict` if another service or a program uses a
  * port, or if a range has no free port.
  */
-export function publishedPorts(
+export function assignPublishedPorts(
   state: State,
   stack: string,
   specs: readonly ServiceSpec[],
 ): ReadonlyMap<string, readonly PublishedPort[]> {
   const services = [...state.service.values()];
-  const taken: Taken[] = [...othersPorts(state, stack), ...ownHostPorts(specs)];
-  const listeners = listenersOf(state);
-  const known = new Map(services.map((service) => [service.name, service.ports ?? []]));
-  const given = new Map<string, PublishedPort[]>();
+  const used: UsedPort[] = [...otherStacksPorts(state, stack), ...stackHostPorts(specs)];
+  const listeners = hostListenerPorts(state);
+  const currentPorts = new Map(services.map((service) => [service.name, service.ports ?? []]));
+  const assigned = new Map<string, PublishedPort[]>();
   // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
-  for (const isFirst of [true, false]) {
+  for (const isSinglePortPass of [true, false]) {
     for (const { name, template } of specs) {
       for (const spec of template.ports) {
-        if (spec.mode !== "ingress" || isSingle(spec) !== isFirst) continue;
-        const kept = (known.get(name) ?? []).filter((port) => isPublishedBy(port, spec)).map((port) => port.published);
+        if (spec.mode !== "ingress" || isSingle(spec) !== isSinglePortPass) continue;
+        const currentNumbers = (currentPorts.get(name) ?? [])
+          .filter((port) => isPublishedBy(port, spec))
+          .map((port) => port.published);
         // A service keeps its current port even if a program listens on it, because connections are already routed to
         // the service.
-        const inTheWay = [...taken, ...listeners.filter(({ published }) => !kept.includes(published))];
-        const port = firstFreePort(spec, inTheWay, kept);
-        if ("owners" in port) throw refusal(name, spec, port.owners);
-        taken.push({ ...port, by: `also published by ${name}` });
-        given.set(name, [...(given.get(name) ?? []), port]);
+        const unavailable = [...used, ...listeners.filter(({ published }) => !currentNumbers.includes(published))];
+        const port = firstFreePort(spec, unavailable, currentNumbers);
+        if ("owners" in port) throw portConflictError(name, spec, port.owners);
+        used.push({ ...port, by: `also published by ${name}` });
+        assigned.set(name, [...(assigned.get(name) ?? []), port]);
       }
     }
   }
-  return given;
+  return assigned;
 }
 
-function ofService(port: PublishedPort, name: string): Taken {
+function usedByService(port: PublishedPort, name: string): UsedPort {
   return { ...port, by: `already published by ${name}` };
 }
 
-function othersPorts(state: State, stack: string): readonly Taken[] {
+function otherStacksPorts(state: State, stack: string): readonly UsedPort[] {
   const others = [...state.service.values()].filter((service) => service.stack !== stack);
   const names = new Map(others.map((service) => [service.id, service.name]));
-  const ofTasks = [...state.task.values()].flatMap((task): readonly Taken[] => {
+  const taskPorts = [...state.task.values()].flatMap((task): readonly UsedPort[] => {
     const name = names.get(task.serviceId);
-    return name === undefined || task.desired !== "running" ? [] : task.hostPorts.map((port) => ofService(port, name));
+    return name === undefined || task.desired !== "running"
+      ? []
+      : task.hostPorts.map((port) => usedByService(port, name));
   });
-  return [...others.flatMap(({ name, ports = [] }) => ports.map((port) => ofService(port, name))), ...ofTasks];
+  return [...others.flatMap(({ name, ports = [] }) => ports.map((port) => usedByService(port, name))), ...taskPorts];
 }
 
 /** Returns the stack's fixed host-mode ports. Ranges are skipped, because each task picks a free port from them. */
-function ownHostPorts(specs: readonly ServiceSpec[]): readonly Taken[] {
+function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
   return specs.flatMap(({ name, template }) =>
     template.ports
       .filter(({ mode }) => mode === "host")
@@ -76,48 +80,48 @@ function ownHostPorts(specs: readonly ServiceSpec[]): readonly Taken[] {
  * Returns the ports that programs on the hosts listen on, plus the mesh port. A published port would divert their
  * connections.
  */
-function listenersOf({ cluster: clusters, node, nodeStatus }: State): readonly Taken[] {
+function hostListenerPorts({ cluster: clusters, node, nodeStatus }: State): readonly UsedPort[] {
   const [cluster] = clusters.values();
   const pool = cluster === undefined ? undefined : parseCidr(cluster.addressPool);
-  const mesh: Taken = {
+  const mesh: UsedPort = {
     published: cluster?.meshPort ?? DEFAULT_MESH_PORT,
     protocol: "udp",
     by: "used by the network between the nodes",
     wayOut: "publish another port",
   };
-  const ofNodes = [...node.values()].flatMap(({ id, name, confirmedDeadAtMs }) => {
+  const nodePorts = [...node.values()].flatMap(({ id, name, confirmedDeadAtMs }) => {
     const listeners = confirmedDeadAtMs === undefined ? (nodeStatus.get(id)?.listeners ?? []) : [];
     return listeners
-      .filter((listener) => !isOurs(listener, pool))
-      .map((listener): Taken => {
+      .filter((listener) => !isInAddressPool(listener, pool))
+      .map((listener): UsedPort => {
         const process = listener.process === undefined ? "" : ` by ${listener.process}`;
-        return { ...placeOf(listener), by: `in use on ${name}${process}`, node: name };
+        return { ...bindingOf(listener), by: `in use on ${name}${process}`, node: name };
       });
   });
-  return [mesh, ...ofNodes];
+  return [mesh, ...nodePorts];
 }
 
 /**
  * A listener inside the address pool belongs to davit. It causes no conflict, because published ports use the hosts'
  * own addresses.
  */
-function isOurs({ address }: Listener, pool: Cidr | undefined): boolean {
+function isInAddressPool({ address }: Listener, pool: Cidr | undefined): boolean {
   return address !== undefined && pool !== undefined && contains(pool, address);
 }
 
 /** `owners` are the users of the last port that was tried. */
-function refusal(name: string, spec: PortSpec, owners: readonly Taken[]): DavitError {
+function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPort[]): DavitError {
   const { from, to } = spec.published;
-  const what = isSingle(spec) ? `port ${from}/${spec.protocol} is` : `all ports ${from}–${to}/${spec.protocol} are`;
+  const subject = isSingle(spec) ? `port ${from}/${spec.protocol} is` : `all ports ${from}–${to}/${spec.protocol} are`;
   const [first] = owners;
   const hosts = [...new Set(owners.flatMap(({ node }) => node ?? []))];
-  const where = hosts.length > 3 ? `${hosts.length} hosts` : hosts.join(" and ");
+  const hostList = hosts.length > 3 ? `${hosts.length} hosts` : hosts.join(" and ");
   const wayOut =
     first?.node === undefined
       ? (first?.wayOut ??
         "publish another port. A published port answers on every node, so only one service can have it")
-      : `stop that program on ${where}, or publish another port. A published port answers on every node, so davit would take the program's connections`;
-  const message = `${what} ${first?.by ?? "taken"}`;
+      : `stop that program on ${hostList}, or publish another port. A published port answers on every node, so davit would take the program's connections`;
+  const message = `${subject} ${first?.by ?? "taken"}`;
   return new DavitError("conflict", `cannot publish the ports of ${name}: ${message}`, {
     wayOut,
     details: [{ where: name, message }],

@@ -7,10 +7,10 @@ import { asId, type ServiceId } from "../model/ids.ts";
 import type { Move } from "../model/move.ts";
 import type { Service } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { planRebalance, type Rebalanced } from "../place/rebalance.ts";
+import { planRebalance, type RebalancePlan } from "../place/rebalance.ts";
 import { taskName } from "../facts/tasks.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
-import { Draft } from "./draft.ts";
+import { ChangeSet } from "./draft.ts";
 import { serviceEvent } from "./services.ts";
 
 export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;
@@ -21,19 +21,19 @@ export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;
  */
 export function rebalance(input: {
   readonly worldOf: (state: State) => World;
-  readonly seen?: readonly { readonly taskId: string; readonly nodeId: string }[] | undefined;
+  readonly confirmedMoves?: readonly { readonly taskId: string; readonly nodeId: string }[] | undefined;
 }): Command<RebalanceResult> {
   return (state, { nowMs }) => {
     const { moves, stays } = planRebalance(input.worldOf(state), nowMs);
-    const views = moves.map((move) => viewOf(state, move));
-    const chosen = input.seen === undefined ? views : agreed(views, input.seen);
-    const draft = new Draft();
-    for (const [serviceId, those] of Map.groupBy(chosen, (move) => move.serviceId)) {
+    const views = moves.map((move) => toMoveView(state, move));
+    const chosen = input.confirmedMoves === undefined ? views : selectConfirmed(views, input.confirmedMoves);
+    const changeSet = new ChangeSet();
+    for (const [serviceId, serviceMoves] of Map.groupBy(chosen, (move) => move.serviceId)) {
       const service = state.service.get(serviceId);
-      if (service !== undefined) store(draft, service, those, "");
+      if (service !== undefined) saveMoves(changeSet, service, serviceMoves, "");
     }
     const result = { moves: chosen, stays: stays.map(({ service, reason }) => ({ service: service.name, reason })) };
-    return draft.finish(result);
+    return changeSet.finish(result);
   };
 }
 
@@ -41,18 +41,18 @@ export function rebalance(input: {
  * Spreads out one service whose tasks all run on one node. `reason` appears in the event. The result is false if
  * nothing moves, for example because the tasks have already moved.
  */
-export function spreadOut(world: World, nowMs: number, id: ServiceId, why: string): CommandOutcome<boolean> {
+export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: string): CommandOutcome<boolean> {
   const { state } = world;
   const service = state.service.get(id);
   const { moves } = planRebalance(world, nowMs, id);
   if (service === undefined || service.moves !== undefined || moves.length === 0) return unchanged(false);
-  const draft = new Draft();
-  const views = moves.map((move) => viewOf(state, move));
-  store(draft, service, views, `${why}: `, { alone: true });
-  return draft.finish(true);
+  const changeSet = new ChangeSet();
+  const views = moves.map((move) => toMoveView(state, move));
+  saveMoves(changeSet, service, views, `${reason}: `, { alone: true });
+  return changeSet.finish(true);
 }
 
-function viewOf(state: State, { task, nodeId, why }: Rebalanced["moves"][number]): MoveView {
+function toMoveView(state: State, { task, nodeId, why }: RebalancePlan["moves"][number]): MoveView {
   const service = state.service.get(task.serviceId);
   return {
     service: service?.name ?? task.serviceId,
@@ -66,11 +66,11 @@ function viewOf(state: State, { task, nodeId, why }: Rebalanced["moves"][number]
   };
 }
 
-function agreed(
+function selectConfirmed(
   views: readonly MoveView[],
-  seen: readonly { readonly taskId: string; readonly nodeId: string }[],
+  confirmedMoves: readonly { readonly taskId: string; readonly nodeId: string }[],
 ): readonly MoveView[] {
-  return seen.map(({ taskId, nodeId }) => {
+  return confirmedMoves.map(({ taskId, nodeId }) => {
     const view = views.find((move) => move.taskId === taskId && move.nodeId === nodeId);
     if (view === undefined)
       throw new DavitError("out_of_sequence", "cannot rebalance: the plan has changed since it was shown", {
@@ -80,15 +80,15 @@ function agreed(
   });
 }
 
-function store(
-  draft: Draft,
+function saveMoves(
+  changeSet: ChangeSet,
   service: Service,
   views: readonly MoveView[],
-  why: string,
-  how: Pick<Move, "alone"> = {},
+  messagePrefix: string,
+  options: Pick<Move, "alone"> = {},
 ): void {
-  const moves = views.map(({ taskId, nodeId }): Move => ({ taskId: asId(taskId), nodeId: asId(nodeId), ...how }));
-  const next = draft.replace("service", service, { ...service, moves });
-  const told = views.map(({ task, from, to }) => `${task} from ${from} to ${to}`).join(", ");
-  draft.event(serviceEvent("service.rebalancing", next, `${why}${told}`));
+  const moves = views.map(({ taskId, nodeId }): Move => ({ taskId: asId(taskId), nodeId: asId(nodeId), ...options }));
+  const next = changeSet.replace("service", service, { ...service, moves });
+  const summary = views.map(({ task, from, to }) => `${task} from ${from} to ${to}`).join(", ");
+  changeSet.event(serviceEvent("service.rebalancing", next, `${messagePrefix}${summary}`));
 }

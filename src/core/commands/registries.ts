@@ -5,18 +5,18 @@ import { DavitError } from "../model/errors.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
 import { registryKey } from "../model/registry-key.ts";
 import type { Command } from "./command.ts";
-import { Draft } from "./draft.ts";
+import { ChangeSet } from "./draft.ts";
 
 /** A registry host as it appears in image names, with an optional port. */
-const HOST = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,252}(:\d{1,5})?$/;
+const HOST_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,252}(:\d{1,5})?$/;
 
 /**
  * Normalises a registry host for lookups: removes the scheme and path, and maps Docker Hub's aliases to one name.
  * Throws `invalid_input`.
  */
-export function registryHost(text: string): string {
+export function parseRegistryHost(text: string): string {
   const host = text.replace(/^https?:\/\//, "").split("/")[0] ?? "";
-  if (!HOST.test(host))
+  if (!HOST_PATTERN.test(host))
     throw new DavitError("invalid_input", `'${text}' is not a registry host`, {
       wayOut: "write it as in image names: registry.example.com:5000",
     });
@@ -30,37 +30,37 @@ export function putRegistryLogin(input: {
   readonly sealedPassword: string;
 }): Command<RegistryLogin> {
   return (state) => {
-    const id = registryHost(input.host);
-    const draft = new Draft();
+    const id = parseRegistryHost(input.host);
+    const changeSet = new ChangeSet();
     const { username, sealedPassword } = input;
-    const before = state.registryLogin.get(id);
-    if (before === undefined) draft.create("registryLogin", { id, username, sealedPassword });
-    else draft.replace("registryLogin", before, { id, username, sealedPassword });
-    draft.event({
+    const existing = state.registryLogin.get(id);
+    if (existing === undefined) changeSet.create("registryLogin", { id, username, sealedPassword });
+    else changeSet.replace("registryLogin", existing, { id, username, sealedPassword });
+    changeSet.event({
       type: "registry.login",
       subject: { kind: "registry", id, name: id },
       message: `login to ${id} as ${username}`,
     });
-    return draft.finish({ id, username, sealedPassword, index: (before?.index ?? 0) + 1 });
+    return changeSet.finish({ id, username, sealedPassword, index: (existing?.index ?? 0) + 1 });
   };
 }
 
 /** Deletes the login of a registry. Throws `not_found`. */
 export function removeRegistryLogin(host: string): Command<RegistryLogin> {
   return (state) => {
-    const id = registryHost(host);
-    const before = state.registryLogin.get(id);
-    if (before === undefined)
+    const id = parseRegistryHost(host);
+    const existing = state.registryLogin.get(id);
+    if (existing === undefined)
       throw new DavitError("not_found", `cannot log out: there is no login to ${id}`, {
         wayOut: "list the logins: davit registry ls",
       });
-    const draft = new Draft();
-    draft.remove("registryLogin", before);
-    draft.event({
+    const changeSet = new ChangeSet();
+    changeSet.remove("registryLogin", existing);
+    changeSet.event({
       type: "registry.logout",
       subject: { kind: "registry", id, name: id },
       message: `login to ${id} removed`,
     });
-    return draft.finish(before);
+    return changeSet.finish(existing);
   };
 }

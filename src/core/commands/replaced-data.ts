@@ -4,7 +4,7 @@
 import { asId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
-import type { Draft } from "./draft.ts";
+import type { ChangeSet } from "./draft.ts";
 import { putPin } from "./node-data.ts";
 
 /** The same for each try of a transfer, so that a later try finds what an earlier one has kept. */
@@ -13,7 +13,7 @@ export function replacedDataName(volume: Volume, transfer: VolumeTransfer): stri
 }
 
 /** Records the volume that holds the replaced data on the target node of the transfer. */
-export function recordReplacedData(draft: Draft, volume: Volume, transfer: VolumeTransfer): void {
+export function recordReplacedData(draft: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
   const id = asId<"volume">(transfer.id);
   draft.create("volume", {
     id,

@@ -3,7 +3,7 @@
 
 import { taskName } from "../facts/tasks.ts";
 import { DavitError } from "../model/errors.ts";
-import { nearest } from "../model/nearest.ts";
+import { closestMatch } from "../model/nearest.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
@@ -11,11 +11,11 @@ import type { State } from "../model/world.ts";
  * A shorter prefix is treated as a mistyped name. Four characters match a wrong record with a chance of one in 1.7
  * million.
  */
-const MIN_PREFIX = 4;
+const MIN_PREFIX_LENGTH = 4;
 /** The maximum number of matches that are listed for an ambiguous prefix. */
-const SHOWN_CANDIDATES = 8;
+const MAX_LISTED_CANDIDATES = 8;
 /** If more stacks than this have a service of that name, they are not all suggested. */
-const MAX_MEANT = 3;
+const MAX_SUGGESTIONS = 3;
 
 type Named = { readonly id: string; readonly name: string };
 
@@ -23,7 +23,7 @@ type Named = { readonly id: string; readonly name: string };
  * Finds exactly one record. Throws `not_found`, or `ambiguous` with the matches. `noun` names the record kind in
  * messages, for example "service".
  */
-export function resolveRef<Found extends Named>(noun: string, records: Iterable<Found>, ref: string): Found {
+export function findByNameOrId<Found extends Named>(noun: string, records: Iterable<Found>, ref: string): Found {
   const byPrefix: Found[] = [];
   const byName: Found[] = [];
   const names: string[] = [];
@@ -31,52 +31,54 @@ export function resolveRef<Found extends Named>(noun: string, records: Iterable<
     names.push(record.name);
     if (record.id === ref) return record;
     if (record.name === ref) byName.push(record);
-    else if (ref.length >= MIN_PREFIX && record.id.startsWith(ref)) byPrefix.push(record);
+    else if (ref.length >= MIN_PREFIX_LENGTH && record.id.startsWith(ref)) byPrefix.push(record);
   }
   const candidates = byName.length > 0 ? byName : byPrefix;
   const [first] = candidates;
   if (first === undefined) {
-    const meant = meantBy(ref, names);
-    const question = meant.length === 0 ? "" : `; did you mean ${meant.join(" or ")}?`;
+    const suggestions = suggestNames(ref, names);
+    const question = suggestions.length === 0 ? "" : `; did you mean ${suggestions.join(" or ")}?`;
     throw new DavitError("not_found", `there is no ${noun} '${ref}'${question}`, {
-      wayOut: `list the ${noun}s: ${listingOf(noun)}`,
+      wayOut: `list the ${noun}s: ${listCommandFor(noun)}`,
     });
   }
-  if (candidates.length > 1) throw ambiguous(noun, ref, candidates);
+  if (candidates.length > 1) throw ambiguousError(noun, ref, candidates);
   return first;
 }
 
 /** Suggests the full names for a short Compose name (shop_db for db), or else the closest name. */
-function meantBy(ref: string, names: readonly string[]): readonly string[] {
-  const full = names.filter((name) => name.endsWith(`_${ref}`));
-  if (full.length > 0 && full.length <= MAX_MEANT) return full.toSorted();
-  const near = nearest(ref, names);
-  return near === undefined ? [] : [near];
+function suggestNames(ref: string, names: readonly string[]): readonly string[] {
+  const fullNames = names.filter((name) => name.endsWith(`_${ref}`));
+  if (fullNames.length > 0 && fullNames.length <= MAX_SUGGESTIONS) return fullNames.toSorted();
+  const closest = closestMatch(ref, names);
+  return closest === undefined ? [] : [closest];
 }
 
 /** Returns the CLI command that lists records of a kind. */
-function listingOf(noun: string): string {
+function listCommandFor(noun: string): string {
   if (noun === "task") return "davit ps --all";
   if (noun === "removed node") return "davit node ls";
   return `davit ${noun} ls`;
 }
 
-function ambiguous(noun: string, ref: string, candidates: readonly Named[]): DavitError {
-  const shown = candidates.slice(0, SHOWN_CANDIDATES).map((record) => ({ where: record.id, message: record.name }));
-  const rest = candidates.length - shown.length;
+function ambiguousError(noun: string, ref: string, candidates: readonly Named[]): DavitError {
+  const listed = candidates
+    .slice(0, MAX_LISTED_CANDIDATES)
+    .map((record) => ({ where: record.id, message: record.name }));
+  const omittedCount = candidates.length - listed.length;
   return new DavitError(
     "ambiguous",
-    `'${ref}' matches ${candidates.length} ${noun}s${rest > 0 ? `; ${shown.length} are shown` : ""}`,
+    `'${ref}' matches ${candidates.length} ${noun}s${omittedCount > 0 ? `; ${listed.length} are shown` : ""}`,
     {
       wayOut: "use more characters of the ID",
-      details: shown,
+      details: listed,
     },
   );
 }
 
 /** Finds a service by `<stack>_<service>`, ID or ID prefix. `noun` is used in error messages. */
 export function resolveService(state: State, ref: string, noun: "service" | "job" = "service"): Service {
-  return resolveRef(noun, state.service.values(), ref);
+  return findByNameOrId(noun, state.service.values(), ref);
 }
 
 /**
@@ -94,7 +96,7 @@ export function resolveTask(state: State, ref: string): Task {
       (a.id < b.id ? -1 : 1),
   );
   if (best !== undefined) return best;
-  const found = resolveRef(
+  const found = findByNameOrId(
     "task",
     [...state.task.values()]
       .filter((task) => task.id.startsWith(ref))

@@ -6,7 +6,7 @@ import type { State } from "../model/world.ts";
 import { specOf } from "./versions.ts";
 
 /** Returns the services whose current version uses the secret. */
-export function servicesWith(state: State, name: string): readonly Service[] {
+export function servicesUsingSecret(state: State, name: string): readonly Service[] {
   return [...state.service.values()]
     .filter((service) => secretUses(specOf(state, service).template.container).some(({ secret }) => secret === name))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -16,7 +16,7 @@ export function servicesWith(state: State, name: string): readonly Service[] {
  * Returns the stack that owns a secret. Returns undefined if the secret is shared, or if its stack no longer uses it.
  */
 export function ownerOfSecret(state: State, { name, stack }: Secret): string | undefined {
-  return servicesWith(state, name).some((service) => service.stack === stack) ? stack : undefined;
+  return servicesUsingSecret(state, name).some((service) => service.stack === stack) ? stack : undefined;
 }
 
 /** True if the volume's backups are encrypted with this secret, so they cannot be read without it. */
@@ -25,7 +25,7 @@ export function isEncryptedWith(state: State, { id }: Volume, secret: string): b
 }
 
 /** Returns the volumes whose backups need the secret. */
-export function volumesWith(state: State, secret: string): readonly Volume[] {
+export function volumesUsingSecret(state: State, secret: string): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => {
     const { password, secretEnv = {}, sshKey } = volume.backup ?? {};
     return [password, sshKey, ...Object.values(secretEnv)].includes(secret) || isEncryptedWith(state, volume, secret);

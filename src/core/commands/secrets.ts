@@ -4,23 +4,23 @@
 import { DavitError } from "../model/errors.ts";
 import type { Secret } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
-import { type GivenSecret, secretNameFaults, variableFaults } from "./check-secrets.ts";
+import { type IncomingSecret, validateSecretName, validateSecretVariables } from "./check-secrets.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
-import { Draft } from "./draft.ts";
-import { refuse } from "./fault.ts";
-import { resolveRef } from "./resolve.ts";
-import { isEncryptedWith, ownerOfSecret, servicesWith, volumesWith } from "./secret-users.ts";
+import { ChangeSet } from "./draft.ts";
+import { throwIfInvalid } from "./fault.ts";
+import { findByNameOrId } from "./resolve.ts";
+import { isEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
 import { applySpec, restartDependents, serviceEvent } from "./services.ts";
-import { secretNamed, storeSecret, valuesNow, withValues } from "./stack-secrets.ts";
+import { secretNamed, storeSecret, secretValueLookup, withSecretValues } from "./stack-secrets.ts";
 import { specOf } from "./versions.ts";
 
 /**
  * Creates a shared secret. With `replace`, changes the value of an existing one and updates the services that use it.
  */
-export function putSecret(given: GivenSecret, replace: boolean): Command<Secret> {
+export function putSecret(incoming: IncomingSecret, replace: boolean): Command<Secret> {
   return (state, context) => {
-    const { name } = given;
-    refuse(`create secret ${name}`, secretNameFaults(name, name));
+    const { name } = incoming;
+    throwIfInvalid(`create secret ${name}`, validateSecretName(name, name));
     const existing = secretNamed(state, name);
     if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
@@ -30,58 +30,60 @@ export function putSecret(given: GivenSecret, replace: boolean): Command<Secret>
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
         wayOut: `to change its value, and update the services that have it: davit secret create --replace ${name}`,
       });
-    const encrypted = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, name));
-    if (existing !== undefined && existing.value !== given.value.id && encrypted.length > 0)
+    const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, name));
+    if (existing !== undefined && existing.value !== incoming.value.id && encryptedVolumes.length > 0)
       throw new DavitError(
         "in_use",
-        `cannot change secret ${name}: backups of ${encrypted.map((volume) => volume.name).join(", ")} can be read with its present value only`,
+        `cannot change secret ${name}: backups of ${encryptedVolumes.map((volume) => volume.name).join(", ")} can be read with its present value only`,
         { wayOut: "create another secret, and name it as x-davit.backup.password with a new repository" },
       );
-    const draft = new Draft();
-    const step = storeSecret(state, given, undefined, context, draft);
+    const changeSet = new ChangeSet();
+    const step = storeSecret(state, incoming, undefined, context, changeSet);
     if (step.kind === "unchanged" && existing !== undefined) return unchanged(existing);
-    updateServices(state, given, context, draft);
-    const outcome = draft.finish(undefined);
+    updateServices(state, incoming, context, changeSet);
+    const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");
     return { ...outcome, result: (stored as { readonly record: Secret }).record };
   };
 }
 
-function updateServices(state: State, given: GivenSecret, context: CommandContext, draft: Draft): void {
-  const valueOf = valuesNow(state, [given]);
-  const users = servicesWith(state, given.name);
-  refuse(
-    `change secret ${given.name}`,
-    users.flatMap((service) => variableFaults(specOf(state, service), valueOf)),
+function updateServices(state: State, incoming: IncomingSecret, context: CommandContext, changeSet: ChangeSet): void {
+  const valueOf = secretValueLookup(state, [incoming]);
+  const users = servicesUsingSecret(state, incoming.name);
+  throwIfInvalid(
+    `change secret ${incoming.name}`,
+    users.flatMap((service) => validateSecretVariables(specOf(state, service), valueOf)),
   );
-  const reason = `secret ${given.name} changed`;
+  const reason = `secret ${incoming.name} changed`;
   const changed = users.map((service) => {
-    const spec = withValues(specOf(state, service), valueOf);
-    const next = applySpec(state, draft, service, spec, { isNew: true, force: false, reason }, context);
-    draft.event(serviceEvent("service.updated", next, reason));
+    const spec = withSecretValues(specOf(state, service), valueOf);
+    const next = applySpec(state, changeSet, service, spec, { isNew: true, force: false, reason }, context);
+    changeSet.event(serviceEvent("service.updated", next, reason));
     return next;
   });
-  restartDependents(state, draft, changed, context);
+  restartDependents(state, changeSet, changed, context);
 }
 
 /** Removes a secret. Throws `in_use` while a service or a volume's backups use it. */
 export function removeSecret(ref: string): Command<Secret> {
   return (state) => {
-    const secret = resolveRef("secret", state.secret.values(), ref);
-    const users = [...servicesWith(state, secret.name), ...volumesWith(state, secret.name)].map(({ name }) => name);
+    const secret = findByNameOrId("secret", state.secret.values(), ref);
+    const users = [...servicesUsingSecret(state, secret.name), ...volumesUsingSecret(state, secret.name)].map(
+      ({ name }) => name,
+    );
     if (users.length > 0)
       throw new DavitError(
         "in_use",
         `cannot remove secret ${secret.name}: ${users.join(", ")} ${users.length === 1 ? "uses" : "use"} it`,
         { wayOut: "deploy without it first, or remove what uses it" },
       );
-    const draft = new Draft();
-    draft.remove("secret", secret);
-    draft.event({
+    const changeSet = new ChangeSet();
+    changeSet.remove("secret", secret);
+    changeSet.event({
       type: "secret.removed",
       subject: { kind: "secret", id: secret.id, name: secret.name },
       message: `secret ${secret.name} removed`,
     });
-    return draft.finish(secret);
+    return changeSet.finish(secret);
   };
 }

@@ -6,23 +6,23 @@ import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { nextServiceAddress, parseCidr } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
-import type { Draft } from "./draft.ts";
+import type { ChangeSet } from "./draft.ts";
 
 /**
  * True if a service needs a virtual address. Jobs, services outside davit's network and services with endpoint mode
  * dnsrr have none.
  */
-export function hasAddress({ mode, template, reach }: ServiceSpec): boolean {
+export function needsVirtualAddress({ mode, template, reach }: ServiceSpec): boolean {
   return !isJobMode(mode) && template.container.networkMode === undefined && reach?.endpointMode !== "dnsrr";
 }
 
 /** Releases a service's address. It stays reserved until no node routes to it any more. */
-export function giveBack(draft: Draft, { address }: Service): void {
-  if (address !== undefined) draft.change({ op: "put", kind: "freedAddress", record: { id: address } });
+export function releaseAddress(changeSet: ChangeSet, { address }: Service): void {
+  if (address !== undefined) changeSet.change({ op: "put", kind: "freedAddress", record: { id: address } });
 }
 
 /** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */
-export function serviceAddresses(state: State): () => string {
+export function createAddressAllocator(state: State): () => string {
   const [cluster] = state.cluster.values();
   const services = [...state.service.values()].filter(({ address }) => address !== undefined);
   const newest = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);

@@ -7,17 +7,17 @@ import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import type { ServicePatch } from "../../contract/services.ts";
-import { awake, wantedReplicas } from "../model/scale.ts";
+import { withoutSleep, desiredReplicas } from "../model/scale.ts";
 import type { State } from "../model/world.ts";
-import { restartedWith } from "./check-dependencies.ts";
-import { certainPortConflict, checkReplicas, checkService } from "./check-spec.ts";
+import { dependentsToRestart } from "./check-dependencies.ts";
+import { definitePortConflict, checkReplicas, checkService } from "./check-spec.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
 import { describeMode, describeSpecChange, joinDifferences } from "./describe-change.ts";
-import { checkIndex, Draft, type IfMatch, type Unindexed } from "./draft.ts";
+import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./draft.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
-import { giveBack } from "./service-address.ts";
-import { tryAgain } from "./try-again.ts";
+import { releaseAddress } from "./service-address.ts";
+import { retryFailedRollout } from "./try-again.ts";
 import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
 
 /** `ref` is a name, ID or ID prefix. `ifMatch` is the index that the caller expects, if any. */
@@ -26,7 +26,7 @@ export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | un
 /** Sets the number of replicas. Throws `conflict` for a service that is not replicated. */
 export function scaleService(input: ServiceRef & { readonly replicas: number }): Command<Service> {
   return (state, { nowMs }) => {
-    const service = find(state, "scale", input);
+    const service = findServiceForUpdate(state, "scale", input);
     checkReplicas(`scale ${service.name}`, input.replicas);
     if (isJobMode(service.mode)) {
       throw new DavitError(
@@ -47,15 +47,15 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
       );
     }
     if (service.mode.replicas === input.replicas && service.asleep === undefined) return unchanged(service);
-    const change = `replicas ${wantedReplicas(service)} → ${input.replicas}`;
-    const draft = new Draft();
-    const next = draft.replace("service", service, {
-      ...awake(service),
+    const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, {
+      ...withoutSleep(service),
       mode: { kind: "replicated", replicas: input.replicas },
       updatedAtMs: nowMs,
     });
-    draft.event(serviceEvent("service.scaled", next, change));
-    return draft.finish(next);
+    changeSet.event(serviceEvent("service.scaled", next, change));
+    return changeSet.finish(next);
   };
 }
 
@@ -65,36 +65,38 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
  */
 export function updateService(input: ServiceRef & { readonly patch: ServicePatch }): Command<Service> {
   return (state, context) => {
-    const service = find(state, "update", input);
+    const service = findServiceForUpdate(state, "update", input);
     const { patch } = input;
-    const before = currentVersion(state, service);
-    const wanted = patched(specOf(state, service), patch);
-    const spec = patch.image === undefined ? wanted : withStoredImage(state, `update ${service.name}`, wanted);
+    const current = currentVersion(state, service);
+    const patchedSpec = applyPatch(specOf(state, service), patch);
+    const spec =
+      patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
-    const mode = describeMode(service.mode, spec.mode);
-    const isNew = specHashes(spec, context.hash).hash !== before.hash;
-    const differing = [
-      ...(isNew ? describeSpecChange(before.spec, spec) : []),
-      ...(mode === undefined ? [] : [mode]),
+    const modeChange = describeMode(service.mode, spec.mode);
+    const isNew = specHashes(spec, context.hash).hash !== current.hash;
+    const differences = [
+      ...(isNew ? describeSpecChange(current.spec, spec) : []),
+      ...(modeChange === undefined ? [] : [modeChange]),
       ...(patch.force === true ? ["all tasks replaced (--force)"] : []),
     ];
-    const draft = new Draft();
-    if (differing.length === 0) {
-      const again = tryAgain(state, draft, service, context.nowMs);
-      return again === undefined ? unchanged(service) : draft.finish(again.next);
+    const changeSet = new ChangeSet();
+    if (differences.length === 0) {
+      const retry = retryFailedRollout(state, changeSet, service, context.nowMs);
+      return retry === undefined ? unchanged(service) : changeSet.finish(retry.next);
     }
     const next = applySpec(
       state,
-      draft,
+      changeSet,
       service,
       spec,
-      { isNew, force: patch.force === true, reason: joinDifferences(differing) },
+      { isNew, force: patch.force === true, reason: joinDifferences(differences) },
       context,
     );
-    draft.event(serviceEvent("service.updated", next, joinDifferences(differing)));
+    changeSet.event(serviceEvent("service.updated", next, joinDifferences(differences)));
     const { templateHash } = specHashes(spec, context.hash);
-    if (patch.force === true || templateHash !== before.templateHash) restartDependents(state, draft, [next], context);
-    return draft.finish(next);
+    if (patch.force === true || templateHash !== current.templateHash)
+      restartDependents(state, changeSet, [next], context);
+    return changeSet.finish(next);
   };
 }
 
@@ -102,36 +104,36 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { nowMs } = context;
-    const service = find(state, "restart", input);
+    const service = findServiceForUpdate(state, "restart", input);
     if (isJobMode(service.mode))
       throw new DavitError("conflict", `cannot restart ${service.name}: it is a job`, {
         wayOut: `to run it now: davit job run ${service.name}`,
       });
-    const draft = new Draft();
-    const next = draft.replace("service", service, {
+    const changeSet = new ChangeSet();
+    const next = changeSet.replace("service", service, {
       ...withoutLastChange(service),
       force: service.force + 1,
       isRollback: false,
       changeReason: "restarted by request",
       updatedAtMs: nowMs,
     });
-    draft.event(serviceEvent("service.restarted", next, "its tasks are replaced as in an update"));
-    restartDependents(state, draft, [next], context);
-    return draft.finish(next);
+    changeSet.event(serviceEvent("service.restarted", next, "its tasks are replaced as in an update"));
+    restartDependents(state, changeSet, [next], context);
+    return changeSet.finish(next);
   };
 }
 
 /** Rolls a service back to an earlier version, by default the previous one. The number of replicas is kept. */
 export function rollbackService(input: ServiceRef & { readonly to?: number | undefined }): Command<Service> {
   return (state, context) => {
-    const service = find(state, "roll back", input);
-    const kept = versionsOf(state, service.id).map((version) => version.version);
+    const service = findServiceForUpdate(state, "roll back", input);
+    const storedVersions = versionsOf(state, service.id).map((version) => version.version);
     if (input.to === undefined && (service.isAutoRollback === true || service.isAborted === true)) {
-      const why = service.isAborted === true ? "was aborted" : "failed";
+      const outcome = service.isAborted === true ? "was aborted" : "failed";
       throw new DavitError(
         "conflict",
-        `cannot roll back ${service.name}: it has already returned to version ${service.version}, because the update to version ${service.previousVersion} ${why}`,
-        { wayOut: `available versions: ${kept.join(", ")}. Choose one with --to` },
+        `cannot roll back ${service.name}: it has already returned to version ${service.version}, because the update to version ${service.previousVersion} ${outcome}`,
+        { wayOut: `available versions: ${storedVersions.join(", ")}. Choose one with --to` },
       );
     }
     const to = input.to ?? service.previousVersion;
@@ -140,22 +142,22 @@ export function rollbackService(input: ServiceRef & { readonly to?: number | und
         wayOut: "change the Compose file and run davit deploy",
       });
     }
-    if (!kept.includes(to)) {
+    if (!storedVersions.includes(to)) {
       throw new DavitError("not_found", `cannot roll back ${service.name}: there is no version ${to}`, {
-        wayOut: `available versions: ${kept.join(", ")}`,
+        wayOut: `available versions: ${storedVersions.join(", ")}`,
       });
     }
     if (to === service.version) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it already has version ${to}`, {
-        wayOut: `available versions: ${kept.join(", ")}. Choose one with --to`,
+        wayOut: `available versions: ${storedVersions.join(", ")}. Choose one with --to`,
       });
     }
-    return goBack(state, service, to, context);
+    return revertToVersion(state, service, to, context);
   };
 }
 
 /** Switches the service to version `to` at a user's request. `isAbort` is true if this aborts a running rollout. */
-export function goBack(
+export function revertToVersion(
   state: State,
   service: Service,
   to: number,
@@ -163,8 +165,8 @@ export function goBack(
   isAbort = false,
 ): CommandOutcome<Service> {
   const change = `version ${service.version} → ${to}${isAbort ? " (rollout aborted)" : ""}`;
-  const draft = new Draft();
-  const next = draft.replace("service", service, {
+  const changeSet = new ChangeSet();
+  const next = changeSet.replace("service", service, {
     ...withoutLastChange(service),
     version: to,
     previousVersion: service.version,
@@ -173,9 +175,9 @@ export function goBack(
     changeReason: `rolled back by request: ${change}`,
     updatedAtMs: context.nowMs,
   });
-  draft.event(serviceEvent("service.rolled_back", next, change));
-  restartDependents(state, draft, [next], context);
-  return draft.finish(next);
+  changeSet.event(serviceEvent("service.rolled_back", next, change));
+  restartDependents(state, changeSet, [next], context);
+  return changeSet.finish(next);
 }
 
 /** Returns the service without the fields that apply only to its last change. */
@@ -185,22 +187,22 @@ export function withoutLastChange({
   isAborted: _isAborted,
   ...rest
 }: Service): Service {
-  return awake(rest);
+  return withoutSleep(rest);
 }
 
 /** Removes a service. The scheduler stops its tasks afterwards. */
 export function removeService(input: ServiceRef): Command<Service> {
   return (state) => {
-    const service = find(state, "remove", input);
-    const draft = new Draft();
-    draft.remove("service", service);
-    giveBack(draft, service);
-    draft.event(serviceEvent("service.removed", service, "its tasks stop"));
-    return draft.finish(service);
+    const service = findServiceForUpdate(state, "remove", input);
+    const changeSet = new ChangeSet();
+    changeSet.remove("service", service);
+    releaseAddress(changeSet, service);
+    changeSet.event(serviceEvent("service.removed", service, "its tasks stop"));
+    return changeSet.finish(service);
   };
 }
 
-function find(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
+function findServiceForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
   const service = resolveService(state, ref);
   checkIndex(`${service.name} (${verb})`, service, ifMatch);
   return service;
@@ -209,16 +211,16 @@ function find(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service
 /** Restarts the services that depend on the changed ones with `restart: true`. */
 export function restartDependents(
   state: State,
-  draft: Draft,
+  changeSet: ChangeSet,
   changed: readonly Service[],
   { nowMs }: { readonly nowMs: number },
 ): void {
   const causes = changed.filter(({ stack, mode }) => stack !== undefined && !isJobMode(mode));
   const stacks = new Set(causes.map(({ stack }) => stack));
   const others = [...state.service.values()].filter(
-    ({ stack, id }) => stacks.has(stack) && !changed.some((one) => one.id === id),
+    ({ stack, id }) => stacks.has(stack) && !changed.some((other) => other.id === id),
   );
-  const names = restartedWith(
+  const names = dependentsToRestart(
     others.map((service) => specOf(state, service)),
     new Set(causes.map(({ name }) => name)),
   );
@@ -233,41 +235,41 @@ export function restartDependents(
       changeReason,
       updatedAtMs: nowMs,
     };
-    draft.event(serviceEvent("service.restarted", draft.replace("service", service, change), changeReason));
+    changeSet.event(serviceEvent("service.restarted", changeSet.replace("service", service, change), changeReason));
   }
 }
 
 /** Applies a specification to a service. A new version is created only if `change.isNew` is set. */
 export function applySpec(
   state: State,
-  draft: Draft,
+  changeSet: ChangeSet,
   service: Service,
   spec: ServiceSpec,
   change: { readonly isNew: boolean; readonly force: boolean; readonly reason: string },
   context: Parameters<Command<Service>>[1],
 ): Service {
-  const begins = change.isNew || change.force ? { isRollback: false, changeReason: change.reason } : {};
+  const rolloutFields = change.isNew || change.force ? { isRollback: false, changeReason: change.reason } : {};
   // Requests for the previous rollout do not apply to a new one.
   const next: Unindexed<"service"> = {
-    ...(change.isNew || change.force ? withoutLastChange(service) : awake(service)),
+    ...(change.isNew || change.force ? withoutLastChange(service) : withoutSleep(service)),
     mode: spec.mode,
     updatedAtMs: context.nowMs,
   };
   const force = change.force ? { force: service.force + 1 } : {};
   const version = change.isNew
     ? {
-        version: addVersion(state, draft, service, spec, change.reason, context).version,
+        version: addVersion(state, changeSet, service, spec, change.reason, context).version,
         previousVersion: service.version,
       }
     : {};
-  return draft.replace("service", service, { ...next, ...begins, ...force, ...version });
+  return changeSet.replace("service", service, { ...next, ...rolloutFields, ...force, ...version });
 }
 
 /** Creates an event with a message like "service shop_web updated: image web:v1 → web:v2". */
 export function serviceEvent(
   type: string,
   service: { readonly id: string; readonly name: string },
-  what: string,
+  detail: string,
 ): {
   readonly type: string;
   readonly subject: { readonly kind: "service"; readonly id: string; readonly name: string };
@@ -277,14 +279,14 @@ export function serviceEvent(
   return {
     type,
     subject: { kind: "service", id: service.id, name: service.name },
-    message: `service ${service.name} ${verb}${what === "" ? "" : `: ${what}`}`,
+    message: `service ${service.name} ${verb}${detail === "" ? "" : `: ${detail}`}`,
   };
 }
 
 /** Throws `conflict` if the service shares a published port with another one, and one of them runs on every node. */
 export function checkPorts(spec: ServiceSpec, others: readonly ServiceSpec[]): void {
   for (const other of others) {
-    const conflict = certainPortConflict(spec, other);
+    const conflict = definitePortConflict(spec, other);
     if (conflict !== undefined)
       throw new DavitError("conflict", `cannot publish the ports of ${spec.name}: ${conflict}`, {
         wayOut: "publish another port, or a range",
@@ -293,7 +295,7 @@ export function checkPorts(spec: ServiceSpec, others: readonly ServiceSpec[]): v
   }
 }
 
-function patched(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
+function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
   const { container } = spec.template;
   if (patch.replicas !== undefined && spec.mode.kind !== "replicated") {
     throw new DavitError(
@@ -309,24 +311,24 @@ function patched(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
         wayOut: "change its source file, and run davit function deploy or davit deploy again",
       },
     );
-  const changed = {
+  const patchedContainer = {
     ...container,
     ...(patch.image === undefined ? {} : { image: patch.image }),
     ...(patch.command === undefined ? {} : { command: patch.command }),
-    env: merged(container.env, patch.env),
+    env: patchMap(container.env, patch.env),
   };
   return {
     ...spec,
     ...(patch.replicas === undefined ? {} : { mode: { kind: "replicated", replicas: patch.replicas } }),
-    labels: merged(spec.labels, patch.labels),
-    template: { ...spec.template, container: changed },
+    labels: patchMap(spec.labels, patch.labels),
+    template: { ...spec.template, container: patchedContainer },
     update: { ...spec.update, ...patch.update },
     rollback: { ...spec.rollback, ...patch.rollback },
   };
 }
 
 /** Applies a patch to a map. A null value removes the key. */
-export function merged(
+export function patchMap(
   base: Readonly<Record<string, string>>,
   patch: Readonly<Record<string, string | null>> | undefined,
 ): Readonly<Record<string, string>> {

@@ -5,18 +5,18 @@ import type { ServiceMode, ServiceSpec } from "../model/service-spec.ts";
 
 /** Returns the warning, or undefined if at most one task at a time writes to each volume. */
 export function sharedVolumeWarning({ name, mode, template }: ServiceSpec): string | undefined {
-  const tasks = tasksAtOnce(mode);
-  if (tasks < 2) return undefined;
-  const written = template.container.mounts.flatMap((mount) =>
+  const taskCount = concurrentTaskCount(mode);
+  if (taskCount < 2) return undefined;
+  const writableVolumes = template.container.mounts.flatMap((mount) =>
     mount.kind === "volume" && !mount.readOnly && mount.perReplica !== true ? [mount.volume] : [],
   );
-  if (written.length === 0) return undefined;
-  const volumes = [...new Set(written)].join(", ");
-  return `${name}: ${tasks} tasks share volume ${volumes}, which can damage a database: set replicas: 1 unless the program supports shared files`;
+  if (writableVolumes.length === 0) return undefined;
+  const volumes = [...new Set(writableVolumes)].join(", ");
+  return `${name}: ${taskCount} tasks share volume ${volumes}, which can damage a database: set replicas: 1 unless the program supports shared files`;
 }
 
 /** A global service counts as one task, because it has a separate volume on each node. */
-function tasksAtOnce(mode: ServiceMode): number {
+function concurrentTaskCount(mode: ServiceMode): number {
   if (mode.kind === "replicated") return mode.replicas;
   return mode.kind === "replicated-job" ? Math.min(mode.concurrency, mode.completions) : 1;
 }

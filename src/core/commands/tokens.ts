@@ -6,47 +6,47 @@ import { DavitError } from "../model/errors.ts";
 import type { UserToken } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { Draft } from "./draft.ts";
-import { resolveRef } from "./resolve.ts";
+import { ChangeSet } from "./draft.ts";
+import { findByNameOrId } from "./resolve.ts";
 
 /** The default lifetime. Every token expires. */
-export const DEFAULT_LIFE_S = 90 * 86_400;
-export const MAX_LIFE_S = 10 * 366 * 86_400;
+export const DEFAULT_TOKEN_LIFETIME_S = 90 * 86_400;
+export const MAX_TOKEN_LIFETIME_S = 10 * 366 * 86_400;
 /** Expired and revoked tokens stay listed for this long. Older ones are deleted when the next token is created. */
-const KEPT_ENDED_MS = 30 * 86_400_000;
+const INACTIVE_TOKEN_RETENTION_MS = 30 * 86_400_000;
 /** Tokens are meant for people and pipelines, not for single requests. */
 const MAX_TOKENS = 1_000;
 
-const NAME = /^[a-zA-Z0-9][a-zA-Z0-9 ._@-]{0,62}$/;
+const TOKEN_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9 ._@-]{0,62}$/;
 
 /** Creates a token's record. Throws `invalid_input`, `already_exists` or `too_many`. */
 export function createToken(request: TokenRequest): Command<UserToken> {
   return (state, { nowMs, newId }) => {
-    const what = `cannot create token '${request.name}'`;
-    const lifeS = request.expiresInSeconds ?? DEFAULT_LIFE_S;
-    if (!NAME.test(request.name))
-      throw new DavitError("invalid_input", `${what}: names are 1–63 characters of [a-zA-Z0-9 ._@-]`);
-    if (!Number.isSafeInteger(lifeS) || lifeS < 1 || lifeS > MAX_LIFE_S)
-      throw new DavitError("invalid_input", `${what}: it must expire within ten years`);
+    const prefix = `cannot create token '${request.name}'`;
+    const lifetimeS = request.expiresInSeconds ?? DEFAULT_TOKEN_LIFETIME_S;
+    if (!TOKEN_NAME_PATTERN.test(request.name))
+      throw new DavitError("invalid_input", `${prefix}: names are 1–63 characters of [a-zA-Z0-9 ._@-]`);
+    if (!Number.isSafeInteger(lifetimeS) || lifetimeS < 1 || lifetimeS > MAX_TOKEN_LIFETIME_S)
+      throw new DavitError("invalid_input", `${prefix}: it must expire within ten years`);
     if (request.stack !== undefined && request.role !== "deployer") {
-      throw new DavitError("invalid_input", `${what}: only a deployer can be bound to a stack`, {
+      throw new DavitError("invalid_input", `${prefix}: only a deployer can be bound to a stack`, {
         wayOut: "use the role deployer, or leave out the stack",
       });
     }
-    const draft = new Draft();
+    const changeSet = new ChangeSet();
     const active: UserToken[] = [];
     for (const token of state.userToken.values()) {
       const endedAtMs = token.revokedAtMs ?? token.expiresAtMs;
       if (endedAtMs > nowMs) active.push(token);
-      else if (endedAtMs + KEPT_ENDED_MS < nowMs) draft.remove("userToken", token);
+      else if (endedAtMs + INACTIVE_TOKEN_RETENTION_MS < nowMs) changeSet.remove("userToken", token);
     }
     if (active.some((token) => token.name === request.name)) {
-      throw new DavitError("already_exists", `${what}: a token with this name exists`, {
+      throw new DavitError("already_exists", `${prefix}: a token with this name exists`, {
         wayOut: `revoke it first (davit token revoke '${request.name}'), or choose another name`,
       });
     }
     if (active.length >= MAX_TOKENS)
-      throw new DavitError("too_many", `${what}: there are ${active.length} tokens already`, {
+      throw new DavitError("too_many", `${prefix}: there are ${active.length} tokens already`, {
         wayOut: "revoke tokens that are not used: davit token ls",
       });
     const { name, role, stack } = request;
@@ -55,12 +55,14 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       name,
       role,
       createdAtMs: nowMs,
-      expiresAtMs: nowMs + lifeS * 1_000,
+      expiresAtMs: nowMs + lifetimeS * 1_000,
       ...(stack === undefined ? {} : { stack }),
     };
-    draft.create("userToken", record);
-    draft.event(tokenEvent("token.created", record, `for a ${role}${stack === undefined ? "" : ` of stack ${stack}`}`));
-    return draft.finish({ ...record, index: 1 });
+    changeSet.create("userToken", record);
+    changeSet.event(
+      tokenEvent("token.created", record, `for a ${role}${stack === undefined ? "" : ` of stack ${stack}`}`),
+    );
+    return changeSet.finish({ ...record, index: 1 });
   };
 }
 
@@ -69,10 +71,10 @@ export function revokeToken(ref: string): Command<UserToken> {
   return (state, { nowMs }) => {
     const token = resolveToken(state, ref, nowMs);
     if (token.revokedAtMs !== undefined) return unchanged(token);
-    const draft = new Draft();
-    const record = draft.replace("userToken", token, { ...token, revokedAtMs: nowMs });
-    draft.event(tokenEvent("token.revoked", token, ""));
-    return draft.finish(record);
+    const changeSet = new ChangeSet();
+    const record = changeSet.replace("userToken", token, { ...token, revokedAtMs: nowMs });
+    changeSet.event(tokenEvent("token.revoked", token, ""));
+    return changeSet.finish(record);
   };
 }
 
@@ -82,13 +84,13 @@ export function revokeToken(ref: string): Command<UserToken> {
 export function resolveToken(state: State, ref: string, nowMs: number): UserToken {
   const tokens = [...state.userToken.values()];
   const isActive = (token: UserToken): boolean => token.revokedAtMs === undefined && token.expiresAtMs > nowMs;
-  return tokens.find((token) => token.name === ref && isActive(token)) ?? resolveRef("token", tokens, ref);
+  return tokens.find((token) => token.name === ref && isActive(token)) ?? findByNameOrId("token", tokens, ref);
 }
 
 function tokenEvent(
   type: string,
   token: { readonly id: string; readonly name: string },
-  what: string,
+  detail: string,
 ): {
   readonly type: string;
   readonly subject: { readonly kind: "token"; readonly id: string; readonly name: string };
@@ -98,6 +100,6 @@ function tokenEvent(
   return {
     type,
     subject: { kind: "token", id: token.id, name: token.name },
-    message: `token ${token.name} ${verb}${what === "" ? "" : ` ${what}`}`,
+    message: `token ${token.name} ${verb}${detail === "" ? "" : ` ${detail}`}`,
   };
 }

@@ -1,29 +1,30 @@
 // Resumes a failed update when the same specification is deployed again, and ignores its earlier failures. Their cause
 // may have been fixed, for example by pushing a missing image. Pure.
 
-import { isHalted } from "../facts/rollouts.ts";
+import { isPausedByFailure } from "../facts/rollouts.ts";
 import type { Service } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { DeployStepView } from "../../contract/stacks.ts";
-import type { Draft } from "./draft.ts";
+import type { ChangeSet } from "./draft.ts";
 
 /**
  * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
  * undefined if there is nothing to retry.
  */
-export function tryAgain(
+export function retryFailedRollout(
   state: State,
-  draft: Draft,
+  changeSet: ChangeSet,
   service: Service,
   nowMs: number,
 ): { readonly next: Service; readonly failure: string } | undefined {
   const rollout = state.rollout.get(service.id);
   const { resumes, promotions } = service.asked ?? { resumes: 0, promotions: 0 };
-  if (rollout?.toVersion !== service.version || rollout.force !== service.force || !isHalted(rollout)) return undefined;
+  if (rollout?.toVersion !== service.version || rollout.force !== service.force || !isPausedByFailure(rollout))
+    return undefined;
   if (resumes > (rollout.answered?.resumes ?? 0)) return undefined;
-  const asked = { paused: false, promotions, resumes: resumes + 1 };
-  const next = draft.replace("service", service, { ...service, asked, updatedAtMs: nowMs });
-  draft.event({
+  const request = { paused: false, promotions, resumes: resumes + 1 };
+  const next = changeSet.replace("service", service, { ...service, asked: request, updatedAtMs: nowMs });
+  changeSet.event({
     type: "service.rollout_resumed",
     subject: { kind: "service", id: service.id, name: service.name },
     message: `service ${service.name} rollout resumed: it was deployed again`,
@@ -35,10 +36,15 @@ export function tryAgain(
  * Returns the deployment step for a service whose specification is unchanged, and retries its failed update if there is
  * one.
  */
-export function keepService(state: State, draft: Draft, service: Service, nowMs: number): DeployStepView {
+export function deployUnchangedService(
+  state: State,
+  changeSet: ChangeSet,
+  service: Service,
+  nowMs: number,
+): DeployStepView {
   const subject = { kind: "service", name: service.name } as const;
-  const again = tryAgain(state, draft, service, nowMs);
-  if (again === undefined) return { kind: "unchanged", subject, description: "", replacesTasks: false };
-  const description = `its update is tried again (${again.failure})`;
+  const retry = retryFailedRollout(state, changeSet, service, nowMs);
+  if (retry === undefined) return { kind: "unchanged", subject, description: "", replacesTasks: false };
+  const description = `its update is tried again (${retry.failure})`;
   return { kind: "update", subject, description, replacesTasks: true, eventType: "service.rollout_resumed" };
 }

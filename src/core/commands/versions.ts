@@ -2,18 +2,18 @@
 
 import { invariant } from "../model/invariant.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
-import { KEPT_VERSIONS } from "../model/records.ts";
+import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import { type State, versionKey } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
-import type { Draft } from "./draft.ts";
+import type { ChangeSet } from "./draft.ts";
 
 /** Returns the stored versions of a service, oldest first. */
 export function versionsOf(state: State, serviceId: string): readonly ServiceVersion[] {
-  const kept: ServiceVersion[] = [];
-  for (const version of state.serviceVersion.values()) if (version.serviceId === serviceId) kept.push(version);
-  return kept.sort((a, b) => a.version - b.version);
+  const versions: ServiceVersion[] = [];
+  for (const version of state.serviceVersion.values()) if (version.serviceId === serviceId) versions.push(version);
+  return versions.sort((a, b) => a.version - b.version);
 }
 
 export function currentVersion(state: State, service: Service): ServiceVersion {
@@ -50,16 +50,17 @@ export function versionRecord(
 /** Adds the next version and deletes old ones. The caller must update `Service` in the same commit. */
 export function addVersion(
   state: State,
-  draft: Draft,
+  changeSet: ChangeSet,
   service: Service,
   spec: ServiceSpec,
   reason: string,
   context: CommandContext,
 ): ServiceVersion {
-  const kept = versionsOf(state, service.id);
-  const record = versionRecord(service.id, (kept.at(-1)?.version ?? service.version) + 1, spec, reason, context);
-  draft.change({ op: "put", kind: "serviceVersion", record });
-  for (const id of superfluous(state, service, kept)) draft.change({ op: "delete", kind: "serviceVersion", id });
+  const versions = versionsOf(state, service.id);
+  const record = versionRecord(service.id, (versions.at(-1)?.version ?? service.version) + 1, spec, reason, context);
+  changeSet.change({ op: "put", kind: "serviceVersion", record });
+  for (const id of versionsToDelete(state, service, versions))
+    changeSet.change({ op: "delete", kind: "serviceVersion", id });
   return record;
 }
 
@@ -67,18 +68,18 @@ export function addVersion(
  * Returns the IDs of the versions beyond the history limit. Versions that have tasks or could be a rollback target are
  * kept.
  */
-function superfluous(state: State, service: Service, kept: readonly ServiceVersion[]): readonly string[] {
-  const excess = kept.length + 1 - KEPT_VERSIONS;
+function versionsToDelete(state: State, service: Service, versions: readonly ServiceVersion[]): readonly string[] {
+  const excess = versions.length + 1 - VERSION_HISTORY_LIMIT;
   if (excess <= 0) return [];
   const needed = new Set<number | undefined>([
     service.version,
     service.previousVersion,
-    kept.findLast((version) => version.stable)?.version,
+    versions.findLast((version) => version.stable)?.version,
   ]);
   const rollout = state.rollout.get(service.id);
   if (rollout !== undefined) needed.add(rollout.toVersion).add(rollout.fromVersion);
   for (const task of state.task.values()) if (task.serviceId === service.id) needed.add(task.specVersion);
-  return kept
+  return versions
     .filter((version) => !needed.has(version.version))
     .slice(0, excess)
     .map((version) => version.id);

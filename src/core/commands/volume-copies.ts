@@ -1,132 +1,158 @@
 // Plans volume replicas on a second node (`x-davit.copies: 2`): which volumes get one, on which node, and which sync
 // stage is next. `VolumeReplicaController` copies the data, and `promoteVolumeReplica` handles failover. Pure.
 
-import { copyOf, homeOf, oldCopiesOf } from "../facts/volume-copies.ts";
+import { volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../facts/volume-copies.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
-import { isSame } from "../model/canonical.ts";
+import { deepEqual } from "../model/canonical.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, Volume } from "../model/records.ts";
-import { DEFAULT_COPY_EVERY_MS, type VolumeCopy } from "../model/volume-copy.ts";
+import { DEFAULT_REPLICA_SYNC_INTERVAL_MS, type VolumeReplica } from "../model/volume-copy.ts";
 import type { State, World } from "../model/world.ts";
 import { bestNodeFor } from "../place/volume-move.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
-import { Draft } from "./draft.ts";
+import { ChangeSet } from "./draft.ts";
 import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
-import { together } from "./volume-transfers.ts";
+import { volumeGroupOf } from "./volume-transfers.ts";
 
 /** Returns the changes that make the replica records match the volumes' settings. */
-export function alignCopies(world: World, nowMs: number): readonly Change[] {
+export function planVolumeReplicas(world: World, nowMs: number): readonly Change[] {
   const { state } = world;
   const changes: Change[] = [];
-  const wanted = [...state.volume.values()].filter(({ copy, perReplica }) => copy !== undefined && perReplica !== true);
-  for (const copy of state.volumeCopy.values())
-    if (!wanted.some(({ id }) => copy.volumeIds.includes(id)))
-      changes.push({ op: "delete", kind: "volumeCopy", id: copy.id });
+  const replicated = [...state.volume.values()].filter(
+    ({ copy: replica, perReplica }) => replica !== undefined && perReplica !== true,
+  );
+  for (const replica of state.volumeCopy.values())
+    if (!replicated.some(({ id }) => replica.volumeIds.includes(id)))
+      changes.push({ op: "delete", kind: "volumeCopy", id: replica.id });
   const seen = new Set<string>();
-  for (const volume of wanted.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+  for (const volume of replicated.sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const { nodeIds = [], madeOn = [] } = state.volumePin.get(volume.id) ?? {};
-    const [home] = nodeIds;
+    const [primaryNodeId] = nodeIds;
     // Leave the replica unchanged unless the volume has data on exactly one existing node.
-    if (seen.has(volume.id) || nodeIds.length !== 1 || home === undefined || !madeOn.includes(home)) continue;
-    if (!state.node.has(home)) continue;
-    const volumes = together(state, volume, home);
+    if (seen.has(volume.id) || nodeIds.length !== 1 || primaryNodeId === undefined || !madeOn.includes(primaryNodeId))
+      continue;
+    if (!state.node.has(primaryNodeId)) continue;
+    const volumes = volumeGroupOf(state, volume, primaryNodeId);
     for (const { id } of volumes) seen.add(id);
-    changes.push(...alignCopy(world, nowMs, volumes, home));
+    changes.push(...planReplica(world, nowMs, volumes, primaryNodeId));
   }
   return changes;
 }
 
-function alignCopy(world: World, nowMs: number, volumes: readonly Volume[], home: NodeId): readonly Change[] {
+function planReplica(
+  world: World,
+  nowMs: number,
+  volumes: readonly Volume[],
+  primaryNodeId: NodeId,
+): readonly Change[] {
   const { state } = world;
   const volumeIds = volumes.map(({ id }) => id);
   const [id] = volumeIds;
-  const known = volumeIds.flatMap((one) => copyOf(state, one) ?? [])[0];
-  const isThere = known !== undefined && known.nodeId !== home && state.node.has(known.nodeId);
-  if (id === undefined || (isThere && isSame(known.volumeIds, volumeIds))) return [];
+  const existing = volumeIds.flatMap((volumeId) => volumeReplicaOf(state, volumeId) ?? [])[0];
+  const isNodeValid = existing !== undefined && existing.nodeId !== primaryNodeId && state.node.has(existing.nodeId);
+  if (id === undefined || (isNodeValid && deepEqual(existing.volumeIds, volumeIds))) return [];
   // Never overwrite stale data, or data that is pending deletion.
-  const isTaken = (nodeId: NodeId): boolean =>
+  const hasOtherData = (nodeId: NodeId): boolean =>
     volumes.some(
       (volume) =>
-        oldCopiesOf(state, volume).includes(nodeId) ||
-        state.volumeDeletion.get(volume.name)?.copies.some((copy) => copy.nodeId === nodeId) === true,
+        staleDataNodesOf(state, volume).includes(nodeId) ||
+        state.volumeDeletion.get(volume.name)?.copies.some((deletion) => deletion.nodeId === nodeId) === true,
     );
-  const found = isThere ? known : bestNodeFor(world, nowMs, volumeIds, home, isTaken);
-  const gone = known === undefined ? [] : [{ op: "delete", kind: "volumeCopy", id: known.id } as const];
-  if (!("nodeId" in found)) return gone;
-  return [...gone, { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId: found.nodeId } }];
+  const placement = isNodeValid ? existing : bestNodeFor(world, nowMs, volumeIds, primaryNodeId, hasOtherData);
+  const deletions = existing === undefined ? [] : [{ op: "delete", kind: "volumeCopy", id: existing.id } as const];
+  if (!("nodeId" in placement)) return deletions;
+  return [...deletions, { op: "put", kind: "volumeCopy", record: { id, volumeIds, nodeId: placement.nodeId } }];
 }
 
 /** The next action for a replica. */
-export type CopyStage =
+export type ReplicaStage =
   | { readonly kind: "wait" }
   /** New data is staged and must now replace the previous replica. */
   | { readonly kind: "place"; readonly atMs: number }
   | { readonly kind: "copy"; readonly from: NodeId };
 
-export function copyStage({ state, presence }: World, copy: VolumeCopy, nowMs: number): CopyStage {
-  const isAble = (id: NodeId): boolean =>
+export function replicaStage({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaStage {
+  const canRunCommands = (id: NodeId): boolean =>
     presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
-  if (!isAble(copy.nodeId)) return { kind: "wait" };
-  if (copy.arrivedAtMs !== undefined) return { kind: "place", atMs: copy.arrivedAtMs };
-  const from = homeOf(state, copy);
-  if (from === undefined || !isAble(from) || copy.volumeIds.some((id) => transferOf(state, id) !== undefined))
+  if (!canRunCommands(replica.nodeId)) return { kind: "wait" };
+  if (replica.arrivedAtMs !== undefined) return { kind: "place", atMs: replica.arrivedAtMs };
+  const from = primaryNodeOf(state, replica);
+  if (
+    from === undefined ||
+    !canRunCommands(from) ||
+    replica.volumeIds.some((id) => transferOf(state, id) !== undefined)
+  )
     return { kind: "wait" };
-  const everyMs = copy.volumeIds.flatMap((id) => {
-    const wish = state.volume.get(id)?.copy;
-    return wish === undefined ? [] : (wish.everyMs ?? DEFAULT_COPY_EVERY_MS);
+  const intervalsMs = replica.volumeIds.flatMap((id) => {
+    const settings = state.volume.get(id)?.copy;
+    return settings === undefined ? [] : (settings.everyMs ?? DEFAULT_REPLICA_SYNC_INTERVAL_MS);
   });
-  const isDue = copy.doneAtMs === undefined || nowMs - copy.doneAtMs >= Math.min(...everyMs);
+  const isDue = replica.doneAtMs === undefined || nowMs - replica.doneAtMs >= Math.min(...intervalsMs);
   return isDue ? { kind: "copy", from } : { kind: "wait" };
 }
 
 type Update = (state: State) => CommandOutcome<void>;
 
 /** Updates the record, but only if it still refers to the same volumes on the same node. */
-function updated(copy: VolumeCopy, change: (known: VolumeCopy, draft: Draft, state: State) => VolumeCopy): Update {
+function updateReplica(
+  replica: VolumeReplica,
+  change: (existing: VolumeReplica, changeSet: ChangeSet, state: State) => VolumeReplica,
+): Update {
   return (state) => {
-    const known = state.volumeCopy.get(copy.id);
-    const isOther = known?.nodeId !== copy.nodeId || !isSame(known.volumeIds, copy.volumeIds);
-    if (known === undefined || isOther) return unchanged(undefined);
-    const draft = new Draft();
-    const record = change(known, draft, state);
-    if (isSame(record, known)) return unchanged(undefined);
-    draft.change({ op: "put", kind: "volumeCopy", record });
-    return draft.finish(undefined);
+    const existing = state.volumeCopy.get(replica.id);
+    const isDifferent = existing?.nodeId !== replica.nodeId || !deepEqual(existing.volumeIds, replica.volumeIds);
+    if (existing === undefined || isDifferent) return unchanged(undefined);
+    const changeSet = new ChangeSet();
+    const record = change(existing, changeSet, state);
+    if (deepEqual(record, existing)) return unchanged(undefined);
+    changeSet.change({ op: "put", kind: "volumeCopy", record });
+    return changeSet.finish(undefined);
   };
 }
 
 /** Records that all changes up to `atMs` are staged on the replica's node. */
-export function copyArrived(copy: VolumeCopy, atMs: number): Update {
-  return updated(copy, (known) => ({ ...known, arrivedAtMs: atMs }));
+export function recordReplicaStaged(replica: VolumeReplica, atMs: number): Update {
+  return updateReplica(replica, (existing) => ({ ...existing, arrivedAtMs: atMs }));
 }
 
 /** Records that the staged data has replaced the previous replica. */
-export function copyPlaced(copy: VolumeCopy, nowMs: number): Update {
-  return updated(copy, ({ failure, arrivedAtMs, ...known }, draft, state) => {
-    for (const id of known.volumeIds) {
+export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
+  return updateReplica(replica, ({ failure, arrivedAtMs, ...existing }, changeSet, state) => {
+    for (const id of existing.volumeIds) {
       const pin = state.volumePin.get(id);
       const { old = [] } = pin ?? {};
-      if (pin !== undefined && !old.includes(known.nodeId))
-        draft.change(putPin({ ...pin, old: [...old, known.nodeId] }));
+      if (pin !== undefined && !old.includes(existing.nodeId))
+        changeSet.change(putPin({ ...pin, old: [...old, existing.nodeId] }));
     }
-    if (known.atMs === undefined || failure !== undefined) tell(state, draft, known, "volume.copied", "is complete");
-    return { ...known, doneAtMs: nowMs, ...(arrivedAtMs === undefined ? {} : { atMs: arrivedAtMs }) };
+    if (existing.atMs === undefined || failure !== undefined)
+      addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
+    return { ...existing, doneAtMs: nowMs, ...(arrivedAtMs === undefined ? {} : { atMs: arrivedAtMs }) };
   });
 }
 
-export function copyFailed(copy: VolumeCopy, failure: string): Update {
-  return updated(copy, (known, draft, state) => {
-    if (known.failure === undefined)
-      tell(state, draft, known, "volume.copy_failed", `could not be renewed: ${failure}`);
-    return { ...known, failure };
+export function recordReplicaFailure(replica: VolumeReplica, failure: string): Update {
+  return updateReplica(replica, (existing, changeSet, state) => {
+    if (existing.failure === undefined)
+      addReplicaEvents(state, changeSet, existing, "volume.copy_failed", `could not be renewed: ${failure}`);
+    return { ...existing, failure };
   });
 }
 
-function tell(state: State, draft: Draft, { volumeIds, nodeId }: VolumeCopy, type: string, what: string): void {
+function addReplicaEvents(
+  state: State,
+  changeSet: ChangeSet,
+  { volumeIds, nodeId }: VolumeReplica,
+  type: string,
+  text: string,
+): void {
   const node = state.node.get(nodeId)?.name ?? "a removed node";
   for (const id of volumeIds) {
     const name = state.volume.get(id)?.name ?? id;
-    draft.event({ type, subject: { kind: "volume", id, name }, message: `copy of volume ${name} on ${node} ${what}` });
+    changeSet.event({
+      type,
+      subject: { kind: "volume", id, name },
+      message: `copy of volume ${name} on ${node} ${text}`,
+    });
   }
 }

@@ -2,7 +2,7 @@
 // backups and replica: the owner's or, for a volume without an owner, that of the stack that set them. Other stacks
 // only mount the volume. Pure.
 
-import { isSame } from "../model/canonical.ts";
+import { deepEqual } from "../model/canonical.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumeSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
@@ -16,13 +16,13 @@ type Settings = {
 };
 
 /** True if the volume has backups or a replica. */
-export function hasSettings({ backup, copy }: Settings): boolean {
+export function hasBackupOrReplica({ backup, copy }: Settings): boolean {
   return backup !== undefined || copy !== undefined;
 }
 
 /** True if two volumes have the same backup and replica settings. */
 export function hasSameSettings(a: Settings, b: Settings): boolean {
-  return isSame(a.backup, b.backup) && isSame(a.copy, b.copy);
+  return deepEqual(a.backup, b.backup) && deepEqual(a.copy, b.copy);
 }
 
 /**
@@ -37,40 +37,42 @@ export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
  * Returns the stack that controls the volume's backup and replica settings. Returns undefined if any stack may set
  * them, for example because the owner was removed.
  */
-export function managerOf(state: State, volume: Volume): string | undefined {
+export function settingsOwnerOf(state: State, volume: Volume): string | undefined {
   const owner = ownerOf(volume);
   if (owner !== undefined && [...state.service.values()].some(({ stack }) => stack === owner)) return owner;
   const setter = volume.settingsStack ?? volume.stack;
-  return setter !== undefined && hasSettings(volume) && stacksMounting(state, volume).has(setter) ? setter : undefined;
+  return setter !== undefined && hasBackupOrReplica(volume) && stacksMounting(state, volume).has(setter)
+    ? setter
+    : undefined;
 }
 
 /**
  * Returns the volume as it should be after `stack` is deployed. For an external volume or a folder volume, only the
  * backup and replica settings change.
  */
-export function wantedVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
-  const { id, index: _index, createdAtMs, settingsStack, ...known } = existing;
+export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
+  const { id, index: _index, createdAtMs, settingsStack, ...existingSpec } = existing;
   // The initial files no longer matter once the volume exists.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
-  const base = { ...(spec.external || isFolder ? known : spec), id, createdAtMs };
+  const base = { ...(spec.external || isFolder ? existingSpec : spec), id, createdAtMs };
   const isOwner = ownerOf(base) === stack;
-  if (!isOwner && !setsSettings(state, stack, existing, spec)) {
+  if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {
     const kept = withSettings(base, { ...existing, labels: base.labels });
     return settingsStack === undefined ? kept : { ...kept, settingsStack };
   }
   const next = withSettings(base, { ...spec, labels: base.labels });
-  return isOwner || !hasSettings(next) ? next : { ...next, settingsStack: stack };
+  return isOwner || !hasBackupOrReplica(next) ? next : { ...next, settingsStack: stack };
 }
 
 /** True if a stack that does not own the volume may replace its settings with those in `spec`. */
-function setsSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
+function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
   // Version 0.2.0 did not store which stack set the settings.
   const isSetterUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
-  if (!hasSettings(spec))
+  if (!hasBackupOrReplica(spec))
     return isSetterUnknown
       ? (existing.stack ?? stack) === stack && [...stacksMounting(state, existing)].every((other) => other === stack)
       : existing.settingsStack === stack;
-  return (managerOf(state, existing) ?? stack) === stack || (isSetterUnknown && hasSameSettings(existing, spec));
+  return (settingsOwnerOf(state, existing) ?? stack) === stack || (isSetterUnknown && hasSameSettings(existing, spec));
 }
 
 /** Returns the volume with the labels, backup settings and replica settings of another one. */
@@ -87,15 +89,15 @@ export function withSettings<One extends Settings>(volume: One, { labels, backup
 /** Describes a change for the deployment plan, like "its backups end, its second copy changed". */
 export function describeSettingsChange(before: Settings, after: Settings): string {
   const changes = [
-    isSame(before.labels, after.labels) ? undefined : "its labels changed",
+    deepEqual(before.labels, after.labels) ? undefined : "its labels changed",
     describeBackupChange(before, after),
-    isSame(before.copy, after.copy) ? undefined : `its second copy ${after.copy === undefined ? "ends" : "changed"}`,
+    deepEqual(before.copy, after.copy) ? undefined : `its second copy ${after.copy === undefined ? "ends" : "changed"}`,
   ];
   return changes.filter((change) => change !== undefined).join(", ") || "its settings changed";
 }
 
 function describeBackupChange({ backup: before }: Settings, { backup: after }: Settings): string | undefined {
-  if (isSame(before, after)) return undefined;
+  if (deepEqual(before, after)) return undefined;
   if (after === undefined) return "its backups end";
   const endsSchedule = before?.schedule !== undefined && after.schedule === undefined;
   return endsSchedule ? "its scheduled backups end" : "its backups changed";

@@ -9,7 +9,7 @@ import { specOf } from "./versions.ts";
  * True if the service's current version mounts the volume. Another stack can mount a per-replica volume by its full
  * name.
  */
-export function mounts(state: State, service: Service, volume: Volume): boolean {
+export function mountsVolume(state: State, service: Service, volume: Volume): boolean {
   return specOf(state, service).template.container.mounts.some(
     (mount) => mount.kind === "volume" && (mount.volume === declaredName(volume) || mount.volume === volume.name),
   );
@@ -17,6 +17,6 @@ export function mounts(state: State, service: Service, volume: Volume): boolean 
 
 /** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */
 export function stacksMounting(state: State, volume: Volume): ReadonlySet<string | undefined> {
-  const users = [...state.service.values()].filter((service) => mounts(state, service, volume));
+  const users = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
   return new Set(users.map(({ stack }) => stack));
 }

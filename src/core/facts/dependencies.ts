@@ -4,37 +4,38 @@
 
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
-import { wantedReplicas } from "../model/scale.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import { type Dependency, isJobMode } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
-import { madeFor, runsOf } from "./jobs.ts";
-import { hasFailed, isCurrent, isFinished, isHealthy } from "./tasks.ts";
+import { deploymentKey, runsOf } from "./jobs.ts";
+import { hasFailed, isCurrent, isCompleted, isHealthy } from "./tasks.ts";
 
 /** A dependency that blocks a service, and the reason. */
-export type Held = { readonly by: Service; readonly reason: string };
+export type UnmetDependency = { readonly blocker: Service; readonly reason: string };
 
 /** Rollouts in these states make no more changes. */
-const SETTLED: ReadonlySet<Rollout["state"]> = new Set(["watching", "completed", "rolled_back", "superseded"]);
+const SETTLED_STATES: ReadonlySet<Rollout["state"]> = new Set(["watching", "completed", "rolled_back", "superseded"]);
 
 /**
  * Returns the dependency that blocks the current version, or undefined if the version may start or has started. `tasks`
  * are all tasks of the service.
  */
-export function heldBack(
+export function unmetDependency(
   world: World,
   service: Service,
   version: ServiceVersion,
   tasks: readonly Task[],
-): Held | undefined {
+): UnmetDependency | undefined {
   const { dependsOn = [] } = version.spec;
-  if (dependsOn.length === 0 || service.isRollback || hasBegun(world, service, version, tasks)) return undefined;
-  const isFirst =
+  if (dependsOn.length === 0 || service.isRollback || hasVersionStarted(world, service, version, tasks))
+    return undefined;
+  const isFirstDeployment =
     world.state.rollout.get(service.id)?.fromVersion === undefined && service.previousVersion === undefined;
   for (const dependency of dependsOn) {
-    const by = serviceNamed(world, dependency.service);
-    if (by === undefined || (!isFirst && !isChanging(world, by))) continue;
-    const reason = unmet(world, by, dependency);
-    if (reason !== undefined) return { by, reason: `${by.name} comes first: ${reason}` };
+    const blocker = serviceNamed(world, dependency.service);
+    if (blocker === undefined || (!isFirstDeployment && !isChanging(world, blocker))) continue;
+    const reason = checkDependency(world, blocker, dependency);
+    if (reason !== undefined) return { blocker, reason: `${blocker.name} comes first: ${reason}` };
   }
   return undefined;
 }
@@ -43,11 +44,11 @@ export function heldBack(
  * Whether a task was already placed or a job run created. If so, the service does not wait again, even if the task's
  * node is gone.
  */
-function hasBegun(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
-  if (isJobMode(service.mode)) return world.state.job.get(service.id)?.made === madeFor(service, version);
+function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
+  if (isJobMode(service.mode)) return world.state.job.get(service.id)?.made === deploymentKey(service, version);
   const rollout = world.state.rollout.get(service.id);
-  const isOfThis = rollout?.toVersion === service.version && rollout.force === service.force;
-  if (isOfThis && (rollout.progress?.done ?? 0) > 0) return true;
+  const isCurrentRollout = rollout?.toVersion === service.version && rollout.force === service.force;
+  if (isCurrentRollout && (rollout.progress?.done ?? 0) > 0) return true;
   return tasks.some((task) => task.nodeId !== undefined && isCurrent(world.state, service, version, task));
 }
 
@@ -56,53 +57,58 @@ function isChanging(world: World, service: Service): boolean {
   if (isJobMode(service.mode)) return true;
   const rollout = world.state.rollout.get(service.id);
   if (rollout === undefined || rollout.toVersion !== service.version || rollout.force !== service.force) return true;
-  return !SETTLED.has(rollout.state);
+  return !SETTLED_STATES.has(rollout.state);
 }
 
-function unmet(world: World, by: Service, dependency: Dependency): string | undefined {
-  const version = world.state.serviceVersion.get(versionKey(by.id, by.version));
+function checkDependency(world: World, target: Service, dependency: Dependency): string | undefined {
+  const version = world.state.serviceVersion.get(versionKey(target.id, target.version));
   if (version === undefined) return undefined;
-  const found = isJobMode(by.mode)
-    ? unmetJob(world, by, version, dependency)
-    : unmetService(world, by, version, dependency);
+  const unmet = isJobMode(target.mode)
+    ? checkJobDependency(world, target, version, dependency)
+    : checkServiceDependency(world, target, version, dependency);
   // A service waits for an optional dependency that is starting, but not for one that has failed.
-  return found === undefined || (found.hasFailed && !dependency.required) ? undefined : found.reason;
+  return unmet === undefined || (unmet.hasFailed && !dependency.required) ? undefined : unmet.reason;
 }
 
-type Unmet = { readonly reason: string; readonly hasFailed: boolean };
+type UnmetCondition = { readonly reason: string; readonly hasFailed: boolean };
 
-function unmetJob(world: World, by: Service, version: ServiceVersion, { condition }: Dependency): Unmet | undefined {
-  const job = world.state.job.get(by.id);
-  const { spec } = version;
-  const runsAtDeploy = spec.job?.schedule === undefined && spec.job?.after.length === 0;
-  if (by.job?.suspended === true) return undefined;
-  if (!runsAtDeploy)
-    return (job?.succeeded ?? 0) > 0 ? undefined : { reason: "none of its runs has succeeded yet", hasFailed: false };
-  if (job?.made !== madeFor(by, version)) return { reason: "its run is still to be made", hasFailed: false };
-  const runs = runsOf(world, by).filter(({ state }) => state !== "skipped");
-  const last = runs.at(-1);
-  // After one successful run of this version, later failed runs do not matter.
-  const deployed = runs.findLast(({ cause }) => cause === "deployed")?.number ?? 0;
-  const isDone = runs.some(({ number, state }) => number >= deployed && state === "succeeded");
-  if (last === undefined || isDone || condition === "service_started") return undefined;
-  if (last.state === "running") return { reason: `its run ${last.number} is under way`, hasFailed: false };
-  const why = last.message === "" ? "" : `: ${last.message}`;
-  return { reason: `its run ${last.number} ${last.state}${why}`, hasFailed: true };
-}
-
-function unmetService(
+function checkJobDependency(
   world: World,
-  by: Service,
+  target: Service,
   version: ServiceVersion,
   { condition }: Dependency,
-): Unmet | undefined {
+): UnmetCondition | undefined {
+  const job = world.state.job.get(target.id);
+  const { spec } = version;
+  const runsAtDeploy = spec.job?.schedule === undefined && spec.job?.after.length === 0;
+  if (target.job?.suspended === true) return undefined;
+  if (!runsAtDeploy)
+    return (job?.succeeded ?? 0) > 0 ? undefined : { reason: "none of its runs has succeeded yet", hasFailed: false };
+  if (job?.made !== deploymentKey(target, version)) return { reason: "its run is still to be made", hasFailed: false };
+  const runs = runsOf(world, target).filter(({ state }) => state !== "skipped");
+  const last = runs.at(-1);
+  // After one successful run of this version, later failed runs do not matter.
+  const deploymentRunNumber = runs.findLast(({ cause }) => cause === "deployed")?.number ?? 0;
+  const isDone = runs.some(({ number, state }) => number >= deploymentRunNumber && state === "succeeded");
+  if (last === undefined || isDone || condition === "service_started") return undefined;
+  if (last.state === "running") return { reason: `its run ${last.number} is under way`, hasFailed: false };
+  const detail = last.message === "" ? "" : `: ${last.message}`;
+  return { reason: `its run ${last.number} ${last.state}${detail}`, hasFailed: true };
+}
+
+function checkServiceDependency(
+  world: World,
+  target: Service,
+  version: ServiceVersion,
+  { condition }: Dependency,
+): UnmetCondition | undefined {
   const { state } = world;
-  const replicas = wantedReplicas(by);
+  const replicas = desiredReplicas(target);
   if (replicas === 0) return undefined;
   const tasks = [...state.task.values()].filter(
-    (task) => task.serviceId === by.id && task.desired === "running" && isCurrent(state, by, version, task),
+    (task) => task.serviceId === target.id && task.desired === "running" && isCurrent(state, target, version, task),
   );
-  const rollout = state.rollout.get(by.id);
+  const rollout = state.rollout.get(target.id);
   const isPaused = rollout?.state === "paused" || rollout?.state === "rollback_paused";
   const failed = tasks.filter((task) => hasFailed(state.taskStatus.get(task.id)));
   const isStuck = isPaused || (tasks.length > 0 && failed.length === tasks.length);
@@ -117,10 +123,12 @@ function unmetService(
         ? undefined
         : { reason: "none of its tasks is healthy yet", hasFailed: isStuck };
     case "service_completed_successfully": {
-      const done = new Set(tasks.filter((task) => isFinished(state, task)).map((task) => task.onlyNode ?? task.slot));
-      const wanted = replicas ?? Math.max(1, tasks.length);
-      if (done.size >= wanted) return undefined;
-      return { reason: `${done.size} of its ${wanted} tasks have completed`, hasFailed: isStuck };
+      const completedSlots = new Set(
+        tasks.filter((task) => isCompleted(state, task)).map((task) => task.onlyNode ?? task.slot),
+      );
+      const requiredCount = replicas ?? Math.max(1, tasks.length);
+      if (completedSlots.size >= requiredCount) return undefined;
+      return { reason: `${completedSlots.size} of its ${requiredCount} tasks have completed`, hasFailed: isStuck };
     }
   }
 }

@@ -6,12 +6,12 @@ import type { World } from "../model/world.ts";
 
 /** Returns the stored runs of a job, oldest first. */
 export function runsOf(world: World, service: Pick<Service, "id">): readonly JobRun[] {
-  const found: JobRun[] = [];
-  for (const run of world.state.run.values()) if (run.serviceId === service.id) found.push(run);
-  return found.sort((a, b) => a.number - b.number);
+  const runs: JobRun[] = [];
+  for (const run of world.state.run.values()) if (run.serviceId === service.id) runs.push(run);
+  return runs.sort((a, b) => a.number - b.number);
 }
 
 /** Identifies a deployment. A changed template or a forced update changes the key; a changed label does not. */
-export function madeFor(service: Service, version: ServiceVersion): string {
+export function deploymentKey(service: Service, version: ServiceVersion): string {
   return `${service.force}/${version.templateHash}`;
 }

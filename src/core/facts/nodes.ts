@@ -34,7 +34,7 @@ export function isAnyNodeSilent(world: World): boolean {
 }
 
 /** Returns the nodes that are not lost and have not applied this routes generation, sorted by name. */
-export function lagging(world: World, generation: number): readonly Node[] {
+export function nodesBehind(world: World, generation: number): readonly Node[] {
   if (generation === 0) return [];
   return [...world.state.node.values()]
     .filter(({ id }) => !isLost(world, id) && (world.progress.get(id)?.routesApplied ?? 0) < generation)
@@ -45,7 +45,7 @@ export function lagging(world: World, generation: number): readonly Node[] {
  * Returns the newest routes generation that all nodes have applied, including disconnected nodes. Removed nodes do not
  * count.
  */
-export function acknowledgedByAll(world: World): number {
+export function oldestAppliedGeneration(world: World): number {
   const applied = [...world.state.node.keys()].map((id) => world.progress.get(asId(id))?.routesApplied ?? 0);
   return Math.min(Infinity, ...applied);
 }

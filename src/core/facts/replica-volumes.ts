@@ -18,7 +18,7 @@ export function declaredName({ name, replica }: Pick<Volume, "name" | "replica">
 }
 
 /** Returns the per-replica volumes of a declared volume, sorted by slot. */
-export function replicasOf({ volume }: State, { name, perReplica }: Volume): readonly Volume[] {
+export function perReplicaVolumesOf({ volume }: State, { name, perReplica }: Volume): readonly Volume[] {
   if (perReplica !== true) return [];
   const slotOf = ({ replica }: Volume): number => replica?.slot ?? 0;
   return [...volume.values()].filter(({ replica }) => replica?.of === name).sort((a, b) => slotOf(a) - slotOf(b));
@@ -26,31 +26,37 @@ export function replicasOf({ volume }: State, { name, perReplica }: Volume): rea
 
 /** Returns all volumes except those that are only the template of existing per-replica volumes. */
 export function volumesWithData(state: State): readonly Volume[] {
-  return [...state.volume.values()].filter((volume) => replicasOf(state, volume).length === 0);
+  return [...state.volume.values()].filter((volume) => perReplicaVolumesOf(state, volume).length === 0);
 }
 
 /** Whether one task can mount both volumes. Per-replica volumes must belong to the same slot. */
-export function isOfSameReplica({ replica: one }: Volume, { replica: other }: Volume): boolean {
+export function canMountTogether({ replica: one }: Volume, { replica: other }: Volume): boolean {
   return one === undefined || other === undefined || one.slot === other.slot;
 }
 
 export type NewVolume = Omit<Volume, "id" | "index" | "createdAtMs">;
 
 /** Returns the per-replica volumes that do not exist yet for a slot. */
-export function lackingVolumes({ volume }: State, { container }: TaskTemplate, slot: number): readonly NewVolume[] {
-  const own = container.mounts.flatMap((mount) => (mount.kind === "volume" && mount.perReplica ? [mount] : []));
-  if (own.length === 0) return [];
-  const byName = new Map([...volume.values()].map((one) => [one.name, one]));
-  return own.flatMap((mount) => {
+export function missingPerReplicaVolumes(
+  { volume }: State,
+  { container }: TaskTemplate,
+  slot: number,
+): readonly NewVolume[] {
+  const perReplicaMounts = container.mounts.flatMap((mount) =>
+    mount.kind === "volume" && mount.perReplica ? [mount] : [],
+  );
+  if (perReplicaMounts.length === 0) return [];
+  const byName = new Map([...volume.values()].map((existing) => [existing.name, existing]));
+  return perReplicaMounts.flatMap((mount) => {
     const declared = byName.get(mount.volume);
     const name = mountedName(mount, slot);
     if (declared === undefined || byName.has(name)) return [];
     const { id: _id, index: _index, createdAtMs: _created, ...spec } = declared;
-    return [replicaVolume(spec, slot)];
+    return [perReplicaVolumeFor(spec, slot)];
   });
 }
 
 /** Builds the per-replica volume for a slot from the declared volume. */
-export function replicaVolume({ perReplica: _each, ...spec }: VolumeSpec, slot: number): NewVolume {
+export function perReplicaVolumeFor({ perReplica: _perReplica, ...spec }: VolumeSpec, slot: number): NewVolume {
   return { ...spec, name: `${spec.name}.${slot}`, replica: { of: spec.name, slot } };
 }

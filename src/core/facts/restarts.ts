@@ -12,5 +12,5 @@ export function backoffMs(firstMs: number, failures: number): number {
 }
 
 /** The agent and commands that wait for tasks show this message. */
-export const ENDED_WELL = "it ended by itself with exit code 0";
-export const RUNS_AGAIN = `${ENDED_WELL}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
+export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
+export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;

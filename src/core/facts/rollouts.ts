@@ -6,7 +6,7 @@ import type { Rollout, RolloutState } from "../model/rollout.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import {
   DEFAULT_PROGRESS_DEADLINE_MS,
-  type Share,
+  type CountOrPercent,
   type UpdatePolicy,
   type UpdateStrategy,
 } from "../model/update-policy.ts";
@@ -18,7 +18,7 @@ export function isPaused({ state }: Rollout): boolean {
 }
 
 /** Whether the rollout was paused by a failure or a missed deadline. Its version then gets no new tasks. */
-export function isHalted(rollout: Rollout): boolean {
+export function isPausedByFailure(rollout: Rollout): boolean {
   return isPaused(rollout) && rollout.paused?.byHand !== true;
 }
 
@@ -29,18 +29,18 @@ export function phaseOf(rollout: Rollout): RolloutState {
 }
 
 /** Whether old and new tasks run side by side (canary or blue-green). */
-export function isBeside(rollout: Rollout | undefined): rollout is Rollout {
+export function runsBothVersions(rollout: Rollout | undefined): rollout is Rollout {
   if (rollout === undefined) return false;
   const phase = phaseOf(rollout);
   return phase === "trial" || phase === "switched";
 }
 
 /** Whether the rollout is in progress, even if paused. */
-export function isUnderWay(rollout: Rollout): boolean {
-  return UNDER_WAY.has(rollout.state);
+export function isInProgress(rollout: Rollout): boolean {
+  return IN_PROGRESS_STATES.has(rollout.state);
 }
 
-const UNDER_WAY: ReadonlySet<RolloutState> = new Set([
+const IN_PROGRESS_STATES: ReadonlySet<RolloutState> = new Set([
   "trial",
   "switched",
   "updating",
@@ -55,29 +55,29 @@ export function policyOf(spec: ServiceSpec, rollout: Rollout): UpdatePolicy {
 }
 
 /** Returns the policy with its parallelism resolved to a number of slots (0 means all). */
-export function policyFor(spec: ServiceSpec, rollout: Rollout, slotCount: number): UpdatePolicy {
+export function resolvedPolicyOf(spec: ServiceSpec, rollout: Rollout, slotCount: number): UpdatePolicy {
   const policy = policyOf(spec, rollout);
   return { ...policy, parallelism: parallelismOf(policy, slotCount) };
 }
 
 /** Returns how many slots may be updated at once (0 means all). */
 export function parallelismOf({ parallelism, parallelismPercent }: UpdatePolicy, slotCount: number): number {
-  return parallelismPercent === undefined ? parallelism : shareOf({ percent: parallelismPercent }, slotCount);
+  return parallelismPercent === undefined ? parallelism : resolveCount({ percent: parallelismPercent }, slotCount);
 }
 
 /**
  * Resolves a task count or a percentage to a number of at most `count`. A percentage is rounded down, but not below
  * one.
  */
-export function shareOf(share: Share, count: number): number {
-  const wanted = "tasks" in share ? share.tasks : Math.max(1, Math.floor((share.percent * count) / 100));
-  return Math.min(wanted, count);
+export function resolveCount(amount: CountOrPercent, count: number): number {
+  const requested = "tasks" in amount ? amount.tasks : Math.max(1, Math.floor((amount.percent * count) / 100));
+  return Math.min(requested, count);
 }
 
 /** Returns how many slots get a new task during the canary or blue-green preview phase. */
 export function trialCount(strategy: UpdateStrategy | undefined, slotCount: number): number {
   if (strategy === undefined) return 0;
-  return strategy.kind === "canary" ? shareOf(strategy.canaries, slotCount) : slotCount;
+  return strategy.kind === "canary" ? resolveCount(strategy.canaries, slotCount) : slotCount;
 }
 
 export function progressDeadlineMs(policy: UpdatePolicy): number {
@@ -85,23 +85,23 @@ export function progressDeadlineMs(policy: UpdatePolicy): number {
 }
 
 /** Formats a duration, for example "10 min" or "90 s". */
-export function spanOf(ms: number): string {
+export function formatSpan(ms: number): string {
   if (ms >= 7_200_000) return `${Math.round(ms / 3_600_000)} h`;
   return ms >= 120_000 ? `${Math.round(ms / 60_000)} min` : `${ms / 1_000} s`;
 }
 
 /** Looks up a stored version of one service by its number. */
-type VersionOf = (version: number) => ServiceVersion | undefined;
+type VersionLookup = (version: number) => ServiceVersion | undefined;
 
 /**
  * Returns the target of an automatic rollback: the newest earlier stable version, or else the previous version. Returns
  * undefined for a first deployment and for a forced restart of the same version.
  */
-export function lastGoodVersion(versionOf: VersionOf, rollout: Rollout): ServiceVersion | undefined {
+export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
   for (let version = rollout.toVersion - 1; version > 0; version--) {
-    const kept = versionOf(version);
-    if (kept?.stable === true) return kept;
+    const candidate = versionOf(version);
+    if (candidate?.stable === true) return candidate;
   }
   return versionOf(rollout.fromVersion);
 }
@@ -110,33 +110,34 @@ export function lastGoodVersion(versionOf: VersionOf, rollout: Rollout): Service
  * Returns the target of a manual rollback: the previous version if it was fully rolled out and is still stored, or else
  * the last good version.
  */
-export function versionBefore(state: State, serviceId: string, rollout: Rollout): ServiceVersion | undefined {
+export function manualRollbackVersion(state: State, serviceId: string, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
-  const versionOf: VersionOf = (version) => state.serviceVersion.get(versionKey(serviceId, version));
+  const versionOf: VersionLookup = (version) => state.serviceVersion.get(versionKey(serviceId, version));
   const from = versionOf(rollout.fromVersion);
-  const wasReached =
+  const wasRolledOut =
     from?.stable === true || from?.outcome?.state === "completed" || from?.outcome?.state === "rolled_back";
-  return wasReached ? from : lastGoodVersion(versionOf, rollout);
+  return wasRolledOut ? from : lastGoodVersion(versionOf, rollout);
 }
 
 /**
  * Returns the changes that save a rollout's state as the outcome of its version. A version that is superseded during
  * its rollout also gets its outcome here.
  */
-export function outcomesOf(rollout: Rollout, atMs: number, state: State): readonly Change[] {
-  const put = (number: number, outcome: ServiceVersion["outcome"] & object): readonly Change[] => {
+export function versionOutcomes(rollout: Rollout, atMs: number, state: State): readonly Change[] {
+  const putOutcome = (number: number, outcome: ServiceVersion["outcome"] & object): readonly Change[] => {
     const version = state.serviceVersion.get(versionKey(rollout.id, number));
     return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, outcome } }];
   };
-  const before = state.rollout.get(rollout.id);
+  const previous = state.rollout.get(rollout.id);
   const { toVersion, message } = rollout;
-  const isBack = rollout.state === "rolling_back";
-  const isLeft = before !== undefined && before.toVersion !== toVersion && (isBack || !isAtAnEnd(before.state));
-  const why = isBack ? message : `version ${toVersion} took over from it`;
-  const superseded = isLeft ? put(before.toVersion, { state: "superseded", message: why, atMs }) : [];
-  return [...superseded, ...put(toVersion, { state: rollout.state, message, atMs })];
+  const isRollingBack = rollout.state === "rolling_back";
+  const isSuperseded =
+    previous !== undefined && previous.toVersion !== toVersion && (isRollingBack || !isFinalState(previous.state));
+  const reason = isRollingBack ? message : `version ${toVersion} took over from it`;
+  const superseded = isSuperseded ? putOutcome(previous.toVersion, { state: "superseded", message: reason, atMs }) : [];
+  return [...superseded, ...putOutcome(toVersion, { state: rollout.state, message, atMs })];
 }
 
-function isAtAnEnd(state: RolloutState): boolean {
+function isFinalState(state: RolloutState): boolean {
   return state === "completed" || state === "rolled_back";
 }

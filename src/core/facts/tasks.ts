@@ -3,7 +3,7 @@
 // has a task lease (`x-davit.on_lease_lost: stop`). The delay after which such a task has certainly stopped follows
 // Gray and Cheriton (1989), for clocks with bounded drift. Pure.
 
-import { DEFAULT_OWN_LEASE_MS } from "../model/lease.ts";
+import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
@@ -15,7 +15,7 @@ export function templateOf(state: State, task: Task): TaskTemplate | undefined {
 }
 
 /** Whether the task must never run twice. Its node stops such a task when the task lease expires. */
-export function hasOwnLease({ state }: World, task: Task): boolean {
+export function hasTaskLease({ state }: World, task: Task): boolean {
   return templateOf(state, task)?.onLeaseLost === "stop";
 }
 
@@ -23,9 +23,9 @@ export function hasOwnLease({ state }: World, task: Task): boolean {
  * Returns how long the task's node must be silent before the task has certainly stopped. Returns 0 if the task has no
  * task lease.
  */
-export function goneAfter({ state }: World, task: Task): number {
+export function taskReplacementDelayMs({ state }: World, task: Task): number {
   const template = templateOf(state, task);
-  return template === undefined ? 0 : (goneAfterMs(template) ?? 0);
+  return template === undefined ? 0 : (safeReplacementDelayMs(template) ?? 0);
 }
 
 /**
@@ -49,7 +49,7 @@ export function isStranded(world: World, task: Task): boolean {
   const { nodeId } = task;
   if (nodeId === undefined || engineCondition(world.state, nodeId) === undefined || isLost(world, nodeId)) return false;
   const status = world.state.taskStatus.get(task.id);
-  if (isEnded(status) || hasOwnLease(world, task)) return false;
+  if (hasTerminated(status) || hasTaskLease(world, task)) return false;
   return status?.state !== "running" || status.outage !== undefined;
 }
 
@@ -96,7 +96,7 @@ export function isImageFailure(reason: string): boolean {
 }
 
 /** Whether the task exited successfully and its restart policy does not restart it. */
-export function isFinished(state: State, task: Task): boolean {
+export function isCompleted(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status?.exhausted !== true) return false;
   const condition = templateOf(state, task)?.restart.condition;
@@ -104,9 +104,9 @@ export function isFinished(state: State, task: Task): boolean {
 }
 
 /** Whether the task has not completed and has used up the attempts that its restart policy allows on this node. */
-export function isUsedUp(state: State, task: Task): boolean {
+export function hasExhaustedRetries(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
-  if (status?.exhausted !== true || isFinished(state, task)) return false;
+  if (status?.exhausted !== true || isCompleted(state, task)) return false;
   return templateOf(state, task)?.restart.condition !== "none";
 }
 
@@ -130,13 +130,13 @@ export function isCurrent(state: State, service: Service, version: ServiceVersio
 }
 
 /** Whether the task has failed since its limits were changed. */
-export function hasFailedSince(task: Task, status: TaskStatus | undefined): boolean {
+export function hasFailedSinceResize(task: Task, status: TaskStatus | undefined): boolean {
   if (task.resize === undefined || status === undefined) return false;
   return (status.state === "running" && status.healthy === false) || failedAttempts(status) > task.resize.failures;
 }
 
 /** Whether the task's container has exited and will not be restarted. */
-export function isEnded(status: TaskStatus | undefined): boolean {
+export function hasTerminated(status: TaskStatus | undefined): boolean {
   switch (status?.state) {
     case "shutdown":
     case "remove":
@@ -151,8 +151,8 @@ export function isEnded(status: TaskStatus | undefined): boolean {
 }
 
 /** Whether the task has released its resources. A task on a silent node still counts as using them. */
-export function isOver(state: State, task: Task): boolean {
-  return task.desired !== "running" && isEnded(state.taskStatus.get(task.id));
+export function hasReleasedResources(state: State, task: Task): boolean {
+  return task.desired !== "running" && hasTerminated(state.taskStatus.get(task.id));
 }
 
 /** Returns the number of failed attempts, excluding those that the host or the engine interrupted. */
@@ -181,32 +181,32 @@ export function taskName(task: Task, state: State): string {
 export function isPresent(state: State, task: Task): boolean {
   if (task.desired === "running") return true;
   const status = state.taskStatus.get(task.id);
-  return task.desired === "shutdown" && status !== undefined && !isEnded(status);
+  return task.desired === "shutdown" && status !== undefined && !hasTerminated(status);
 }
 
 /** A shorter lease would stop tasks whenever a node reconnects. */
-export const MIN_OWN_LEASE_MS = 10_000;
+export const MIN_TASK_LEASE_MS = 10_000;
 /** A longer lease would delay the replacement of a dead node's tasks too much. */
-export const MAX_OWN_LEASE_MS = 3_600_000;
+export const MAX_TASK_LEASE_MS = 3_600_000;
 /** The maximum failover delay: one week. */
 export const MAX_REPLACE_AFTER_MS = 7 * 86_400_000;
 
 /** The maximum drift rate of one clock. Two clocks can differ by twice this rate. */
 const CLOCK_RATE_ERROR = 1 / 500;
 /** Safety margin for an engine or watchdog that stops a task late. */
-const KILL_SLACK_MS = 2_000;
+const KILL_MARGIN_MS = 2_000;
 
 /** Returns the lease duration for tasks that must never run twice, or undefined for other tasks. */
-export function ownLeaseMs({ onLeaseLost, leaseMs }: TaskTemplate): number | undefined {
-  return onLeaseLost === "stop" ? (leaseMs ?? DEFAULT_OWN_LEASE_MS) : undefined;
+export function taskLeaseMs({ onLeaseLost, leaseMs }: TaskTemplate): number | undefined {
+  return onLeaseLost === "stop" ? (leaseMs ?? DEFAULT_TASK_LEASE_MS) : undefined;
 }
 
 /**
  * Returns the time without a heartbeat after which no task of this template still runs on the node. Returns undefined
  * if the template has no task lease.
  */
-export function goneAfterMs(template: TaskTemplate): number | undefined {
-  const leaseMs = ownLeaseMs(template);
+export function safeReplacementDelayMs(template: TaskTemplate): number | undefined {
+  const leaseMs = taskLeaseMs(template);
   if (leaseMs === undefined) return undefined;
-  return (leaseMs + template.container.stopGraceMs) * (1 + 2 * CLOCK_RATE_ERROR) + KILL_SLACK_MS;
+  return (leaseMs + template.container.stopGraceMs) * (1 + 2 * CLOCK_RATE_ERROR) + KILL_MARGIN_MS;
 }

@@ -5,13 +5,13 @@ import { isPinnedVolume, type VolumeSpec } from "../model/service-spec.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
-import { isOver } from "./tasks.ts";
+import { hasReleasedResources } from "./tasks.ts";
 
 /** A volume that no task may currently mount on these nodes. */
-export type HeldVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly why: string };
+export type LockedVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly reason: string };
 
 /** Returns the volumes that are locked while a transfer puts their data in place. */
-export function heldVolumes({ volumeTransfer, volume, node }: State): readonly HeldVolume[] {
+export function lockedVolumes({ volumeTransfer, volume, node }: State): readonly LockedVolume[] {
   // Fast path: this runs for every placement, and most clusters have no transfers.
   if (volumeTransfer.size === 0) return [];
   return [...volumeTransfer.values()].flatMap(({ volumeIds, from, to, isHeld }) =>
@@ -20,9 +20,9 @@ export function heldVolumes({ volumeTransfer, volume, node }: State): readonly H
       : volumeIds.flatMap((id) => {
           const name = volume.get(id)?.name;
           if (name === undefined) return [];
-          const what = from === undefined ? "gets new data" : `moves to ${node.get(to)?.name ?? "a removed node"}`;
+          const action = from === undefined ? "gets new data" : `moves to ${node.get(to)?.name ?? "a removed node"}`;
           const nodeIds = from === undefined ? [to] : [from, to];
-          return [{ volume: name, nodeIds, why: `volume ${name} ${what}` }];
+          return [{ volume: name, nodeIds, reason: `volume ${name} ${action}` }];
         }),
   );
 }
@@ -40,12 +40,12 @@ export function isInUse(state: State, { volumeIds, from, to }: VolumeTransfer): 
       (task.nodeId === from || task.nodeId === to) &&
       task.nodeId !== undefined &&
       task.volumes.some((name) => names.has(name)) &&
-      !isOver(state, task),
+      !hasReleasedResources(state, task),
   );
 }
 
 /** Returns the reason why davit cannot copy a volume's data, or undefined if it can. */
-export function whyNotCopied(volume: VolumeSpec): string | undefined {
+export function uncopyableReason(volume: VolumeSpec): string | undefined {
   const { driver, driverOpts } = volume;
   if (driver !== "local") return `its driver ${driver} keeps the data`;
   if (!isPinnedVolume(volume)) return `it is on a server, which every node can reach`;

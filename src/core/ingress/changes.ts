@@ -4,23 +4,29 @@
 import type { Certificate } from "../model/certificate.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { type CertificateNeed, retryAfter } from "./plan-certificates.ts";
+import { type CertificateNeed, retryDelayMs } from "./plan-certificates.ts";
 
-export type Sealed = Pick<Certificate, "issuer" | "notBeforeMs" | "notAfterMs"> & { readonly sealedPem: string };
+export type SealedCertificate = Pick<Certificate, "issuer" | "notBeforeMs" | "notAfterMs"> & {
+  readonly sealedPem: string;
+};
 
-type Drafted = {
+type CertificateChangeSet = {
   readonly changes: readonly Change[];
   readonly events: readonly EventDraft[];
   readonly result: undefined;
 };
 
 /** Records an issued or renewed certificate. */
-export function issued(state: State, need: CertificateNeed, sealed: Sealed): Drafted {
-  const before = state.certificate.get(need.name);
+export function certificateIssued(
+  state: State,
+  need: CertificateNeed,
+  sealed: SealedCertificate,
+): CertificateChangeSet {
+  const previous = state.certificate.get(need.name);
   // A user may have added their own certificate in the meantime.
-  if (before?.source === "own") return { changes: [], events: [], result: undefined };
-  const record: Certificate = { ...fresh(before, need), ...sealed };
-  const message = `certificate ${need.name} ${before?.sealedPem === undefined ? "issued" : "renewed"} by ${sealed.issuer ?? "its authority"}`;
+  if (previous?.source === "own") return { changes: [], events: [], result: undefined };
+  const record: Certificate = { ...emptyRecord(previous, need), ...sealed };
+  const message = `certificate ${need.name} ${previous?.sealedPem === undefined ? "issued" : "renewed"} by ${sealed.issuer ?? "its authority"}`;
   return {
     changes: [put(record)],
     events: [event("certificate.issued", need.name, message)],
@@ -35,15 +41,21 @@ const MAX_RETRY_MS = 7 * 86_400_000;
  * Records a failed attempt. An existing certificate stays in use. The retry delay grows with each failure and is at
  * least `waitMs`, the delay that the server requested.
  */
-export function failed(state: State, need: CertificateNeed, reason: string, nowMs: number, waitMs = 0): Drafted {
-  const before = state.certificate.get(need.name);
-  if (before?.source === "own") return { changes: [], events: [], result: undefined };
-  const failures = (before?.failures ?? 0) + 1;
+export function certificateFailed(
+  state: State,
+  need: CertificateNeed,
+  reason: string,
+  nowMs: number,
+  waitMs = 0,
+): CertificateChangeSet {
+  const previous = state.certificate.get(need.name);
+  if (previous?.source === "own") return { changes: [], events: [], result: undefined };
+  const failures = (previous?.failures ?? 0) + 1;
   const record: Certificate = {
-    ...kept(before, need),
+    ...recordKeepingCertificate(previous, need),
     failures,
     trouble: reason,
-    nextTryAtMs: nowMs + Math.max(retryAfter(failures), Math.min(waitMs, MAX_RETRY_MS)),
+    nextTryAtMs: nowMs + Math.max(retryDelayMs(failures), Math.min(waitMs, MAX_RETRY_MS)),
   };
   return {
     changes: [put(record)],
@@ -53,15 +65,15 @@ export function failed(state: State, need: CertificateNeed, reason: string, nowM
 }
 
 /** Records a started ACME challenge, so that every node can answer the certificate authority. */
-export function proving(
+export function challengeStarted(
   state: State,
   need: CertificateNeed,
   { token, answer }: { readonly token: string; readonly answer: string },
-): Drafted {
-  const before = state.certificate.get(need.name);
-  const { failures, trouble } = before ?? {};
+): CertificateChangeSet {
+  const previous = state.certificate.get(need.name);
+  const { failures, trouble } = previous ?? {};
   const record: Certificate = {
-    ...kept(before, need),
+    ...recordKeepingCertificate(previous, need),
     ...(failures === undefined ? {} : { failures }),
     ...(trouble === undefined ? {} : { trouble }),
     challenges: [{ token, answer }],
@@ -70,11 +82,11 @@ export function proving(
 }
 
 /** Removes certificates that no route uses any more. */
-export function forgotten(state: State, certificates: readonly Certificate[]): Drafted {
-  const gone = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);
+export function certificatesRemoved(state: State, certificates: readonly Certificate[]): CertificateChangeSet {
+  const removable = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);
   return {
-    changes: gone.map(({ id }) => ({ op: "delete", kind: "certificate", id })),
-    events: gone.map(({ id }) => event("certificate.removed", id, `certificate ${id} removed: no route needs it`)),
+    changes: removable.map(({ id }) => ({ op: "delete", kind: "certificate", id })),
+    events: removable.map(({ id }) => event("certificate.removed", id, `certificate ${id} removed: no route needs it`)),
     result: undefined,
   };
 }
@@ -83,30 +95,30 @@ export function forgotten(state: State, certificates: readonly Certificate[]): D
  * Classifies a certificate record as requested by a user ("asked"), supplied by a user ("own"), issued ("had") or not
  * yet issued ("wanted").
  */
-export function certificateKeyOf({ isAsked, source, sealedPem }: Certificate): "asked" | "own" | "had" | "wanted" {
+export function classifyCertificate({ isAsked, source, sealedPem }: Certificate): "asked" | "own" | "had" | "wanted" {
   if (isAsked === true) return "asked";
   return source === "own" ? "own" : sealedPem === undefined ? "wanted" : "had";
 }
 
-function fresh(before: Certificate | undefined, { name, source }: CertificateNeed): Certificate {
-  return { id: name, index: (before?.index ?? 0) + 1, source, hosts: [name] };
+function emptyRecord(previous: Certificate | undefined, { name, source }: CertificateNeed): Certificate {
+  return { id: name, index: (previous?.index ?? 0) + 1, source, hosts: [name] };
 }
 
 /**
  * Returns the next record, keeping the certificate in use and its source. A certificate from another source is better
  * than none.
  */
-function kept(before: Certificate | undefined, need: CertificateNeed): Certificate {
-  if (before?.sealedPem === undefined) return fresh(before, need);
+function recordKeepingCertificate(previous: Certificate | undefined, need: CertificateNeed): Certificate {
+  if (previous?.sealedPem === undefined) return emptyRecord(previous, need);
   const {
     challenges: _challenges,
-    isAsked: _asked,
+    isAsked: _isAsked,
     nextTryAtMs: _next,
     failures: _failures,
-    trouble: _why,
+    trouble: _trouble,
     ...rest
-  } = before;
-  return { ...rest, index: before.index + 1 };
+  } = previous;
+  return { ...rest, index: previous.index + 1 };
 }
 
 function put(record: Certificate): Change {

@@ -9,26 +9,26 @@ export type CertificateNeed = { readonly name: string; readonly source: "acme" |
 
 export type CertificatePlan = {
   /** Certificates to obtain, in order. Those from the cluster's own CA come first, because it issues them instantly. */
-  readonly get: readonly CertificateNeed[];
-  readonly forget: readonly Certificate[];
+  readonly toObtain: readonly CertificateNeed[];
+  readonly toDelete: readonly Certificate[];
   /** The time of the next check. If undefined, the next check follows a change. */
-  readonly nextMs: number | undefined;
+  readonly nextCheckAtMs: number | undefined;
 };
 
 const MINUTE_MS = 60_000;
 /** Retry delays after consecutive failures. Public servers allow five failures per name and hour. */
-const RETRY_MS = [1, 5, 15, 60, 240].map((minutes) => minutes * MINUTE_MS);
+const RETRY_DELAYS_MS = [1, 5, 15, 60, 240].map((minutes) => minutes * MINUTE_MS);
 /**
  * A certificate is renewed after this fraction of its lifetime. Jitter moves the renewal earlier by up to a twentieth
  * of the lifetime.
  */
-const RENEW_AT = 2 / 3;
+const RENEWAL_FRACTION = 2 / 3;
 const JITTER = 1 / 20;
 /**
  * The latest renewal point, regardless of the authority's suggestion. It leaves a tenth of the lifetime for failed
  * attempts.
  */
-const LATEST = 9 / 10;
+const LATEST_RENEWAL_FRACTION = 9 / 10;
 
 /** Returns the certificates that routes need, by host name, excluding those supplied by users. */
 export function neededCertificates(state: State): ReadonlyMap<string, CertificateNeed> {
@@ -46,7 +46,9 @@ export function neededCertificates(state: State): ReadonlyMap<string, Certificat
 }
 
 /** Returns the renewal window that the authority suggests for a certificate, if any. */
-export type AdviceOf = (record: Certificate) => { readonly fromMs: number; readonly untilMs: number } | undefined;
+export type RenewalWindowLookup = (
+  record: Certificate,
+) => { readonly fromMs: number; readonly untilMs: number } | undefined;
 
 /**
  * `jitterOf` returns a fixed number from 0 to 1 for each name, so that certificates issued on the same day are not all
@@ -55,45 +57,53 @@ export type AdviceOf = (record: Certificate) => { readonly fromMs: number; reado
 export function planCertificates(
   state: State,
   nowMs: number,
-  unitOf: (name: string) => number,
-  adviceOf: AdviceOf = () => undefined,
+  jitterOf: (name: string) => number,
+  renewalWindowOf: RenewalWindowLookup = () => undefined,
 ): CertificatePlan {
   const needs = neededCertificates(state);
   const due: CertificateNeed[] = [];
-  let nextMs: number | undefined;
-  for (const need of [...needs.values()].sort(byOrder)) {
+  let nextCheckAtMs: number | undefined;
+  for (const need of [...needs.values()].sort(bySourceThenName)) {
     const record = state.certificate.get(need.name);
     if (record?.source === "own") continue;
-    const atMs = dueAt(record, need, unitOf(need.name), adviceOf);
+    const atMs = dueAt(record, need, jitterOf(need.name), renewalWindowOf);
     if (atMs <= nowMs) due.push(need);
-    else nextMs = Math.min(nextMs ?? atMs, atMs);
+    else nextCheckAtMs = Math.min(nextCheckAtMs ?? atMs, atMs);
   }
-  const forget = [...state.certificate.values()].filter(({ id, source }) => source !== "own" && !needs.has(id));
-  return { get: due, forget, nextMs };
+  const toDelete = [...state.certificate.values()].filter(({ id, source }) => source !== "own" && !needs.has(id));
+  return { toObtain: due, toDelete, nextCheckAtMs };
 }
 
 /** Returns the time at which to obtain a certificate, in milliseconds. 0 means now. */
-function dueAt(record: Certificate | undefined, need: CertificateNeed, unit: number, adviceOf: AdviceOf): number {
+function dueAt(
+  record: Certificate | undefined,
+  need: CertificateNeed,
+  jitter: number,
+  renewalWindowOf: RenewalWindowLookup,
+): number {
   if (record === undefined || record.isAsked === true) return 0;
   const retryMs = record.nextTryAtMs ?? 0;
   const { notBeforeMs, notAfterMs } = record;
   if (record.source !== need.source || notBeforeMs === undefined || notAfterMs === undefined) return retryMs;
-  const advice = adviceOf(record);
-  const advisedMs = advice === undefined ? undefined : advice.fromMs + (advice.untilMs - advice.fromMs) * unit;
-  const latestMs = notBeforeMs + (notAfterMs - notBeforeMs) * LATEST;
-  return Math.max(Math.min(advisedMs ?? renewalAt(notBeforeMs, notAfterMs, unit), latestMs), retryMs);
+  const renewalWindow = renewalWindowOf(record);
+  const suggestedMs =
+    renewalWindow === undefined
+      ? undefined
+      : renewalWindow.fromMs + (renewalWindow.untilMs - renewalWindow.fromMs) * jitter;
+  const latestMs = notBeforeMs + (notAfterMs - notBeforeMs) * LATEST_RENEWAL_FRACTION;
+  return Math.max(Math.min(suggestedMs ?? renewalAt(notBeforeMs, notAfterMs, jitter), latestMs), retryMs);
 }
 
 /** Returns the default renewal time of a certificate. */
-export function renewalAt(notBeforeMs: number, notAfterMs: number, unit: number): number {
-  return notBeforeMs + (notAfterMs - notBeforeMs) * (RENEW_AT - JITTER * unit);
+export function renewalAt(notBeforeMs: number, notAfterMs: number, jitter: number): number {
+  return notBeforeMs + (notAfterMs - notBeforeMs) * (RENEWAL_FRACTION - JITTER * jitter);
 }
 
 /** Returns the retry delay after a number of consecutive failures. */
-export function retryAfter(failures: number): number {
-  return RETRY_MS[Math.min(failures, RETRY_MS.length) - 1] ?? MINUTE_MS;
+export function retryDelayMs(failures: number): number {
+  return RETRY_DELAYS_MS[Math.min(failures, RETRY_DELAYS_MS.length) - 1] ?? MINUTE_MS;
 }
 
-function byOrder(a: CertificateNeed, b: CertificateNeed): number {
+function bySourceThenName(a: CertificateNeed, b: CertificateNeed): number {
   return Number(a.source === "acme") - Number(b.source === "acme") || (a.name < b.name ? -1 : 1);
 }

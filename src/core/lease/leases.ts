@@ -27,7 +27,7 @@ export type IndirectProbe = "none" | "pending" | "failed";
 export type NodeLease = {
   readonly receivedMs: number;
   /** The node has sent a heartbeat since the coordinator started, and its session is open. */
-  readonly inContact: boolean;
+  readonly isConnected: boolean;
   readonly indirectProbe: IndirectProbe;
   /** The node has sent no heartbeat since it joined, or since the coordinator started, stalled or resumed failover. */
   readonly isConnecting?: true;
@@ -36,7 +36,7 @@ export type NodeLease = {
 export type LeaseTable = {
   readonly nodes: Map<NodeId, NodeLease>;
   readonly failoverSuspended: boolean;
-  readonly tickedMs: number;
+  readonly lastTickMs: number;
 };
 
 export type LeaseTick = {
@@ -51,24 +51,24 @@ export type LeaseTick = {
 /** Creates the lease table when a coordinator starts, restores or resumes. Every node gets a full lease. */
 export function startLeases(nodeIds: Iterable<NodeId>, bootMs: number): LeaseTable {
   const nodes = new Map<NodeId, NodeLease>();
-  for (const id of nodeIds) nodes.set(id, fresh(bootMs));
-  return { nodes, failoverSuspended: false, tickedMs: bootMs };
+  for (const id of nodeIds) nodes.set(id, initialLease(bootMs));
+  return { nodes, failoverSuspended: false, lastTickMs: bootMs };
 }
 
 /** Returns a full lease for a node that is not connected yet. The node gets no new tasks until its first heartbeat. */
-function fresh(bootMs: number): NodeLease {
-  return { receivedMs: bootMs, inContact: false, indirectProbe: "none", isConnecting: true };
+function initialLease(bootMs: number): NodeLease {
+  return { receivedMs: bootMs, isConnected: false, indirectProbe: "none", isConnecting: true };
 }
 
 /** Renews a node's lease after a heartbeat. */
 export function heartbeatReceived(table: LeaseTable, id: NodeId, bootMs: number): LeaseTable {
-  return withNode(table, id, { receivedMs: bootMs, inContact: true, indirectProbe: "none" });
+  return withNode(table, id, { receivedMs: bootMs, isConnected: true, indirectProbe: "none" });
 }
 
 /** Records that a node's session has ended. The lease continues, but the node gets no new tasks until it reconnects. */
 export function contactLost(table: LeaseTable, id: NodeId): LeaseTable {
   const lease = table.nodes.get(id);
-  return lease === undefined ? table : withNode(table, id, { ...lease, inContact: false });
+  return lease === undefined ? table : withNode(table, id, { ...lease, isConnected: false });
 }
 
 /** Records that a node could not be reached through another node either. */
@@ -86,8 +86,8 @@ function withNode(table: LeaseTable, id: NodeId, lease: NodeLease): LeaseTable {
  * Whether the gap since the last tick shows that the process was suspended or stalled. It may then have missed
  * heartbeats.
  */
-function isStalled({ tickedMs }: LeaseTable, bootMs: number): boolean {
-  return bootMs - tickedMs > HEARTBEAT_INTERVAL_MS;
+function isStalled({ lastTickMs }: LeaseTable, bootMs: number): boolean {
+  return bootMs - lastTickMs > HEARTBEAT_INTERVAL_MS;
 }
 
 /**
@@ -96,20 +96,20 @@ function isStalled({ tickedMs }: LeaseTable, bootMs: number): boolean {
  * dead; they do not count as silent.
  */
 export function tickLeases(
-  before: LeaseTable,
-  known: Iterable<NodeId>,
+  previous: LeaseTable,
+  nodeIds: Iterable<NodeId>,
   dead: ReadonlySet<NodeId>,
   bootMs: number,
 ): LeaseTick {
-  const stalled = isStalled(before, bootMs);
+  const stalled = isStalled(previous, bootMs);
   const nodes = new Map<NodeId, NodeLease>();
-  for (const id of known) {
-    const lease = before.nodes.get(id) ?? fresh(bootMs);
-    nodes.set(id, stalled ? fresh(bootMs) : lease);
+  for (const id of nodeIds) {
+    const lease = previous.nodes.get(id) ?? initialLease(bootMs);
+    nodes.set(id, stalled ? initialLease(bootMs) : lease);
   }
 
   const failoverSuspended = areMostSilent(nodes, dead, bootMs);
-  if (before.failoverSuspended && !failoverSuspended) renewSilent(nodes, bootMs);
+  if (previous.failoverSuspended && !failoverSuspended) renewSilent(nodes, bootMs);
 
   const presence = new Map<NodeId, Presence>();
   const toProbe: NodeId[] = [];
@@ -121,25 +121,30 @@ export function tickLeases(
       toProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending" });
     }
-    presence.set(id, judge(nodes.get(id) ?? lease, silentMs, failoverSuspended));
+    presence.set(id, presenceOf(nodes.get(id) ?? lease, silentMs, failoverSuspended));
   }
-  return { table: { nodes, failoverSuspended, tickedMs: bootMs }, presence, toProbe, connecting };
+  return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, toProbe, connecting };
 }
 
 /**
  * Returns how long a node has been silent in milliseconds, or 0 for an unknown node. At most one tick interval counts
  * since the last tick, because a longer gap may be a stall in which no heartbeat could arrive.
  */
-export function silenceOf({ nodes, tickedMs }: LeaseTable, id: NodeId, bootMs: number, everyMs: number): number {
+export function silenceOf(
+  { nodes, lastTickMs }: LeaseTable,
+  id: NodeId,
+  bootMs: number,
+  tickIntervalMs: number,
+): number {
   const receivedMs = nodes.get(id)?.receivedMs;
-  return receivedMs === undefined ? 0 : Math.max(0, Math.min(bootMs, tickedMs + everyMs) - receivedMs);
+  return receivedMs === undefined ? 0 : Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs);
 }
 
-function judge(lease: NodeLease, silentMs: number, failoverSuspended: boolean): Presence {
-  if (silentMs < LEASE_MS) return lease.inContact ? "ready" : "silent";
+function presenceOf(lease: NodeLease, silentMs: number, failoverSuspended: boolean): Presence {
+  if (silentMs < LEASE_MS) return lease.isConnected ? "ready" : "silent";
   if (failoverSuspended) return "silent";
-  const undecided = lease.indirectProbe === "pending" && silentMs < LEASE_MS + INDIRECT_PROBE_GRACE_MS;
-  return undecided ? "silent" : "lost";
+  const isProbePending = lease.indirectProbe === "pending" && silentMs < LEASE_MS + INDIRECT_PROBE_GRACE_MS;
+  return isProbePending ? "silent" : "lost";
 }
 
 function areMostSilent(nodes: ReadonlyMap<NodeId, NodeLease>, dead: ReadonlySet<NodeId>, bootMs: number): boolean {
@@ -155,6 +160,6 @@ function areMostSilent(nodes: ReadonlyMap<NodeId, NodeLease>, dead: ReadonlySet<
 
 function renewSilent(nodes: Map<NodeId, NodeLease>, bootMs: number): void {
   for (const [id, lease] of nodes) {
-    if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) nodes.set(id, fresh(bootMs));
+    if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) nodes.set(id, initialLease(bootMs));
   }
 }

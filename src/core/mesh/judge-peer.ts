@@ -21,41 +21,41 @@ export type PeerMeasurement = {
   readonly bitsPerSecond?: number;
 };
 
-export type PeerVerdict = {
+export type PeerEvaluation = {
   readonly verdict: "good" | "poor" | "bad";
   /** Empty if the connection is good. */
   readonly problem: string;
   readonly wayOut: string;
 };
 
-const GOOD: PeerVerdict = { verdict: "good", problem: "", wayOut: "" };
+const GOOD: PeerEvaluation = { verdict: "good", problem: "", wayOut: "" };
 /** Loss of small packets is reported only above this fraction. */
-const BORNE_LOSS = 0.1;
+const MAX_TOLERATED_LOSS = 0.1;
 
 /** Rates the connection from a node to a peer, and describes any problem in one sentence. */
-export function judgePeer(from: string, measured: PeerMeasurement): PeerVerdict {
-  const { small, full, name } = measured;
-  if (small.back === 0) return judgeSilence(from, measured);
+export function evaluatePeer(from: string, measurement: PeerMeasurement): PeerEvaluation {
+  const { small, full, name } = measurement;
+  if (small.back === 0) return diagnoseUnreachablePeer(from, measurement);
   if (full.back === 0)
     return {
       verdict: "bad",
       problem: `large packets (${full.bytes} bytes) from ${from} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
       wayOut: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400, on both, and in their network configuration); the mesh follows within a minute`,
     };
-  const lost = 1 - small.back / small.sent;
-  if (lost > BORNE_LOSS)
+  const lossRate = 1 - small.back / small.sent;
+  if (lossRate > MAX_TOLERATED_LOSS)
     return {
       verdict: "poor",
-      problem: `${Math.round(lost * 100)} % of the packets from ${from} to ${name} are lost`,
-      wayOut: `check the connection between them: ping -f ${measured.endpoint.replace(/:\d+$/, "")} on ${from}`,
+      problem: `${Math.round(lossRate * 100)} % of the packets from ${from} to ${name} are lost`,
+      wayOut: `check the connection between them: ping -f ${measurement.endpoint.replace(/:\d+$/, "")} on ${from}`,
     };
   return GOOD;
 }
 
-function judgeSilence(
+function diagnoseUnreachablePeer(
   from: string,
   { name, endpoint, encryption, hasKey, handshakeAgoS, hostAnswers }: PeerMeasurement,
-): PeerVerdict {
+): PeerEvaluation {
   const host = endpoint.replace(/:\d+$/, "");
   if (encryption === "wireguard" && !hasKey)
     return {

@@ -30,30 +30,30 @@ export const REPOSITORY_FORMS =
 /** Returns undefined if the text matches none of the supported forms. */
 export function parseRepository(text: string): BackupRepository | undefined {
   if (text.split("/").includes("..")) return undefined;
-  if (text.startsWith("s3:")) return S3.test(text) ? { kind: "s3", url: withoutEnd(text) } : undefined;
+  if (text.startsWith("s3:")) return S3.test(text) ? { kind: "s3", url: trimTrailingSlashes(text) } : undefined;
   if (text.startsWith("sftp:")) {
-    const [, user, host, port, path] = SFTP_URL.exec(text) ?? withoutPort(SFTP.exec(text)) ?? [];
+    const [, user, host, port, path] = SFTP_URL.exec(text) ?? withEmptyPortGroup(SFTP.exec(text)) ?? [];
     if (host === undefined || path === undefined || Number(port ?? 1) > 65_535) return undefined;
     return {
       kind: "sftp",
       host,
       ...(user === undefined ? {} : { user }),
       ...(port === undefined ? {} : { port: Number(port) }),
-      path: withoutEnd(path),
+      path: trimTrailingSlashes(path),
     };
   }
   const [, directory] = DIRECTORY.exec(text) ?? [];
-  if (directory !== undefined) return { kind: "directory", path: withoutEnd(directory) };
+  if (directory !== undefined) return { kind: "directory", path: trimTrailingSlashes(directory) };
   const [, node, path] = NODE.exec(text) ?? [];
-  return node === undefined || path === undefined ? undefined : { kind: "node", node, path: withoutEnd(path) };
+  return node === undefined || path === undefined ? undefined : { kind: "node", node, path: trimTrailingSlashes(path) };
 }
 
-type Found = readonly (string | undefined)[];
+type RegexMatch = readonly (string | undefined)[];
 
-function withoutPort(found: Found | null): Found | undefined {
-  return found === null ? undefined : [found[0], found[1], found[2], undefined, found[3]];
+function withEmptyPortGroup(match: RegexMatch | null): RegexMatch | undefined {
+  return match === null ? undefined : [match[0], match[1], match[2], undefined, match[3]];
 }
 
-function withoutEnd(path: string): string {
+function trimTrailingSlashes(path: string): string {
   return path.replace(/\/+$/, "");
 }

@@ -7,7 +7,7 @@ import { DavitError } from "./errors.ts";
 export const BACKUP_FORMAT = 1;
 export const MANIFEST_NAME = "backup.json";
 /** A coordinator cannot start without these files. */
-const NEEDED = ["davit.db", "secret.key"];
+const REQUIRED_FILES = ["davit.db", "secret.key"];
 
 export type BackupManifest = {
   readonly format: number;
@@ -32,9 +32,9 @@ export type BackedUpFile = { readonly sizeBytes: number; readonly sha256: string
 /** Parses the manifest and verifies the backup's files against it. Throws `invalid_input` with the reason. */
 export function checkBackup(
   manifestText: string | undefined,
-  found: Readonly<Record<string, BackedUpFile>>,
+  actualFiles: Readonly<Record<string, BackedUpFile>>,
 ): BackupManifest {
-  if (manifestText === undefined) throw notWhole(`${MANIFEST_NAME} is missing`);
+  if (manifestText === undefined) throw invalidBackupError(`${MANIFEST_NAME} is missing`);
   const manifest = parseManifest(manifestText);
   if (manifest.format > BACKUP_FORMAT)
     throw new DavitError(
@@ -44,12 +44,13 @@ export function checkBackup(
         wayOut: `use davit ${manifest.davitVersion} or newer`,
       },
     );
-  const missing = [...new Set([...NEEDED, ...Object.keys(manifest.files)])].filter(
-    (name) => !Object.hasOwn(found, name),
+  const missing = [...new Set([...REQUIRED_FILES, ...Object.keys(manifest.files)])].filter(
+    (name) => !Object.hasOwn(actualFiles, name),
   );
-  if (missing.length > 0) throw notWhole(`${missing.join(" and ")} missing`);
-  const changed = Object.entries(manifest.files).filter(([name, file]) => found[name]?.sha256 !== file.sha256);
-  if (changed.length > 0) throw notWhole(`${changed.map(([name]) => name).join(" and ")} was changed after the backup`);
+  if (missing.length > 0) throw invalidBackupError(`${missing.join(" and ")} missing`);
+  const changed = Object.entries(manifest.files).filter(([name, file]) => actualFiles[name]?.sha256 !== file.sha256);
+  if (changed.length > 0)
+    throw invalidBackupError(`${changed.map(([name]) => name).join(" and ")} was changed after the backup`);
   return manifest;
 }
 
@@ -60,9 +61,9 @@ function parseManifest(text: string): BackupManifest {
   } catch {
     // invalid JSON gets the same error as any other invalid manifest, below
   }
-  throw notWhole(`${MANIFEST_NAME} does not come from davit`);
+  throw invalidBackupError(`${MANIFEST_NAME} does not come from davit`);
 }
 
-function notWhole(why: string): DavitError {
-  return new DavitError("invalid_input", `cannot read the backup: ${why}`, { wayOut: "use another backup" });
+function invalidBackupError(reason: string): DavitError {
+  return new DavitError("invalid_input", `cannot read the backup: ${reason}`, { wayOut: "use another backup" });
 }

@@ -6,22 +6,22 @@ import { canonicalJson } from "./canonical.ts";
 import { DavitError } from "./errors.ts";
 
 /** File mode, and numeric owner and group (default: 0). */
-type Owned = { readonly mode: number; readonly uid?: number; readonly gid?: number };
+type Permissions = { readonly mode: number; readonly uid?: number; readonly gid?: number };
 /** `path` is relative to the folder and uses / as separator. The folder itself has the path FOLDER_ROOT. */
 export type FolderEntry =
-  | ({ readonly kind: "file"; readonly path: string; readonly data: string } & Owned)
-  | ({ readonly kind: "directory"; readonly path: string } & Owned)
+  | ({ readonly kind: "file"; readonly path: string; readonly data: string } & Permissions)
+  | ({ readonly kind: "directory"; readonly path: string } & Permissions)
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
-export const FOLDER_ITSELF = ".";
+export const FOLDER_ROOT = ".";
 /** Larger folders belong in an image or a volume. */
 export const MAX_FOLDER_FILES = 200;
 export const MAX_FOLDER_BYTES = 1_048_576;
 /** Limit for the total of files, links and directories, including the folder itself. */
 export const MAX_FOLDER_ENTRIES = 1_000;
-const MAX_PATH = 4_096;
-const MODES = 0o777;
-const MAX_OWNER = 4_294_967_294;
+const MAX_PATH_LENGTH = 4_096;
+const MAX_MODE = 0o777;
+const MAX_OWNER_ID = 4_294_967_294;
 
 /** Sorts the entries, so that the same folder always has the same encoding. */
 export function encodeFolder(entries: readonly FolderEntry[]): Uint8Array {
@@ -43,11 +43,11 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
     throw new DavitError("invalid_input", "cannot read a folder's files: they are not what davit writes");
   const entries = value.toSorted((a, b) => (a.path < b.path ? -1 : 1));
   const kinds = new Map(entries.map(({ path, kind }) => [path, kind]));
-  const isOutside = ({ path }: FolderEntry): boolean => {
-    const cut = path.lastIndexOf("/");
-    return cut !== -1 && kinds.get(path.slice(0, cut)) !== "directory";
+  const lacksParentDirectory = ({ path }: FolderEntry): boolean => {
+    const lastSlash = path.lastIndexOf("/");
+    return lastSlash !== -1 && kinds.get(path.slice(0, lastSlash)) !== "directory";
   };
-  if (kinds.size < entries.length || entries.some(isOutside))
+  if (kinds.size < entries.length || entries.some(lacksParentDirectory))
     throw new DavitError(
       "invalid_input",
       "cannot read a folder's files: a path is there twice, or in something that is no folder",
@@ -58,18 +58,19 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
 function isEntry(value: unknown): value is FolderEntry {
   if (typeof value !== "object" || value === null) return false;
   const { kind, path, data, to, mode, uid = 0, gid = 0 } = value as Readonly<Record<string, unknown>>;
-  if (!isText(path)) return false;
+  if (!isPathString(path)) return false;
   const isInside = !path.split("/").some((part) => ["", ".", ".."].includes(part));
-  if (!isInside && (path !== FOLDER_ITSELF || kind !== "directory")) return false;
-  if (kind === "link") return isText(to);
-  const isOwned = isNumber(mode, MODES) && isNumber(uid, MAX_OWNER) && isNumber(gid, MAX_OWNER);
-  return isOwned && (kind === "directory" || (kind === "file" && typeof data === "string"));
+  if (!isInside && (path !== FOLDER_ROOT || kind !== "directory")) return false;
+  if (kind === "link") return isPathString(to);
+  const hasValidPermissions =
+    isIntegerUpTo(mode, MAX_MODE) && isIntegerUpTo(uid, MAX_OWNER_ID) && isIntegerUpTo(gid, MAX_OWNER_ID);
+  return hasValidPermissions && (kind === "directory" || (kind === "file" && typeof data === "string"));
 }
 
-function isText(value: unknown): value is string {
-  return typeof value === "string" && value !== "" && value.length <= MAX_PATH && !value.includes("\0");
+function isPathString(value: unknown): value is string {
+  return typeof value === "string" && value !== "" && value.length <= MAX_PATH_LENGTH && !value.includes("\0");
 }
 
-function isNumber(value: unknown, max: number): boolean {
+function isIntegerUpTo(value: unknown, max: number): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 0 && Number(value) <= max;
 }

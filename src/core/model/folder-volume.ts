@@ -6,11 +6,11 @@ const HASH_CHARACTERS = 8;
  * Returns `preferredName`, with a hash of the folder appended if another volume has that name. `hash` returns SHA-256
  * in hex.
  */
-export function freeName(
-  wish: string,
+export function unusedVolumeName(
+  preferredName: string,
   folder: string,
-  taken: ReadonlySet<string>,
+  usedNames: ReadonlySet<string>,
   hash: (text: string) => string,
 ): string {
-  return taken.has(wish) ? `${wish}-${hash(folder).slice(0, HASH_CHARACTERS)}` : wish;
+  return usedNames.has(preferredName) ? `${preferredName}-${hash(folder).slice(0, HASH_CHARACTERS)}` : preferredName;
 }

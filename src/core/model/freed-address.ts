@@ -5,7 +5,7 @@
  * cluster may still have routes that contain it. Written by the code that releases the address, and deleted by the
  * control loop. Key: the address or subnet.
  */
-export type FreedAddress = {
+export type QuarantinedAddress = {
   readonly id: string;
   /** The first generation of routes without this address. Absent until the control loop sets it. */
   readonly generation?: number;

@@ -7,7 +7,7 @@ export const FUNCTION_IMAGE = "davit:function";
 export const FUNCTION_PORT = 8_080;
 /** The path of the bundle in the container. Each file in it is compressed with zstd and ends in COMPRESSED_SUFFIX. */
 export const BUNDLE_FOLDER = "/function";
-export const PACKED = ".zst";
+export const COMPRESSED_SUFFIX = ".zst";
 export const BUNDLE_MAIN = "function.mjs";
 /** Size limit for the code and its imported files, before compression and without the source map. */
 export const MAX_BUNDLE_BYTES = 5 * 1024 * 1024;

@@ -4,9 +4,9 @@
 import type { EpochChain } from "./lease.ts";
 import type { TaskStatus } from "./records.ts";
 import type { RoutesSection } from "./routes.ts";
-import type { TaskWork } from "./work.ts";
+import type { TaskAssignment } from "./work.ts";
 
-export type HeldReport = {
+export type NodeStateReport = {
   /**
    * The coordinator epochs that the node has stored, oldest first. The last is the newest that it accepted. Empty if it
    * never accepted a coordinator.
@@ -14,7 +14,7 @@ export type HeldReport = {
   readonly chain: EpochChain;
   /** True if another coordinator is connected and renews the node's lease. */
   readonly isDriven: boolean;
-  readonly tasks: readonly TaskWork[];
+  readonly tasks: readonly TaskAssignment[];
   readonly statuses: readonly TaskStatus[];
   /** The node's routes, without secrets. */
   readonly routes: readonly RoutesSection[];

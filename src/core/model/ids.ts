@@ -48,22 +48,23 @@ export type IdSource = <Kind extends string>() => Id<Kind>;
 /** Creates an id source that depends only on `seed`. In production the seed contains at least 128 random bits. */
 export function idSourceFrom(seed: string): IdSource {
   let counter = 0;
-  return <Kind extends string>() => idFromBytes<Kind>(spread(`${seed}/${counter++}`));
+  return <Kind extends string>() => idFromBytes<Kind>(hashToBytes(`${seed}/${counter++}`));
 }
 
 /**
  * Hashes a text to ID_BYTES bytes with independent 32-bit FNV-1a lanes, finalised as in MurmurHash3. It is not
  * cryptographic, because ids are not secret.
  */
-function spread(text: string): Uint8Array {
+function hashToBytes(text: string): Uint8Array {
   const bytes = new Uint8Array(ID_BYTES);
   for (let lane = 0; lane * 4 < ID_BYTES; lane++) {
     let hash = (0x811c9dc5 ^ Math.imul(lane + 1, 0x9e3779b1)) >>> 0;
-    for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193) >>> 0;
+    for (let index = 0; index < text.length; index++) hash = Math.imul(hash ^ text.charCodeAt(index), 0x01000193) >>> 0;
     hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b) >>> 0;
     hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35) >>> 0;
     hash = (hash ^ (hash >>> 16)) >>> 0;
-    for (let at = 0; at < 4 && lane * 4 + at < ID_BYTES; at++) bytes[lane * 4 + at] = (hash >>> (8 * at)) & 0xff;
+    for (let index = 0; index < 4 && lane * 4 + index < ID_BYTES; index++)
+      bytes[lane * 4 + index] = (hash >>> (8 * index)) & 0xff;
   }
   return bytes;
 }

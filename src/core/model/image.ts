@@ -3,14 +3,14 @@
 // the same content. Pure.
 
 /** This host cannot exist (RFC 6761), so no engine ever pulls these images from a registry. */
-const PREFIX = "davit.invalid/";
+const CLUSTER_IMAGE_PREFIX = "davit.invalid/";
 /**
  * References contain 128 bits of the digest. That is enough to prevent forged content, and leaves room for the user's
  * tag.
  */
 const DIGEST_CHARS = 32;
 const MAX_TAG_CHARS = 128;
-const REFERENCE_END = /:[\w.-]+-([0-9a-f]{32})$/;
+const REFERENCE_DIGEST_SUFFIX = /:[\w.-]+-([0-9a-f]{32})$/;
 
 export const DIGEST = /^sha256:[0-9a-f]{64}$/;
 /** Container engines accept only about half as many layers. */
@@ -46,7 +46,7 @@ export type StoredImage = ImageContent & {
 };
 
 export function isClusterImage(image: string): boolean {
-  return image.startsWith(PREFIX);
+  return image.startsWith(CLUSTER_IMAGE_PREFIX);
 }
 
 /**
@@ -54,34 +54,36 @@ export function isClusterImage(image: string): boolean {
  * service.
  */
 export function builtImageName(serviceName: string): string {
-  return `${PREFIX}${pathPart(serviceName)}`;
+  return `${CLUSTER_IMAGE_PREFIX}${toPathComponent(serviceName)}`;
 }
 
 /** Normalises an image name, so that names that Docker treats as equal have one spelling. */
-export function normalName(image: string): string {
+export function normalizeImageName(image: string): string {
   const name = isClusterImage(image)
-    ? image.slice(PREFIX.length)
+    ? image.slice(CLUSTER_IMAGE_PREFIX.length)
     : image.replace(/^(docker\.io\/)?(library\/(?=[^/]+$))?/, "");
   return name.lastIndexOf(":") > name.lastIndexOf("/") ? name : `${name}:latest`;
 }
 
 export function referenceOf(name: string, digest: string): string {
   const colon = name.lastIndexOf(":");
-  const path = name.slice(0, colon).split("/").map(pathPart).join("/");
+  const path = name.slice(0, colon).split("/").map(toPathComponent).join("/");
   const tag = name.slice(colon + 1, colon + MAX_TAG_CHARS - DIGEST_CHARS);
-  return `${PREFIX}${path}:${tag}-${hexOf(digest).slice(0, DIGEST_CHARS)}`;
+  return `${CLUSTER_IMAGE_PREFIX}${path}:${tag}-${hexOf(digest).slice(0, DIGEST_CHARS)}`;
 }
 
 /** Whether the reference names the manifest with this digest. */
 export function isDigestOf(reference: string, digest: string): boolean {
-  return REFERENCE_END.exec(reference)?.[1] === hexOf(digest).slice(0, DIGEST_CHARS);
+  return REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1] === hexOf(digest).slice(0, DIGEST_CHARS);
 }
 
 /**
  * Shortens a stored image's reference for display: "shop_web:latest@0a1b2c3d4e5f". Other names are returned unchanged.
  */
 export function shortReference(image: string): string {
-  return isClusterImage(image) ? image.slice(PREFIX.length).replace(/-([0-9a-f]{12})[0-9a-f]{20}$/, "@$1") : image;
+  return isClusterImage(image)
+    ? image.slice(CLUSTER_IMAGE_PREFIX.length).replace(/-([0-9a-f]{12})[0-9a-f]{20}$/, "@$1")
+    : image;
 }
 
 /** Splits "team/app:1@sha256:…" into the name with its tag, and the digest. */
@@ -115,7 +117,7 @@ export const MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
  * byte of it changes the references.
  */
 export function manifestOf({ config, layers }: ImageContent): string {
-  const described = (mediaType: string, { digest, sizeBytes }: ImageBlob): object => ({
+  const descriptor = (mediaType: string, { digest, sizeBytes }: ImageBlob): object => ({
     mediaType,
     digest,
     size: sizeBytes,
@@ -123,12 +125,12 @@ export function manifestOf({ config, layers }: ImageContent): string {
   return JSON.stringify({
     schemaVersion: 2,
     mediaType: MANIFEST_TYPE,
-    config: described("application/vnd.oci.image.config.v1+json", config),
-    layers: layers.map((layer) => described("application/vnd.oci.image.layer.v1.tar", layer)),
+    config: descriptor("application/vnd.oci.image.config.v1+json", config),
+    layers: layers.map((layer) => descriptor("application/vnd.oci.image.layer.v1.tar", layer)),
   });
 }
 
-function pathPart(text: string): string {
+function toPathComponent(text: string): string {
   const valid = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, (run) => (/^([._]|__|-+)$/.test(run) ? run : "-"));
   return valid.replace(/^[^a-z0-9]/, "x$&").replace(/[^a-z0-9]$/, "$&x");
 }

@@ -13,63 +13,64 @@ export const ERROR_PAGE_STATUSES: readonly string[] = ["400", "403", "408", "413
 export const MAX_PAGE_BYTES = 8_192;
 export const MAX_ROUTES_PER_SERVICE = 100;
 
-const MAX_HOST = 253;
+const MAX_HOST_LENGTH = 253;
 const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/;
 /**
  * A literal request path without a query or percent escapes, which could be decoded twice. DOT_SEGMENT checks for dot
  * segments.
  */
 const PATH = /^(\/[A-Za-z0-9._~!$&()+,;=:@-]+)+$|^\/$/;
-const DOTS = /(^|\/)\.{1,2}(\/|$)/;
+const DOT_SEGMENT = /(^|\/)\.{1,2}(\/|$)/;
 /** Names for which no public CA may issue a certificate (RFC 2606, 6761, 6762, 8375, and the reserved `internal`). */
-const PRIVATE = /(^|\.)(localhost|local|internal|intranet|lan|home\.arpa|test|example|invalid|onion)$/;
+const PRIVATE_DOMAIN = /(^|\.)(localhost|local|internal|intranet|lan|home\.arpa|test|example|invalid|onion)$/;
 
 /** Returns an error message if the host name is invalid, otherwise undefined. */
 export function hostProblem(host: string): string | undefined {
-  const shown = host.length > 60 ? `${host.slice(0, 60)}…` : host;
+  const truncated = host.length > 60 ? `${host.slice(0, 60)}…` : host;
   if (host === "") return "is empty: write shop.example.com";
-  if (host.length > MAX_HOST) return `'${shown}' has ${host.length} characters: a host name has at most ${MAX_HOST}`;
-  if (/^\[?[0-9a-f]*:[0-9a-f:.]*\]?$/i.test(host)) return `'${shown}' is an IPv6 address: routes are by host name`;
-  if (/^\d+(\.\d+){3}$/.test(host)) return `'${shown}' is an address: routes are by host name`;
-  const url = /^[a-z]+:\/\/([^/:]+)/i.exec(host)?.[1];
-  if (url !== undefined) return `'${shown}' is a URL: write the host name alone, ${url.toLowerCase()}`;
-  if (host.includes("/")) return `'${shown}' has a path: write it in path`;
-  if (host.includes(":")) return `'${shown}' has a port: ingress answers on 80 and 443; write the name alone`;
-  if (host !== host.toLowerCase()) return `'${shown}' has capital letters: write ${shown.toLowerCase()}`;
+  if (host.length > MAX_HOST_LENGTH)
+    return `'${truncated}' has ${host.length} characters: a host name has at most ${MAX_HOST_LENGTH}`;
+  if (/^\[?[0-9a-f]*:[0-9a-f:.]*\]?$/i.test(host)) return `'${truncated}' is an IPv6 address: routes are by host name`;
+  if (/^\d+(\.\d+){3}$/.test(host)) return `'${truncated}' is an address: routes are by host name`;
+  const urlHost = /^[a-z]+:\/\/([^/:]+)/i.exec(host)?.[1];
+  if (urlHost !== undefined) return `'${truncated}' is a URL: write the host name alone, ${urlHost.toLowerCase()}`;
+  if (host.includes("/")) return `'${truncated}' has a path: write it in path`;
+  if (host.includes(":")) return `'${truncated}' has a port: ingress answers on 80 and 443; write the name alone`;
+  if (host !== host.toLowerCase()) return `'${truncated}' has capital letters: write ${truncated.toLowerCase()}`;
   const labels = host.replace(/^\*\./, "").split(".");
   if (
     host.includes("*") &&
     (!host.startsWith("*.") || labels.length < 2 || labels.some((label) => label.includes("*")))
   )
-    return `'${shown}' has a star that stands for more than the first label: write *.example.com`;
+    return `'${truncated}' has a star that stands for more than the first label: write *.example.com`;
   if (!labels.every((label) => LABEL.test(label)))
-    return `'${shown}' is not a host name: labels of a–z, 0–9 and -, at most 63 each, separated by dots`;
+    return `'${truncated}' is not a host name: labels of a–z, 0–9 and -, at most 63 each, separated by dots`;
   return undefined;
 }
 
 /** Returns an error message if the path is invalid, otherwise undefined. */
 export function pathProblem(path: string): string | undefined {
-  const shown = path.length > 60 ? `${path.slice(0, 60)}…` : path;
-  if (path.length > 1_024) return `'${shown}' has ${path.length} characters: at most 1024`;
-  if (!path.startsWith("/")) return `'${shown}' must begin with /`;
-  if (DOTS.test(path)) return `'${shown}' has a dot segment: write the path that it stands for`;
+  const truncated = path.length > 60 ? `${path.slice(0, 60)}…` : path;
+  if (path.length > 1_024) return `'${truncated}' has ${path.length} characters: at most 1024`;
+  if (!path.startsWith("/")) return `'${truncated}' must begin with /`;
+  if (DOT_SEGMENT.test(path)) return `'${truncated}' has a dot segment: write the path that it stands for`;
   return PATH.test(path)
     ? undefined
-    : `'${shown}' is not a path of letters, digits and -._~!$&()+,;=:@ without a query`;
+    : `'${truncated}' is not a path of letters, digits and -._~!$&()+,;=:@ without a query`;
 }
 
-const ADDRESSES = /^(\d{1,3}\.){3}\d{1,3}(\/\d{1,2})?$/;
-const HEADER = /^[A-Za-z0-9_-]{1,128}$/;
+const IPV4_OR_CIDR = /^(\d{1,3}\.){3}\d{1,3}(\/\d{1,2})?$/;
+const HEADER_NAME = /^[A-Za-z0-9_-]{1,128}$/;
 /** Headers that the proxy depends on, so users may not set them. */
-const OWN_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
+const RESERVED_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
 /** A password hash from crypt(3), such as $5$, $6$, $y$ or $2b$. Plain passwords do not match. */
-const CRYPT = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
-const USER = /^[^\s:'\p{Cc}]{1,64}$/u;
+const CRYPT_HASH = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
+const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 // eslint-disable-next-line no-control-regex -- the pattern must match control characters
-const CONTROL = /[\u0000-\u0008\u000a-\u001f\u007f]/;
-const MAX_DAY_MS = 86_400_000;
+const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
+const DAY_MS = 86_400_000;
 /** The proxy stores timeouts as 31-bit milliseconds. */
-const MAX_TUNNEL_MS = 24 * MAX_DAY_MS;
+const MAX_TUNNEL_MS = 24 * DAY_MS;
 
 /** Returns an error message for each invalid option of a route. */
 export function optionsProblems(options: IngressOptions): readonly string[] {
@@ -79,15 +80,15 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
     ...headerProblems("request_headers", options.requestHeaders),
     ...headerProblems("response_headers", options.responseHeaders),
     ...(options.users ?? []).flatMap(({ name, hash }) =>
-      USER.test(name) && CRYPT.test(hash)
+      USER_NAME.test(name) && CRYPT_HASH.test(hash)
         ? []
         : [
             `users: '${name}' must be NAME:HASH, with a hash from \`openssl passwd -6\` (in Compose files, write each $ twice)`,
           ],
     ),
-    ...rangeProblems("timeout", options.responseTimeoutMs, 10, MAX_DAY_MS),
+    ...rangeProblems("timeout", options.responseTimeoutMs, 10, DAY_MS),
     ...rangeProblems("tunnel_timeout", options.tunnelTimeoutMs, 10, MAX_TUNNEL_MS),
-    ...rangeProblems("rate_limit.per", options.rateLimit?.perMs, 100, MAX_DAY_MS),
+    ...rangeProblems("rate_limit.per", options.rateLimit?.perMs, 100, DAY_MS),
     ...rangeProblems("rate_limit.requests", options.rateLimit?.requests, 1, 1_000_000),
     ...rangeProblems("max_body", options.maxBodyBytes, 0, Number.MAX_SAFE_INTEGER),
     ...pageProblems(options),
@@ -98,7 +99,7 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
  * The options allowed for TCP routes, which are routed by SNI. All other options apply to HTTP requests, which the
  * proxy does not read there.
  */
-const OF_TCP: ReadonlySet<string> = new Set([
+const TCP_OPTIONS: ReadonlySet<string> = new Set([
   "protocol",
   "allow",
   "deny",
@@ -108,18 +109,18 @@ const OF_TCP: ReadonlySet<string> = new Set([
 /** Returns an error message for each setting that a TCP route (routed by SNI) cannot have. */
 export function tcpProblems(route: IngressSpec): readonly string[] {
   if (route.protocol !== "tcp") return [];
-  const others = Object.keys(optionsOf(route)).filter((key) => !OF_TCP.has(key));
+  const unsupported = Object.keys(optionsOf(route)).filter((key) => !TCP_OPTIONS.has(key));
   return [
     ...(route.path === "/" ? [] : ["protocol tcp is routed by host name only: remove path"]),
     ...(route.tls === "off" && route.plainHttp !== true
       ? []
       : ["protocol tcp needs TLS in the containers: remove tls and http"]),
-    ...others.map((key) => `protocol tcp is not possible with ${written(key)}: remove it`),
+    ...unsupported.map((key) => `protocol tcp is not possible with ${toComposeKey(key)}: remove it`),
   ];
 }
 
 /** Converts an option's name to its key in Compose files. */
-function written(key: string): string {
+function toComposeKey(key: string): string {
   return key === "responseTimeoutMs"
     ? "timeout"
     : key.replace(/Bytes$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
@@ -130,35 +131,36 @@ function addressProblems(key: string, addresses: readonly string[] | undefined):
     return [`${key}: needs 1 to 200 addresses`];
   return (addresses ?? [])
     .filter(
-      (text) => !ADDRESSES.test(text) || text.split(/[./]/).some((part, at) => Number(part) > (at === 4 ? 32 : 255)),
+      (text) =>
+        !IPV4_OR_CIDR.test(text) || text.split(/[./]/).some((part, index) => Number(part) > (index === 4 ? 32 : 255)),
     )
     .map((text) => `${key}: '${text.slice(0, 60)}' is not an IPv4 address or network: write 10.0.0.7 or 10.0.0.0/8`);
 }
 
 function headerProblems(key: string, headers: Readonly<Record<string, string>> | undefined): readonly string[] {
   return Object.entries(headers ?? {}).flatMap(([name, value]) => {
-    if (!HEADER.test(name)) return [`${key}: '${name.slice(0, 60)}' is not the name of a header`];
-    if (OWN_HEADERS.test(name)) return [`${key}: davit sets ${name} itself`];
-    return CONTROL.test(value) || value.length > 4_096
+    if (!HEADER_NAME.test(name)) return [`${key}: '${name.slice(0, 60)}' is not the name of a header`];
+    if (RESERVED_HEADERS.test(name)) return [`${key}: davit sets ${name} itself`];
+    return CONTROL_CHARACTER.test(value) || value.length > 4_096
       ? [`${key}: ${name} has a value with several lines, or one that is too long`]
       : [];
   });
 }
 
-function rangeProblems(key: string, value: number | undefined, least: number, most: number): readonly string[] {
-  const isFine = value === undefined || (value >= least && value <= most);
-  return isFine ? [] : [`${key}: ${value} is not from ${least} to ${most}`];
+function rangeProblems(key: string, value: number | undefined, min: number, max: number): readonly string[] {
+  const isValid = value === undefined || (value >= min && value <= max);
+  return isValid ? [] : [`${key}: ${value} is not from ${min} to ${max}`];
 }
 
 function pageProblems({ maintenancePage, errorPages }: IngressOptions): readonly string[] {
   const pages = { ...errorPages, ...(maintenancePage === undefined ? {} : { maintenance_page: maintenancePage }) };
-  const others = Object.keys(errorPages ?? {}).filter((status) => !ERROR_PAGE_STATUSES.includes(status));
+  const unsupported = Object.keys(errorPages ?? {}).filter((status) => !ERROR_PAGE_STATUSES.includes(status));
   return [
-    ...others.map(
+    ...unsupported.map(
       (key) => `error_pages.${key.slice(0, 60)}: is not possible: use one of ${ERROR_PAGE_STATUSES.join(", ")}`,
     ),
     ...Object.entries(pages).flatMap(([key, page]) =>
-      page.length > MAX_PAGE_BYTES || CONTROL.test(page.replace(/[\r\n]/g, ""))
+      page.length > MAX_PAGE_BYTES || CONTROL_CHARACTER.test(page.replace(/[\r\n]/g, ""))
         ? [`${key.slice(0, 60)}: a page has at most ${MAX_PAGE_BYTES} characters, and no control characters`]
         : [],
     ),
@@ -167,7 +169,7 @@ function pageProblems({ maintenancePage, errorPages }: IngressOptions): readonly
 
 /** Whether a public CA may issue a certificate for the host. If not, TLS mode `auto` uses the cluster's own CA. */
 export function isPublicName(host: string): boolean {
-  return host.includes(".") && !PRIVATE.test(host);
+  return host.includes(".") && !PRIVATE_DOMAIN.test(host);
 }
 
 /** Returns the key (host and path) that must be unique among all routes of a cluster. */
@@ -206,7 +208,7 @@ export function needsReload(route: IngressSpec): boolean {
 }
 
 /** Whether a certificate for `pattern` is valid for `host`. A wildcard matches exactly one label. */
-export function covers(pattern: string, host: string): boolean {
+export function coversHost(pattern: string, host: string): boolean {
   if (pattern === host) return true;
   return pattern.startsWith("*.") && !host.startsWith("*.") && host.slice(host.indexOf(".")) === pattern.slice(1);
 }

@@ -4,9 +4,9 @@
 import type { JobSchedule } from "../../contract/service-spec.ts";
 import type { Id, NodeId, ServiceId } from "./ids.ts";
 
-export type { JobSchedule, JobSpec, Overlap } from "../../contract/service-spec.ts";
+export type { JobSchedule, JobSpec, ConcurrencyPolicy } from "../../contract/service-spec.ts";
 
-export const MAX_KEPT_RUNS = 100;
+export const MAX_RUN_HISTORY = 100;
 /**
  * Counting of missed runs stops here, so this value means "at least this many". Each takes about 50 µs to calculate,
  * which delays heartbeats.
@@ -17,7 +17,7 @@ export const MAX_MISSED_COUNT = 1_000;
  * Returns the schedule's first run time after `afterMs` (wall clock), or undefined if there is none. Throws
  * `invalid_input` for an invalid schedule.
  */
-export type NextTick = (schedule: JobSchedule, afterMs: number) => number | undefined;
+export type NextRunTime = (schedule: JobSchedule, afterMs: number) => number | undefined;
 
 export type RunId = Id<"run">;
 

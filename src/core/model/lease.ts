@@ -11,4 +11,4 @@ export const LEASE_MS = 6_000;
 /** Interval between an agent's heartbeats. A lease expires after three lost heartbeats. */
 export const HEARTBEAT_INTERVAL_MS = 2_000;
 /** Default lease of a task that must never run twice, used if its service sets none. */
-export const DEFAULT_OWN_LEASE_MS = 60_000;
+export const DEFAULT_TASK_LEASE_MS = 60_000;

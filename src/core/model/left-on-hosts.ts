@@ -37,13 +37,13 @@ export type RemovedNode = {
 export type VolumeDeletion = {
   readonly id: string;
   /** The nodes whose data is still to be deleted. Never empty. */
-  readonly copies: readonly DoomedCopy[];
+  readonly copies: readonly PendingDataDeletion[];
   readonly stack?: string;
   readonly askedAtMs: number;
 };
 
 /** A node on which the data of a removed volume must be deleted, if it exists. */
-export type DoomedCopy = {
+export type PendingDataDeletion = {
   readonly nodeId: NodeId;
   /** Set if a task used the volume on this node. If absent, the volume is deleted only if davit created it. */
   readonly wasUsed?: true;
@@ -55,4 +55,4 @@ export type DoomedCopy = {
  * How long davit waits to clean up a host that was off when its node was removed. At boot, such a host would start
  * outdated containers.
  */
-export const CLEANUP_MS = 30 * 86_400_000;
+export const CLEANUP_TIMEOUT_MS = 30 * 86_400_000;

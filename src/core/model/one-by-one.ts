@@ -1,6 +1,6 @@
 // Runs async calls one at a time. Each starts when the previous one has resolved or rejected.
 
-export class OneByOne {
+export class SerialQueue {
   #last: Promise<unknown> = Promise.resolve();
 
   run<Result>(call: () => Promise<Result>): Promise<Result> {

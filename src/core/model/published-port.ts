@@ -27,10 +27,13 @@ export function isPublishedBy(port: PublishedPort, spec: PortSpec): boolean {
  * Returns the published ports of a service version. It uses the allocated port if one matches. Otherwise, as after a
  * rollback, it uses the specification's single port.
  */
-export function publishedOf(specs: readonly PortSpec[], given: readonly PublishedPort[]): readonly PublishedPort[] {
+export function publishedPortsOf(
+  specs: readonly PortSpec[],
+  allocated: readonly PublishedPort[],
+): readonly PublishedPort[] {
   return specs
     .filter(({ mode }) => mode === "ingress")
-    .flatMap((spec) => given.find((port) => isPublishedBy(port, spec)) ?? singlePort(spec));
+    .flatMap((spec) => allocated.find((port) => isPublishedBy(port, spec)) ?? singlePort(spec));
 }
 
 /** Returns the port of a specification that names exactly one published port, or nothing for a range. */
@@ -52,10 +55,10 @@ const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/;
 /** Returns an error message if a port's host address is invalid. The address becomes part of firewall rules. */
 export function hostIpProblem(ip: string | undefined): string | undefined {
   if (ip === undefined || isAnyAddress(ip) || IPV4.test(ip)) return undefined;
-  const shown = ip.length > 60 ? `${ip.slice(0, 60)}…` : ip;
+  const truncated = ip.length > 60 ? `${ip.slice(0, 60)}…` : ip;
   return ip.includes(":")
-    ? `host address '${shown}' is IPv6, and ports are published on IPv4 only: write 127.0.0.1 for the host itself, or leave the address out`
-    : `host address '${shown}' is not an IPv4 address: write one such as 127.0.0.1, or leave it out`;
+    ? `host address '${truncated}' is IPv6, and ports are published on IPv4 only: write 127.0.0.1 for the host itself, or leave the address out`
+    : `host address '${truncated}' is not an IPv4 address: write one such as 127.0.0.1, or leave it out`;
 }
 
 /**

@@ -6,7 +6,7 @@
 
 import type { TaskState } from "../../contract/words.ts";
 import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
-import type { FreedAddress } from "./freed-address.ts";
+import type { QuarantinedAddress } from "./freed-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
 import type { JobRun, JobState } from "./job.ts";
@@ -18,7 +18,7 @@ import type { NodeConditions } from "./node-conditions.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { RegistryLogin } from "./registry-login.ts";
 import type { Secret, SecretValue } from "./secret.ts";
-import type { Rollout, RolloutState, RolloutWish } from "./rollout.ts";
+import type { Rollout, RolloutState, RolloutRequest } from "./rollout.ts";
 import type {
   Labels,
   NetworkSpec,
@@ -29,7 +29,7 @@ import type {
   VolumeSpec,
 } from "./service-spec.ts";
 import type { VolumeBackup } from "./volume-backup.ts";
-import type { VolumeCopy } from "./volume-copy.ts";
+import type { VolumeReplica } from "./volume-copy.ts";
 import type { VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 
@@ -102,7 +102,7 @@ export type Service = {
    */
   readonly asleep?: number;
   /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */
-  readonly asked?: RolloutWish;
+  readonly asked?: RolloutRequest;
 };
 
 /**
@@ -128,7 +128,7 @@ export type ServiceVersion = {
   readonly outcome?: { readonly state: RolloutState; readonly message: string; readonly atMs: WallMs };
 };
 
-export const KEPT_VERSIONS = 10;
+export const VERSION_HISTORY_LIMIT = 10;
 
 // --- tasks
 
@@ -144,7 +144,7 @@ export type HostPort = {
 };
 
 /** Ids of generic resources, by resource name. */
-export type HeldIds = Readonly<Record<string, readonly string[]>>;
+export type GenericResourceIds = Readonly<Record<string, readonly string[]>>;
 
 /** One placement of a slot on one node with one spec version. Written by the control loop only. */
 export type Task = {
@@ -182,7 +182,7 @@ export type Task = {
    * The ids of generic resources that are reserved for this task alone. Set only for resources that its node lists by
    * id.
    */
-  readonly generic?: HeldIds;
+  readonly generic?: GenericResourceIds;
   /** Full names of the volumes that it mounts. */
   readonly volumes: readonly string[];
   /** Load-balancing weight of the task's endpoint, 0–100. */
@@ -219,7 +219,7 @@ export type Task = {
   readonly endedAtMs?: WallMs;
 };
 
-export const KEPT_TASKS_PER_SLOT = 5;
+export const TASK_HISTORY_LIMIT = 5;
 
 /** The status of a task as reported by the node's agent. Written by sessions only. Key: the task's id. */
 export type TaskStatus = {
@@ -411,10 +411,10 @@ export type RecordKinds = {
   readonly volumeDeletion: VolumeDeletion;
   readonly volumeTransfer: VolumeTransfer;
   readonly volumeBackup: VolumeBackup;
-  readonly volumeCopy: VolumeCopy;
+  readonly volumeCopy: VolumeReplica;
   readonly image: StoredImage;
   readonly network: Network;
-  readonly freedAddress: FreedAddress;
+  readonly freedAddress: QuarantinedAddress;
   /**
    * The contents of a config. Key: their SHA-256, so a record never changes. Written by deploys, deleted by the control
    * loop.

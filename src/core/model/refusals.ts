@@ -18,20 +18,20 @@ export const MAX_SUBJECTS = 50;
 export const OTHER_SUBJECTS = "(others)";
 
 /** Merges a refusal into the matching entry, and returns the updated entry. */
-export function addRefusal(known: Refusals, added: Refusal): Refusal {
-  const own = known.get(added.actor) ?? new Map<string, Refusal>();
-  known.set(added.actor, own);
-  const isTooMuch = own.size >= MAX_SUBJECTS && !own.has(keyOf(added));
-  const one = isTooMuch ? { ...added, subject: OTHER_SUBJECTS } : added;
-  const before = own.get(keyOf(one));
-  const sum = {
-    ...one,
-    count: (before?.count ?? 0) + one.count,
-    firstAtMs: Math.min(before?.firstAtMs ?? one.firstAtMs, one.firstAtMs),
-    lastAtMs: Math.max(before?.lastAtMs ?? one.lastAtMs, one.lastAtMs),
+export function addRefusal(refusals: Refusals, added: Refusal): Refusal {
+  const actorRefusals = refusals.get(added.actor) ?? new Map<string, Refusal>();
+  refusals.set(added.actor, actorRefusals);
+  const isOverLimit = actorRefusals.size >= MAX_SUBJECTS && !actorRefusals.has(keyOf(added));
+  const entry = isOverLimit ? { ...added, subject: OTHER_SUBJECTS } : added;
+  const previous = actorRefusals.get(keyOf(entry));
+  const merged = {
+    ...entry,
+    count: (previous?.count ?? 0) + entry.count,
+    firstAtMs: Math.min(previous?.firstAtMs ?? entry.firstAtMs, entry.firstAtMs),
+    lastAtMs: Math.max(previous?.lastAtMs ?? entry.lastAtMs, entry.lastAtMs),
   };
-  own.set(keyOf(one), sum);
-  return sum;
+  actorRefusals.set(keyOf(entry), merged);
+  return merged;
 }
 
 /**
@@ -39,23 +39,29 @@ export function addRefusal(known: Refusals, added: Refusal): Refusal {
  * and the entries to append in their place.
  */
 export function combineRefusals(
-  kept: readonly AuditEntry[],
+  storedEntries: readonly AuditEntry[],
   added: readonly Refusal[],
 ): { readonly gone: readonly number[]; readonly entries: readonly (AuditDraft & { readonly atMs: number })[] } {
-  const known: Refusals = new Map();
-  const places = new Map<string, number>();
-  for (const { seq, atMs, revision: _revision, outcome: _outcome, count, firstAtMs, ...entry } of kept) {
+  const refusals: Refusals = new Map();
+  const seqByKey = new Map<string, number>();
+  for (const { seq, atMs, revision: _revision, outcome: _outcome, count, firstAtMs, ...entry } of storedEntries) {
     // entries from earlier releases have no count and stay unchanged
     if (count === undefined) continue;
     const refusal = { ...entry, count, firstAtMs: firstAtMs ?? atMs, lastAtMs: atMs };
-    const own = known.get(entry.actor) ?? new Map<string, Refusal>();
-    known.set(entry.actor, own.set(keyOf(refusal), refusal));
-    places.set(placeOf(refusal), seq);
+    const actorRefusals = refusals.get(entry.actor) ?? new Map<string, Refusal>();
+    refusals.set(entry.actor, actorRefusals.set(keyOf(refusal), refusal));
+    seqByKey.set(keyWithActor(refusal), seq);
   }
-  const sums = new Map(added.map((one) => addRefusal(known, one)).map((sum) => [placeOf(sum), sum]));
+  const mergedByKey = new Map(
+    added.map((refusal) => addRefusal(refusals, refusal)).map((merged) => [keyWithActor(merged), merged]),
+  );
   return {
-    gone: [...sums.keys()].flatMap((place) => places.get(place) ?? []),
-    entries: [...sums.values()].map(({ lastAtMs: atMs, ...one }) => ({ ...one, outcome: "refused", atMs })),
+    gone: [...mergedByKey.keys()].flatMap((key) => seqByKey.get(key) ?? []),
+    entries: [...mergedByKey.values()].map(({ lastAtMs: atMs, ...refusal }) => ({
+      ...refusal,
+      outcome: "refused",
+      atMs,
+    })),
   };
 }
 
@@ -63,6 +69,6 @@ function keyOf({ action, subject }: Refusal): string {
   return JSON.stringify([action, subject]);
 }
 
-function placeOf(refusal: Refusal): string {
+function keyWithActor(refusal: Refusal): string {
   return JSON.stringify([refusal.actor, keyOf(refusal)]);
 }

@@ -40,7 +40,7 @@ export type Rollout = {
   /** Set while paused: the previous state, the time of the pause, and whether a user paused it (`byHand`). */
   readonly paused?: { readonly from: RolloutState; readonly atMs: WallMs; readonly byHand: boolean };
   /** How many promote and resume requests have been handled. Absent means none. */
-  readonly answered?: Omit<RolloutWish, "paused">;
+  readonly answered?: Omit<RolloutRequest, "paused">;
 };
 
 export type UpdateStatus = {
@@ -54,4 +54,4 @@ export type UpdateStatus = {
  * Users' requests for a rollout. While `paused` is true, no new task updates start. The counters increase with each
  * request to promote or to resume after a failure.
  */
-export type RolloutWish = { readonly paused: boolean; readonly promotions: number; readonly resumes: number };
+export type RolloutRequest = { readonly paused: boolean; readonly promotions: number; readonly resumes: number };

@@ -6,7 +6,7 @@ import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { IngressSpec } from "./ingress.ts";
 import type { PortProtocol, ServiceLink } from "./service-spec.ts";
-import type { WorkPosition } from "./work.ts";
+import type { DocumentVersion } from "./work.ts";
 
 /** Configures the mesh, over which nodes reach each other's containers. One section, with the key "mesh". */
 export type MeshRoutes = {
@@ -52,7 +52,7 @@ export type MeshNode = {
  * endpoints are ready; its own node may still report it as ready. `out`: it is deregistered or has ended, and no node
  * may report it as ready. It stays listed as a member of its networks until its address is released.
  */
-export type Standing = "in" | "waiting" | "out";
+export type EndpointState = "in" | "waiting" | "out";
 
 export type Endpoint = {
   readonly taskId: TaskId;
@@ -62,7 +62,7 @@ export type Endpoint = {
   readonly slot: number;
   /** The share of new connections relative to the service's other endpoints, 0–100. An endpoint with 0 gets none. */
   readonly weight: number;
-  readonly standing: Standing;
+  readonly standing: EndpointState;
 };
 
 /** Allows the service `from` to call the listed ports. An empty list of rules allows no caller. */
@@ -169,8 +169,8 @@ export type Routes = {
  * The changes from the agent's stored version (`base`) to a new version. Without `base`, it is a full snapshot that
  * replaces all stored routes.
  */
-export type RoutesDelta = WorkPosition & {
-  readonly base?: WorkPosition;
+export type RoutesDelta = DocumentVersion & {
+  readonly base?: DocumentVersion;
   readonly put: Routes["sections"];
   readonly drop: readonly string[];
 };

@@ -35,7 +35,7 @@ export type SecretValue = {
 };
 
 /** Returns the end of an error sentence ("is empty") if the value is invalid, otherwise undefined. */
-export function secretFault(bytes: Uint8Array): string | undefined {
+export function secretValueProblem(bytes: Uint8Array): string | undefined {
   if (bytes.length === 0) return "is empty";
   if (bytes.length < MAX_SECRET_BYTES) return undefined;
   return `has ${Math.ceil(bytes.length / 1024)} KB, and a secret must be smaller than ${MAX_SECRET_BYTES / 1024} KB`;

@@ -8,7 +8,7 @@ export type * from "../../contract/service-spec.ts";
 export {
   CONSTRAINT_OPERATORS,
   DEPENDENCY_CONDITIONS,
-  HEALTH_TIMES,
+  HEALTH_TIMING_FIELDS,
   PLACEMENT_STRATEGIES,
 } from "../../contract/words.ts";
 

@@ -14,12 +14,12 @@ export type SpecHashes = {
 /** `hash` returns the digest of a text, such as SHA-256 in hex. */
 export function specHashes(spec: ServiceSpec, hash: (text: string) => string): SpecHashes {
   return {
-    hash: hash(canonicalJson({ ...spec, mode: withoutCount(spec.mode) })),
+    hash: hash(canonicalJson({ ...spec, mode: withoutReplicas(spec.mode) })),
     templateHash: hash(canonicalJson(spec.template)),
   };
 }
 
-function withoutCount(mode: ServiceMode): unknown {
+function withoutReplicas(mode: ServiceMode): unknown {
   switch (mode.kind) {
     case "replicated":
     case "global":

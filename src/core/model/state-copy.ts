@@ -2,15 +2,15 @@
 // nodes. Pure.
 
 /** The folder for state backups inside an agent's state directory. */
-export const STATE_COPIES = "coordinator";
+export const STATE_BACKUPS_FOLDER = "coordinator";
 /** The number of state backups kept on each node. */
-export const KEPT_COPIES = 3;
+export const STATE_BACKUP_LIMIT = 3;
 
 /** The coordinator's epoch and revision at which a state backup was taken. */
-export type CopyPosition = { readonly epoch: number; readonly revision: number };
+export type StateBackupVersion = { readonly epoch: number; readonly revision: number };
 
 /** The unencrypted header of a state backup. */
-export type CopyHeader = CopyPosition & {
+export type StateBackupHeader = StateBackupVersion & {
   readonly format: 1;
   readonly clusterId: string;
   readonly createdAt: string;
@@ -18,12 +18,12 @@ export type CopyHeader = CopyPosition & {
 };
 
 /** Returns the file name of a state backup. The names sort from oldest to newest. */
-export function copyName({ epoch, revision }: CopyPosition): string {
+export function stateBackupName({ epoch, revision }: StateBackupVersion): string {
   return `state-${String(epoch).padStart(9, "0")}-${String(revision).padStart(12, "0")}.davit`;
 }
 
 /** Returns undefined if the name is not that of a state backup. */
-export function positionOfCopy(name: string): CopyPosition | undefined {
+export function parseStateBackupName(name: string): StateBackupVersion | undefined {
   const match = /^state-(\d{9,})-(\d{12,})\.davit$/.exec(name);
   return match === null ? undefined : { epoch: Number(match[1]), revision: Number(match[2]) };
 }

@@ -15,17 +15,17 @@ export function parseCidr(text: string): Cidr {
     });
   }
   const address = ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
-  return { base: maskOf(address, bits), bits };
+  return { base: networkAddress(address, bits), bits };
 }
 
-function maskOf(address: number, bits: number): number {
+function networkAddress(address: number, bits: number): number {
   return bits === 0 ? 0 : (address & (0xffffffff << (32 - bits))) >>> 0;
 }
 
 /** Whether the address is inside the network. Returns false if it is not an IPv4 address. */
 export function contains(cidr: Cidr, address: string): boolean {
   if (!/^\d+\.\d+\.\d+\.\d+$/.test(address)) return false;
-  return maskOf(parseCidr(`${address}/32`).base, cidr.bits) === cidr.base;
+  return networkAddress(parseCidr(`${address}/32`).base, cidr.bits) === cidr.base;
 }
 
 /** Formats a network, such as "10.210.3.0/24". */
@@ -54,10 +54,10 @@ const MAX_NODE_NUMBER = 254;
  */
 export function checkPool(text: string): Cidr {
   const pool = parseCidr(text);
-  const most = NODE_SUBNET_BITS - SERVICE_SHARE_BITS;
-  if (pool.bits > most || pool.bits < 8) {
-    throw new DavitError("invalid_input", `address pool ${text}: must be between /8 and /${most}`, {
-      wayOut: `each node takes a /${NODE_SUBNET_BITS} of it, services the last eighth: a /16 has room for ${lastNumber({ base: 0, bits: 16 })} nodes, a /${most} for ${lastNumber({ base: 0, bits: most })}`,
+  const maxBits = NODE_SUBNET_BITS - SERVICE_SHARE_BITS;
+  if (pool.bits > maxBits || pool.bits < 8) {
+    throw new DavitError("invalid_input", `address pool ${text}: must be between /8 and /${maxBits}`, {
+      wayOut: `each node takes a /${NODE_SUBNET_BITS} of it, services the last eighth: a /16 has room for ${lastNodeNumber({ base: 0, bits: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, bits: maxBits })}`,
     });
   }
   return pool;
@@ -66,13 +66,13 @@ export function checkPool(text: string): Cidr {
 /** Returns the part of the pool that is used for service addresses. No node subnet overlaps it. */
 export function servicePool(pool: Cidr): Cidr {
   const size = 2 ** (32 - pool.bits);
-  const share = 2 ** SERVICE_SHARE_BITS;
-  return { base: pool.base + (size / share) * (share - 1), bits: pool.bits + SERVICE_SHARE_BITS };
+  const partCount = 2 ** SERVICE_SHARE_BITS;
+  return { base: pool.base + (size / partCount) * (partCount - 1), bits: pool.bits + SERVICE_SHARE_BITS };
 }
 
-function lastNumber(pool: Cidr): number {
-  const share = 2 ** SERVICE_SHARE_BITS;
-  const count = (2 ** (NODE_SUBNET_BITS - pool.bits) / share) * (share - 1);
+function lastNodeNumber(pool: Cidr): number {
+  const partCount = 2 ** SERVICE_SHARE_BITS;
+  const count = (2 ** (NODE_SUBNET_BITS - pool.bits) / partCount) * (partCount - 1);
   return Math.min(count - 1, MAX_NODE_NUMBER);
 }
 
@@ -89,8 +89,8 @@ export function meshAddress(pool: Cidr, subnet: string): string {
 /** Returns the first free subnet after subnet 0, or undefined if the pool is exhausted. */
 export function nextSubnet(pool: Cidr, taken: ReadonlySet<string>): string | undefined {
   const size = 2 ** (32 - NODE_SUBNET_BITS);
-  for (let at = 1; at <= lastNumber(pool); at++) {
-    const subnet = renderCidr({ base: pool.base + at * size, bits: NODE_SUBNET_BITS });
+  for (let index = 1; index <= lastNodeNumber(pool); index++) {
+    const subnet = renderCidr({ base: pool.base + index * size, bits: NODE_SUBNET_BITS });
     if (!taken.has(subnet)) return subnet;
   }
   return undefined;
@@ -108,11 +108,11 @@ export function nextServiceAddress(
   const { base, bits } = servicePool(pool);
   const size = 2 ** (32 - bits);
   // the loop skips the network address and the broadcast address
-  const from = last === undefined ? 0 : parseCidr(`${last}/32`).base - base;
+  const startOffset = last === undefined ? 0 : parseCidr(`${last}/32`).base - base;
   for (let step = 1; step <= size; step++) {
-    const at = (from + step) % size;
-    if (at === 0 || at === size - 1) continue;
-    const address = renderAddress(base + at);
+    const offset = (startOffset + step) % size;
+    if (offset === 0 || offset === size - 1) continue;
+    const address = renderAddress(base + offset);
     if (!taken.has(address)) return address;
   }
   return undefined;

@@ -7,12 +7,12 @@ import type { BackupSpec } from "./service-spec.ts";
 /** The variable that passes the private key for an SFTP server to a node. */
 export const SSH_KEY_VARIABLE = "DAVIT_SSH_KEY";
 
-export type BackupWork = "backup" | "verify" | "restore";
+export type BackupOperation = "backup" | "verify" | "restore";
 
 /** A pending or running operation. It is stored until it has finished, so that a restarted coordinator repeats it. */
 export type BackupRun = {
   readonly id: Id<"backupRun">;
-  readonly kind: BackupWork;
+  readonly kind: BackupOperation;
   readonly sinceMs: number;
   readonly isScheduled?: true;
   /** The node that has the data or is to receive it. If absent, the only node that has the data is used. */
@@ -27,7 +27,7 @@ export type BackupRun = {
 };
 
 /** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
-export type Due = { readonly schedule: string; readonly atMs?: number };
+export type NextScheduledRun = { readonly schedule: string; readonly atMs?: number };
 
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
@@ -44,6 +44,6 @@ export type VolumeBackup = {
   /** The last successful test restore. */
   readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */
-  readonly failed?: Readonly<Partial<Record<BackupWork, { readonly atMs: number; readonly message: string }>>>;
-  readonly due?: Readonly<Partial<Record<"backup" | "verify", Due>>>;
+  readonly failed?: Readonly<Partial<Record<BackupOperation, { readonly atMs: number; readonly message: string }>>>;
+  readonly due?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

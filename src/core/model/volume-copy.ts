@@ -3,10 +3,10 @@
 
 import type { NodeId, VolumeId, WallMs } from "./ids.ts";
 
-export const DEFAULT_COPY_EVERY_MS = 300_000;
+export const DEFAULT_REPLICA_SYNC_INTERVAL_MS = 300_000;
 
 /** The replica of a group of volumes. Key: the id of the first volume. */
-export type VolumeCopy = {
+export type VolumeReplica = {
   readonly id: VolumeId;
   /**
    * Volumes that one service mounts are copied at the same point in time, because the service needs them to be

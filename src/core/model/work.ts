@@ -3,10 +3,10 @@
 
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { DesiredState, HostPort, TaskStatus } from "./records.ts";
-import type { ContainerSpec, HealthSpec, HealthTime, ResourceSpec, RestartPolicy } from "./service-spec.ts";
+import type { ContainerSpec, HealthSpec, HealthTimingField, ResourceSpec, RestartPolicy } from "./service-spec.ts";
 
 /** All data that the agent needs to run one task without the coordinator. */
-export type TaskWork = {
+export type TaskAssignment = {
   readonly kind: "task";
   readonly taskId: TaskId;
   readonly serviceId: ServiceId;
@@ -31,7 +31,7 @@ export type TaskWork = {
   readonly resources: ResourceSpec;
   readonly health: HealthSpec;
   /** The values of `health` that override the image's HEALTHCHECK. Absent if there are none. */
-  readonly imageCheck?: readonly HealthTime[];
+  readonly imageCheck?: readonly HealthTimingField[];
   readonly restart: RestartPolicy;
   /** For a job's task, exit code 0 means `complete` and causes no restart. */
   readonly isJob: boolean;
@@ -40,7 +40,7 @@ export type TaskWork = {
    * The task is ready when it listens on these ports, unless its image has a HEALTHCHECK. If absent, it is ready after
    * running for `settleMs`.
    */
-  readonly awaits?: AwaitedPorts;
+  readonly awaits?: ReadinessPorts;
   /**
    * The task lease: the task may run for this long after the last heartbeat that was confirmed for these assignments.
    * If absent, there is no limit.
@@ -54,18 +54,18 @@ export type TaskWork = {
   readonly address: string;
   readonly hostPorts: readonly HostPort[];
   /** The volumes that the container mounts. They must exist before it is created. */
-  readonly volumes: readonly VolumeWork[];
+  readonly volumes: readonly VolumeAssignment[];
 };
 
 /** TCP ports inside the container, in ascending order. Either list may be empty. */
-export type AwaitedPorts = {
+export type ReadinessPorts = {
   /** Ports that are published or are the target of ingress routes. */
   readonly called: readonly number[];
   /** Ports that are only declared. The container might never listen on them. */
   readonly declared: readonly number[];
 };
 
-export type VolumeWork = {
+export type VolumeAssignment = {
   readonly name: string;
   readonly driver: string;
   readonly driverOpts: Readonly<Record<string, string>>;
@@ -80,7 +80,7 @@ export type VolumeWork = {
 };
 
 /** The settings of the node itself. One section, with the key "node". */
-export type NodeWork = {
+export type NodeAssignment = {
   readonly kind: "node";
   readonly nodeId: NodeId;
   readonly nodeName: string;
@@ -91,23 +91,23 @@ export type NodeWork = {
 };
 
 /** Registry logins. One section, with the key "logins". The agent keeps it in memory and on tmpfs, never on disk. */
-export type LoginsWork = {
+export type LoginsAssignment = {
   readonly kind: "logins";
   readonly logins: Readonly<Record<string, { readonly username: string; readonly password: string }>>;
 };
 
-export type WorkSection = TaskWork | NodeWork | LoginsWork;
+export type AssignmentSection = TaskAssignment | NodeAssignment | LoginsAssignment;
 
 /** All assignments of one node. The section keys are "node", "logins" and "task/<id>". */
-export type Work = {
-  readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: WorkSection }>>;
+export type Assignments = {
+  readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: AssignmentSection }>>;
 };
 
 /** The version of a node's assignments or routes. */
-export type WorkPosition = { readonly epoch: number; readonly generation: number };
+export type DocumentVersion = { readonly epoch: number; readonly generation: number };
 
 /** Compares two versions by epoch, then by generation. */
-export function comparePositions(a: WorkPosition, b: WorkPosition): number {
+export function compareDocumentVersions(a: DocumentVersion, b: DocumentVersion): number {
   return a.epoch !== b.epoch ? a.epoch - b.epoch : a.generation - b.generation;
 }
 
@@ -115,10 +115,10 @@ export function comparePositions(a: WorkPosition, b: WorkPosition): number {
  * The changes from the agent's stored version (`base`) to a new version. Without `base`, it is a full snapshot that
  * replaces all stored assignments.
  */
-export type WorkDelta = WorkPosition & {
-  readonly base?: WorkPosition;
+export type AssignmentsDelta = DocumentVersion & {
+  readonly base?: DocumentVersion;
   /** Only in a full snapshot: the last reported status of each task, for an agent that has lost its state. */
   readonly known?: Readonly<Record<string, TaskStatus>>;
-  readonly put: Work["sections"];
+  readonly put: Assignments["sections"];
   readonly drop: readonly string[];
 };

@@ -24,7 +24,7 @@ export type Presence =
   | "lost";
 
 /** Metrics that a node reports every few seconds. Kept in memory only. */
-export type Measured = {
+export type NodeMetrics = {
   readonly cpuFraction: number;
   readonly memoryUsedBytes: number;
   readonly diskFreeBytes: number;
@@ -41,7 +41,7 @@ export type NodeProgress = {
 export type World = {
   readonly state: State;
   readonly presence: ReadonlyMap<NodeId, Presence>;
-  readonly measured: ReadonlyMap<NodeId, Measured>;
+  readonly measured: ReadonlyMap<NodeId, NodeMetrics>;
   readonly progress: ReadonlyMap<NodeId, NodeProgress>;
   /**
    * Nodes that have not connected since the coordinator started and are still in their grace period. Absent if there

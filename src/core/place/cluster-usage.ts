@@ -1,18 +1,18 @@
 // Tracks the allocations on each node: resources, host ports, addresses, volumes and task counts by service. Each plan
 // computes its own instance from the state and updates it with every placement, so that no node is overcommitted.
 
-import { failedAttempts, isEnded, isOver } from "../facts/tasks.ts";
+import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/left-on-hosts.ts";
 import type { Node, NodeStatus, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { isPinnedVolume, type ResourceAmounts } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { templateKeyOf, type NodeUsage, type Pin } from "./node-usage.ts";
+import { templateKeyOf, type NodeUsage, type PinnedVolume } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
 /** A node ranks last for a version after this many failed attempts within the window below. */
-const SEVERAL_FAILURES = 3;
-const FAILURES_COUNT_MS = 600_000;
+const FAILURE_THRESHOLD = 3;
+const FAILURE_WINDOW_MS = 600_000;
 
 /** The eligible nodes for a placement request, best first. */
 export type RankedNodes = {
@@ -25,18 +25,18 @@ export class ClusterUsage {
   readonly #state: State;
   readonly #hasRoutes: boolean;
   readonly #usages = new Map<NodeId, NodeUsage>();
-  readonly #pins = new Map<string, Pin>();
+  readonly #pins = new Map<string, PinnedVolume>();
   /** Names of the volumes that this plan creates. */
-  readonly #made = new Set<string>();
-  readonly #settled = new Map<ServiceId, Set<NodeUsage>>();
-  #byName: ReadonlyMap<string, ServiceId> | undefined;
-  #refusers: ReadonlyMap<string, readonly ServiceId[]> | undefined;
-  #bySlot: ReadonlyMap<string, readonly Task[]> | undefined;
+  readonly #createdVolumes = new Set<string>();
+  readonly #nodesByService = new Map<ServiceId, Set<NodeUsage>>();
+  #serviceIdsByName: ReadonlyMap<string, ServiceId> | undefined;
+  #antiAffinityByTarget: ReadonlyMap<string, readonly ServiceId[]> | undefined;
+  #tasksBySlot: ReadonlyMap<string, readonly Task[]> | undefined;
   /** Tasks that this plan stops. */
-  readonly #ending = new Set<TaskId>();
-  readonly #failing = new Map<string, ReadonlySet<NodeId>>();
-  #byVersion: ReadonlyMap<string, readonly Task[]> | undefined;
-  #byNode: ReadonlyMap<NodeId | undefined, readonly Task[]> | undefined;
+  readonly #terminating = new Set<TaskId>();
+  readonly #failingNodesCache = new Map<string, ReadonlySet<NodeId>>();
+  #tasksByVersion: ReadonlyMap<string, readonly Task[]> | undefined;
+  #tasksByNode: ReadonlyMap<NodeId | undefined, readonly Task[]> | undefined;
   /** The cached ranking for the last placed task. The next task usually has the same template. */
   ranked: RankedNodes | undefined;
   /** Nodes whose allocations changed since the last ranking. The code that updates the ranking clears this set. */
@@ -52,8 +52,8 @@ export class ClusterUsage {
       const { nodeIds = [], old = [] } = state.volumePin.get(volume.id) ?? {};
       this.#pins.set(volume.name, { volume, nodeIds, old });
     }
-    for (const task of state.task.values()) if (task.nodeId !== undefined) this.take(task, task.nodeId);
-    if (hasRoutes) this.#holdFreed();
+    for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
+    if (hasRoutes) this.#reserveQuarantinedAddresses();
   }
 
   /** All nodes with their allocations. */
@@ -67,51 +67,53 @@ export class ClusterUsage {
 
   /** Finds a service by its full name. */
   serviceNamed(name: string): ServiceId | undefined {
-    this.#byName ??= new Map([...this.#state.service.values()].map((service) => [service.name, service.id]));
-    return this.#byName.get(name);
+    this.#serviceIdsByName ??= new Map([...this.#state.service.values()].map((service) => [service.name, service.id]));
+    return this.#serviceIdsByName.get(name);
   }
 
   /** Returns the services that have required anti-affinity to the named service, even if they have no tasks yet. */
-  refusersOf(name: string): readonly ServiceId[] {
-    this.#refusers ??= refusersByName(this.#state);
-    return this.#refusers.get(name) ?? [];
+  servicesAvoiding(name: string): readonly ServiceId[] {
+    this.#antiAffinityByTarget ??= indexAntiAffinity(this.#state);
+    return this.#antiAffinityByTarget.get(name) ?? [];
   }
 
   /** Returns the nodes that have non-terminating tasks of a service, placed by this plan or earlier. */
   nodesWith(id: ServiceId): Iterable<NodeUsage> {
-    return this.#settled.get(id) ?? [];
+    return this.#nodesByService.get(id) ?? [];
   }
 
   /** Returns the tasks that a slot had before this plan. */
   tasksOf(id: ServiceId, slot: number): readonly Task[] {
-    this.#bySlot ??= Map.groupBy(this.#state.task.values(), (task) => `${task.serviceId}/${task.slot}`);
-    return this.#bySlot.get(`${id}/${slot}`) ?? [];
+    this.#tasksBySlot ??= Map.groupBy(this.#state.task.values(), (task) => `${task.serviceId}/${task.slot}`);
+    return this.#tasksBySlot.get(`${id}/${slot}`) ?? [];
   }
 
   /** Returns the tasks that used a node's resources before this plan. */
   tasksOn(id: NodeId): readonly Task[] {
-    this.#byNode ??= Map.groupBy(
-      [...this.#state.task.values()].filter((task) => !isOver(this.#state, task)),
+    this.#tasksByNode ??= Map.groupBy(
+      [...this.#state.task.values()].filter((task) => !hasReleasedResources(this.#state, task)),
       (task) => task.nodeId,
     );
-    return this.#byNode.get(id) ?? [];
+    return this.#tasksByNode.get(id) ?? [];
   }
 
   /** Returns the nodes on which a version recently failed several times, in any slot. Such a node may be the cause. */
   failingNodes(id: ServiceId, version: number, nowMs: number): ReadonlySet<NodeId> {
     const key = versionKey(id, version);
-    const known = this.#failing.get(key);
-    if (known !== undefined) return known;
-    this.#byVersion ??= Map.groupBy(this.#state.task.values(), (task) => versionKey(task.serviceId, task.specVersion));
+    const cached = this.#failingNodesCache.get(key);
+    if (cached !== undefined) return cached;
+    this.#tasksByVersion ??= Map.groupBy(this.#state.task.values(), (task) =>
+      versionKey(task.serviceId, task.specVersion),
+    );
     const counts = new Map<NodeId, number>();
-    for (const task of this.#byVersion.get(key) ?? []) {
-      if (task.nodeId === undefined || nowMs - (task.endedAtMs ?? nowMs) > FAILURES_COUNT_MS) continue;
+    for (const task of this.#tasksByVersion.get(key) ?? []) {
+      if (task.nodeId === undefined || nowMs - (task.endedAtMs ?? nowMs) > FAILURE_WINDOW_MS) continue;
       const failed = failedAttempts(this.#state.taskStatus.get(task.id));
       if (failed > 0) counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + failed);
     }
-    const found = new Set([...counts].flatMap(([nodeId, count]) => (count >= SEVERAL_FAILURES ? [nodeId] : [])));
-    this.#failing.set(key, found);
-    return found;
+    const nodeIds = new Set([...counts].flatMap(([nodeId, count]) => (count >= FAILURE_THRESHOLD ? [nodeId] : [])));
+    this.#failingNodesCache.set(key, nodeIds);
+    return nodeIds;
   }
 
   /** Reserves resources for a task that will get them once other tasks have stopped. */
@@ -124,13 +126,13 @@ export class ClusterUsage {
   }
 
   /** Reserves quarantined addresses, because some node may still route to them. */
-  #holdFreed(): void {
+  #reserveQuarantinedAddresses(): void {
     const bySubnet = new Map([...this.#usages.values()].map((usage) => [prefixOf(usage.node.subnet), usage]));
     for (const { id, generation = Infinity } of this.#state.freedAddress.values()) {
       const usage = bySubnet.get(prefixOf(id));
       if (usage === undefined) continue;
-      hold(usage, id, true, 0);
-      usage.left.set(id, generation);
+      recordAddressUse(usage, id, true, 0);
+      usage.quarantinedAddresses.set(id, generation);
     }
   }
 
@@ -138,16 +140,16 @@ export class ClusterUsage {
    * Allocates a task's resources on its node. A task that has released its resources only keeps its address from being
    * reused too soon.
    */
-  take(task: Task, nodeId: NodeId): void {
+  allocate(task: Task, nodeId: NodeId): void {
     const usage = this.#usages.get(nodeId);
     if (usage === undefined) return;
     this.changed.add(usage);
-    const held = !isOver(this.#state, task);
+    const holdsResources = !hasReleasedResources(this.#state, task);
     const isRouted = this.#hasRoutes && task.released !== true;
-    if (task.address !== undefined) hold(usage, task.address, held || isRouted, task.createdAtMs);
-    if (!held) return;
+    if (task.address !== undefined) recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs);
+    if (!holdsResources) return;
     this.#count(usage, task, 1);
-    if (this.#hasEnded(task)) return;
+    if (this.#hasTerminated(task)) return;
     for (const port of task.hostPorts) usage.ports.push({ port, taskId: task.id, serviceId: task.serviceId });
   }
 
@@ -155,80 +157,83 @@ export class ClusterUsage {
    * Records that this plan stops a task. The task keeps its resources until it has stopped, but no longer counts for
    * affinity.
    */
-  end(task: Task): void {
+  markTerminating(task: Task): void {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
-    const isCompany = task.desired === "running" && !this.isEnding(task) && usage !== undefined;
-    if (isCompany) {
+    const countsForAffinity = task.desired === "running" && !this.isTerminating(task) && usage !== undefined;
+    if (countsForAffinity) {
       this.changed.add(usage);
-      this.#countCompany(usage, task, this.#versionOf(task), -1);
+      this.#countAffinity(usage, task, this.#versionOf(task), -1);
     }
-    this.#ending.add(task.id);
+    this.#terminating.add(task.id);
   }
 
   /** Whether a task is being stopped, by this plan or an earlier one. */
-  isEnding({ id, withdrawal }: Task): boolean {
-    return withdrawal !== undefined || this.#ending.has(id);
+  isTerminating({ id, withdrawal }: Task): boolean {
+    return withdrawal !== undefined || this.#terminating.has(id);
   }
 
   /** Calls `query` as if this task were not on its node, to check whether a replacement would fit there. */
-  without<Answer>(task: Task, ask: () => Answer): Answer {
+  without<Answer>(task: Task, query: () => Answer): Answer {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
-    if (usage === undefined || isOver(this.#state, task)) return ask();
+    if (usage === undefined || hasReleasedResources(this.#state, task)) return query();
     this.changed.add(usage);
-    const mine = usage.ports.filter((held) => held.taskId === task.id);
-    const others = usage.ports.filter((held) => held.taskId !== task.id);
+    const taskPorts = usage.ports.filter((claim) => claim.taskId === task.id);
+    const otherPorts = usage.ports.filter((claim) => claim.taskId !== task.id);
     this.#count(usage, task, -1);
-    if (task.address !== undefined) usage.addressesHeld -= 1;
-    usage.ports.splice(0, usage.ports.length, ...others);
+    if (task.address !== undefined) usage.usedAddressCount -= 1;
+    usage.ports.splice(0, usage.ports.length, ...otherPorts);
     try {
-      return ask();
+      return query();
     } finally {
       this.changed.add(usage);
       this.#count(usage, task, 1);
-      if (task.address !== undefined) usage.addressesHeld += 1;
-      usage.ports.push(...mine);
+      if (task.address !== undefined) usage.usedAddressCount += 1;
+      usage.ports.push(...taskPorts);
     }
   }
 
   /** Calls `query` as if none of these tasks were on their nodes. */
-  withoutAll<Answer>(tasks: readonly Task[], ask: () => Answer): Answer {
-    return tasks.reduce((rest, task) => () => this.without(task, rest), ask)();
+  withoutAll<Answer>(tasks: readonly Task[], query: () => Answer): Answer {
+    return tasks.reduce((rest, task) => () => this.without(task, rest), query)();
   }
 
   /**
    * Whether the task's container has exited for good. A completed task stays in its slot, and its desired state remains
    * "running".
    */
-  #hasEnded({ id }: Task): boolean {
-    return isEnded(this.#state.taskStatus.get(id));
+  #hasTerminated({ id }: Task): boolean {
+    return hasTerminated(this.#state.taskStatus.get(id));
   }
 
   #count(usage: NodeUsage, task: Task, sign: 1 | -1): void {
     const version = this.#versionOf(task);
-    if (!this.#hasEnded(task)) this.#countRoom(usage, task, version, sign);
+    if (!this.#hasTerminated(task)) this.#countResources(usage, task, version, sign);
     if (task.desired !== "running") return;
-    if (this.#placeTakenBy(task)?.desired !== "running") {
+    if (this.#predecessorOnSameNode(task)?.desired !== "running") {
       usage.tasks += sign;
       usage.byService.set(task.serviceId, (usage.byService.get(task.serviceId) ?? 0) + sign);
     }
     const templateKey = templateKeyOf(task.serviceId, version?.templateHash ?? "", task.force);
     usage.byTemplate.set(templateKey, (usage.byTemplate.get(templateKey) ?? 0) + sign);
-    if (!this.isEnding(task)) this.#countCompany(usage, task, version, sign);
+    if (!this.isTerminating(task)) this.#countAffinity(usage, task, version, sign);
   }
 
   /**
    * Returns the task on the same node that a prepared task replaces. Until that task has terminated, the two count as
    * one.
    */
-  #placeTakenBy({ onlyPrepare, replaces, nodeId }: Task): Task | undefined {
-    const other = onlyPrepare === true ? this.#state.task.get(replaces ?? "") : undefined;
-    return other?.nodeId === nodeId && other !== undefined && !this.#hasEnded(other) ? other : undefined;
+  #predecessorOnSameNode({ onlyPrepare, replaces, nodeId }: Task): Task | undefined {
+    const predecessor = onlyPrepare === true ? this.#state.task.get(replaces ?? "") : undefined;
+    return predecessor?.nodeId === nodeId && predecessor !== undefined && !this.#hasTerminated(predecessor)
+      ? predecessor
+      : undefined;
   }
 
-  #countRoom(usage: NodeUsage, task: Task, version: ServiceVersion | undefined, sign: 1 | -1): void {
-    const other = this.#placeTakenBy(task);
-    const taken = other === undefined ? undefined : this.#reservedBy(other, this.#versionOf(other));
-    const reserved = beyond(this.#reservedBy(task, version), taken);
+  #countResources(usage: NodeUsage, task: Task, version: ServiceVersion | undefined, sign: 1 | -1): void {
+    const predecessor = this.#predecessorOnSameNode(task);
+    const predecessorReserved =
+      predecessor === undefined ? undefined : this.#reservedBy(predecessor, this.#versionOf(predecessor));
+    const reserved = excessOver(this.#reservedBy(task, version), predecessorReserved);
     if (reserved !== undefined) {
       usage.cpus += sign * reserved.cpus;
       usage.memoryBytes += sign * reserved.memoryBytes;
@@ -237,30 +242,33 @@ export class ClusterUsage {
       }
     }
     for (const [kind, ids] of Object.entries(task.generic ?? {})) {
-      const held = usage.ids.get(kind) ?? new Set<string>();
-      usage.ids.set(kind, held);
+      const usedIds = usage.usedGenericIds.get(kind) ?? new Set<string>();
+      usage.usedGenericIds.set(kind, usedIds);
       for (const id of ids) {
-        if (sign > 0) held.add(id);
-        else held.delete(id);
+        if (sign > 0) usedIds.add(id);
+        else usedIds.delete(id);
       }
     }
   }
 
-  #countCompany(usage: NodeUsage, task: Task, version: ServiceVersion | undefined, sign: 1 | -1): void {
-    const count = (usage.settled.get(task.serviceId) ?? 0) + sign;
-    usage.settled.set(task.serviceId, count);
-    const nodes = this.#settled.get(task.serviceId) ?? new Set();
-    this.#settled.set(task.serviceId, nodes);
+  #countAffinity(usage: NodeUsage, task: Task, version: ServiceVersion | undefined, sign: 1 | -1): void {
+    const count = (usage.activeByService.get(task.serviceId) ?? 0) + sign;
+    usage.activeByService.set(task.serviceId, count);
+    const nodes = this.#nodesByService.get(task.serviceId) ?? new Set();
+    this.#nodesByService.set(task.serviceId, nodes);
     if (count > 0) nodes.add(usage);
     else nodes.delete(usage);
-    if (this.#hasEnded(task)) {
-      usage.finished.set(task.serviceId, (usage.finished.get(task.serviceId) ?? 0) + sign);
+    if (this.#hasTerminated(task)) {
+      usage.completedByService.set(task.serviceId, (usage.completedByService.get(task.serviceId) ?? 0) + sign);
       return;
     }
     for (const { service, required } of version?.spec.template.placement.antiAffinity ?? []) {
       if (!required || version === undefined) continue;
-      const refusers = usage.refused.get(service) ?? new Map<string, number>();
-      usage.refused.set(service, refusers.set(version.spec.name, (refusers.get(version.spec.name) ?? 0) + sign));
+      const countsByService = usage.excludedBy.get(service) ?? new Map<string, number>();
+      usage.excludedBy.set(
+        service,
+        countsByService.set(version.spec.name, (countsByService.get(version.spec.name) ?? 0) + sign),
+      );
     }
   }
 
@@ -270,19 +278,19 @@ export class ClusterUsage {
 
   /** Returns the resources that a task reserves. During a resize, the larger of the old and new amounts counts. */
   #reservedBy(task: Task, version: ServiceVersion | undefined): ResourceAmounts | undefined {
-    const now = version?.spec.template.resources.reservations;
-    if (now === undefined || task.resize === undefined) return now;
-    const before = this.#versionOf(task, task.resize.fromVersion)?.spec.template.resources.reservations;
-    if (before === undefined || this.#state.taskStatus.get(task.id)?.limitsOf === task.specVersion) return now;
+    const current = version?.spec.template.resources.reservations;
+    if (current === undefined || task.resize === undefined) return current;
+    const previous = this.#versionOf(task, task.resize.fromVersion)?.spec.template.resources.reservations;
+    if (previous === undefined || this.#state.taskStatus.get(task.id)?.limitsOf === task.specVersion) return current;
     return {
-      cpus: Math.max(now.cpus, before.cpus),
-      memoryBytes: Math.max(now.memoryBytes, before.memoryBytes),
-      generic: now.generic,
+      cpus: Math.max(current.cpus, previous.cpus),
+      memoryBytes: Math.max(current.memoryBytes, previous.memoryBytes),
+      generic: current.generic,
     };
   }
 
   /** Returns those of the named volumes that are pinned, with the nodes that hold their data. */
-  pinsOf(names: readonly string[]): readonly Pin[] {
+  pinsOf(names: readonly string[]): readonly PinnedVolume[] {
     if (names.length === 0) return [];
     return names.flatMap((name) => this.#pins.get(name) ?? []);
   }
@@ -295,8 +303,8 @@ export class ClusterUsage {
 
   /** Records a volume that this plan creates. Returns false if it was already recorded. */
   addVolume(volume: Volume): boolean {
-    if (this.#made.has(volume.name)) return false;
-    this.#made.add(volume.name);
+    if (this.#createdVolumes.has(volume.name)) return false;
+    this.#createdVolumes.add(volume.name);
     if (isPinnedVolume(volume)) this.#pins.set(volume.name, { volume, nodeIds: [], old: [] });
     return true;
   }
@@ -309,32 +317,35 @@ export class ClusterUsage {
 }
 
 /** Returns the amount by which `needed` exceeds `covered`, for each resource. */
-function beyond(wanted: ResourceAmounts | undefined, taken: ResourceAmounts | undefined): ResourceAmounts | undefined {
-  if (wanted === undefined || taken === undefined) return wanted;
-  const generic = Object.entries(wanted.generic).map(([kind, amount]): [string, number] => [
+function excessOver(
+  needed: ResourceAmounts | undefined,
+  covered: ResourceAmounts | undefined,
+): ResourceAmounts | undefined {
+  if (needed === undefined || covered === undefined) return needed;
+  const generic = Object.entries(needed.generic).map(([kind, amount]): [string, number] => [
     kind,
-    Math.max(0, amount - (taken.generic[kind] ?? 0)),
+    Math.max(0, amount - (covered.generic[kind] ?? 0)),
   ]);
   return {
-    cpus: Math.max(0, wanted.cpus - taken.cpus),
-    memoryBytes: Math.max(0, wanted.memoryBytes - taken.memoryBytes),
+    cpus: Math.max(0, needed.cpus - covered.cpus),
+    memoryBytes: Math.max(0, needed.memoryBytes - covered.memoryBytes),
     generic: Object.fromEntries(generic),
   };
 }
 
-function refusersByName({ service, serviceVersion }: State): ReadonlyMap<string, readonly ServiceId[]> {
-  const found = new Map<string, ServiceId[]>();
+function indexAntiAffinity({ service, serviceVersion }: State): ReadonlyMap<string, readonly ServiceId[]> {
+  const index = new Map<string, ServiceId[]>();
   for (const { id, version } of service.values()) {
-    for (const refused of serviceVersion.get(versionKey(id, version))?.spec.template.placement.antiAffinity ?? []) {
-      if (refused.required) found.set(refused.service, [...(found.get(refused.service) ?? []), id]);
+    for (const term of serviceVersion.get(versionKey(id, version))?.spec.template.placement.antiAffinity ?? []) {
+      if (term.required) index.set(term.service, [...(index.get(term.service) ?? []), id]);
     }
   }
-  return found;
+  return index;
 }
 
-function hold(usage: NodeUsage, address: string, isHeld: boolean, sinceMs: number): void {
+function recordAddressUse(usage: NodeUsage, address: string, isHeld: boolean, sinceMs: number): void {
   const before = usage.addresses.get(address) ?? { holders: 0, sinceMs: 0 };
-  if (isHeld && before.holders === 0) usage.addressesHeld += 1;
+  if (isHeld && before.holders === 0) usage.usedAddressCount += 1;
   usage.addresses.set(address, {
     holders: before.holders + (isHeld ? 1 : 0),
     sinceMs: Math.max(before.sinceMs, sinceMs),
@@ -353,16 +364,16 @@ function emptyUsage(node: Node, status: NodeStatus | undefined): NodeUsage {
     cpus: 0,
     memoryBytes: 0,
     generic: new Map(),
-    ids: new Map(),
+    usedGenericIds: new Map(),
     tasks: 0,
     byService: new Map(),
-    settled: new Map(),
-    finished: new Map(),
-    refused: new Map(),
+    activeByService: new Map(),
+    completedByService: new Map(),
+    excludedBy: new Map(),
     byTemplate: new Map(),
     ports: [],
     addresses: new Map(),
-    addressesHeld: 0,
-    left: new Map(),
+    usedAddressCount: 0,
+    quarantinedAddresses: new Map(),
   };
 }

@@ -3,39 +3,39 @@
 // takes time proportional to pattern length times value length at worst. Pure.
 
 import { assertNever } from "../model/invariant.ts";
-import { nearest } from "../model/nearest.ts";
+import { closestMatch } from "../model/nearest.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
 import { type Constraint, CONSTRAINT_OPERATORS, type ConstraintOperator } from "../model/service-spec.ts";
 import { parseCidr } from "../model/subnets.ts";
 
-type Test = (value: string | undefined) => boolean;
+type Predicate = (value: string | undefined) => boolean;
 
 /**
  * Caches the compiled predicate of each constraint, because it is evaluated for every node. Records are immutable, so
  * the cache is never stale.
  */
-const TESTS = new WeakMap<Constraint, Test>();
+const PREDICATE_CACHE = new WeakMap<Constraint, Predicate>();
 
 /**
  * Whether a node meets a constraint. A missing attribute equals nothing: `!=` and `notin` are true for it, numeric
  * comparisons are false.
  */
-export function meets(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
-  let test = TESTS.get(constraint);
-  if (test === undefined) {
-    test = testOf(constraint);
-    TESTS.set(constraint, test);
+export function meetsConstraint(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
+  let predicate = PREDICATE_CACHE.get(constraint);
+  if (predicate === undefined) {
+    predicate = compilePredicate(constraint);
+    PREDICATE_CACHE.set(constraint, predicate);
   }
-  return test(attributeOf(node, status, constraint.attribute));
+  return predicate(attributeOf(node, status, constraint.attribute));
 }
 
-function testOf({ attribute, operator, value }: Constraint): Test {
-  const isOneOf = (patterns: readonly string[]): Test => {
+function compilePredicate({ attribute, operator, value }: Constraint): Predicate {
+  const isOneOf = (patterns: readonly string[]): Predicate => {
     const matchers = patterns.map((pattern) => matcherOf(attribute, pattern));
     return (actual) => actual !== undefined && matchers.some((matches) => matches(actual));
   };
-  const compares = (holds: (a: number, b: number) => boolean): Test => {
-    return (actual) => actual !== undefined && DECIMAL.test(actual) && holds(Number(actual), Number(value));
+  const numericPredicate = (compare: (a: number, b: number) => boolean): Predicate => {
+    return (actual) => actual !== undefined && DECIMAL.test(actual) && compare(Number(actual), Number(value));
   };
   switch (operator) {
     case "==":
@@ -51,20 +51,20 @@ function testOf({ attribute, operator, value }: Constraint): Test {
     case "!exists":
       return (actual) => actual === undefined;
     case "<":
-      return compares((a, b) => a < b);
+      return numericPredicate((a, b) => a < b);
     case "<=":
-      return compares((a, b) => a <= b);
+      return numericPredicate((a, b) => a <= b);
     case ">":
-      return compares((a, b) => a > b);
+      return numericPredicate((a, b) => a > b);
     case ">=":
-      return compares((a, b) => a >= b);
+      return numericPredicate((a, b) => a >= b);
     default:
       return assertNever(operator);
   }
 }
 
-function not(test: Test): Test {
-  return (actual) => !test(actual);
+function not(predicate: Predicate): Predicate {
+  return (actual) => !predicate(actual);
 }
 
 /**
@@ -76,10 +76,10 @@ export function describeUnmet({ attribute, operator, value }: Constraint): {
 } {
   const name = attribute.replace(/^node\.labels\./, "label ").replace(/^engine\.labels\./, "engine label ");
   if (operator === "!exists") return { one: `has ${name}`, several: `have ${name}` };
-  const what = { "==": `${name}=${value}`, "!=": `${name} other than ${value}`, exists: name }[operator as string];
+  const shortForm = { "==": `${name}=${value}`, "!=": `${name} other than ${value}`, exists: name }[operator as string];
   const isList = operator === "in" || operator === "notin";
-  const told = what ?? `${name} ${operator} ${isList ? `(${value})` : value}`;
-  return { one: `lacks ${told}`, several: `lack ${told}` };
+  const description = shortForm ?? `${name} ${operator} ${isList ? `(${value})` : value}`;
+  return { one: `lacks ${description}`, several: `lack ${description}` };
 }
 
 export type NodeLabel = { readonly name: string; readonly value: string };
@@ -95,19 +95,20 @@ export function runsPlatform(platforms: readonly string[], status: NodeStatus | 
   if (platforms.length === 0) return true;
   return platforms.some((platform) => {
     const [os = "", architecture = ""] = platform.split("/");
-    const isArchitecture = normalArchitecture(architecture) === normalArchitecture(status?.platform.arch ?? "");
-    return os === status?.platform.os && (architecture === "" || isArchitecture);
+    const matchesArchitecture =
+      normalizeArchitecture(architecture) === normalizeArchitecture(status?.platform.arch ?? "");
+    return os === status?.platform.os && (architecture === "" || matchesArchitecture);
   });
 }
 
 /** Matches the decimal numbers that comparison operators accept. */
 const DECIMAL = /^-?\d+(\.\d+)?$/;
 
-const SIGNS = /^\s*([^\s=!<>~]+)\s*([=!<>~]+)\s*(.*?)\s*$/;
-const SET = /^\s*(\S+)\s+(in|notin|not\s+in)\s*\((.*)\)\s*$/;
-const PRESENCE = /^\s*(\S+)\s+(exists|!\s*exists|not\s+exists)\s*$/;
-const WORDS = /^\s*(\S+)\s+(\S+)/;
-const OTHER_SIGNS: Readonly<Record<string, ConstraintOperator>> = {
+const SYMBOL_SYNTAX = /^\s*([^\s=!<>~]+)\s*([=!<>~]+)\s*(.*?)\s*$/;
+const SET_SYNTAX = /^\s*(\S+)\s+(in|notin|not\s+in)\s*\((.*)\)\s*$/;
+const EXISTS_SYNTAX = /^\s*(\S+)\s+(exists|!\s*exists|not\s+exists)\s*$/;
+const FIRST_TWO_WORDS = /^\s*(\S+)\s+(\S+)/;
+const OPERATOR_SUGGESTIONS: Readonly<Record<string, ConstraintOperator>> = {
   "=": "==",
   "===": "==",
   "=~": "==",
@@ -124,43 +125,46 @@ export type ParsedConstraint = { readonly constraint: Constraint } | { readonly 
 
 /** Parses one constraint. On failure, `problem` quotes the text and suggests the closest valid form. */
 export function parseConstraint(text: string): ParsedConstraint {
-  const parsed = split(text);
+  const parsed = parseSyntax(text);
   if ("problem" in parsed) return parsed;
   const problem = constraintProblem(parsed.constraint);
   return problem === undefined ? parsed : { problem };
 }
 
-function split(text: string): ParsedConstraint {
-  const presence = PRESENCE.exec(text);
-  if (presence !== null) return made(presence[1], presence[2] === "exists" ? "exists" : "!exists", "");
-  const set = SET.exec(text);
-  if (set !== null)
-    return made(
-      set[1],
-      set[2] === "in" ? "in" : "notin",
-      valuesIn(set[3] ?? "")
+function parseSyntax(text: string): ParsedConstraint {
+  const existsMatch = EXISTS_SYNTAX.exec(text);
+  if (existsMatch !== null)
+    return toParsedConstraint(existsMatch[1], existsMatch[2] === "exists" ? "exists" : "!exists", "");
+  const setMatch = SET_SYNTAX.exec(text);
+  if (setMatch !== null)
+    return toParsedConstraint(
+      setMatch[1],
+      setMatch[2] === "in" ? "in" : "notin",
+      valuesIn(setMatch[3] ?? "")
         .toSorted()
         .join(", "),
     );
-  const signs = SIGNS.exec(text);
-  const operator = CONSTRAINT_OPERATORS.find((known) => known === signs?.[2]);
-  if (signs !== null && operator !== undefined) return made(signs[1], operator, signs[3] ?? "");
-  const wrong = signs?.[2] ?? WORDS.exec(text)?.[2];
-  if (wrong === undefined)
+  const symbolMatch = SYMBOL_SYNTAX.exec(text);
+  const operator = CONSTRAINT_OPERATORS.find((known) => known === symbolMatch?.[2]);
+  if (symbolMatch !== null && operator !== undefined)
+    return toParsedConstraint(symbolMatch[1], operator, symbolMatch[3] ?? "");
+  const invalidOperator = symbolMatch?.[2] ?? FIRST_TWO_WORDS.exec(text)?.[2];
+  if (invalidOperator === undefined)
     return { problem: `'${text}' is not a constraint: write node.labels.disk == ssd, or != instead of ==` };
-  if (/^(in|notin)\b/.test(wrong)) return { problem: `'${text}': write its values in parentheses: ${wrong} (a, b)` };
-  const near = OTHER_SIGNS[wrong] ?? nearest(wrong, CONSTRAINT_OPERATORS);
-  const hint = near === undefined ? `: ${CONSTRAINT_OPERATORS.join(" ")}` : `; did you mean ${near}?`;
-  return { problem: `'${text}': '${wrong}' is not an operator${hint}` };
+  if (/^(in|notin)\b/.test(invalidOperator))
+    return { problem: `'${text}': write its values in parentheses: ${invalidOperator} (a, b)` };
+  const suggestion = OPERATOR_SUGGESTIONS[invalidOperator] ?? closestMatch(invalidOperator, CONSTRAINT_OPERATORS);
+  const hint = suggestion === undefined ? `: ${CONSTRAINT_OPERATORS.join(" ")}` : `; did you mean ${suggestion}?`;
+  return { problem: `'${text}': '${invalidOperator}' is not an operator${hint}` };
 }
 
-function made(attribute = "", operator: ConstraintOperator, value: string): ParsedConstraint {
+function toParsedConstraint(attribute = "", operator: ConstraintOperator, value: string): ParsedConstraint {
   return { constraint: { attribute, operator, value } };
 }
 
 /** Returns the distinct values of an `in` or `notin` list. */
 function valuesIn(value: string): readonly string[] {
-  return [...new Set(value.split(",").map((one) => one.trim()))].filter((one) => one !== "");
+  return [...new Set(value.split(",").map((item) => item.trim()))].filter((item) => item !== "");
 }
 
 /** Formats a constraint as a user would write it. */
@@ -173,8 +177,8 @@ export function renderConstraint({ attribute, operator, value }: Constraint): st
 export function constraintProblem(constraint: Constraint): string | undefined {
   const { attribute, operator, value } = constraint;
   const text = renderConstraint(constraint);
-  const unknown = attributeProblem(attribute);
-  if (unknown !== undefined) return unknown;
+  const attributeError = attributeProblem(attribute);
+  if (attributeError !== undefined) return attributeError;
   switch (operator) {
     case "exists":
     case "!exists":
@@ -190,13 +194,13 @@ export function constraintProblem(constraint: Constraint): string | undefined {
     case "notin": {
       const values = valuesIn(value);
       if (values.length === 0) return `'${text}': there are no values: write ${attribute} ${operator} (a, b)`;
-      const [wrong] = values.flatMap((one) => patternProblem(attribute, one) ?? []);
-      return wrong === undefined ? undefined : `'${text}': ${wrong}`;
+      const [valueError] = values.flatMap((item) => patternProblem(attribute, item) ?? []);
+      return valueError === undefined ? undefined : `'${text}': ${valueError}`;
     }
     case "==":
     case "!=": {
-      const wrong = patternProblem(attribute, value);
-      return wrong === undefined ? roleProblem(constraint) : `'${text}': ${wrong}`;
+      const valueError = patternProblem(attribute, value);
+      return valueError === undefined ? roleProblem(constraint) : `'${text}': ${valueError}`;
     }
   }
 }
@@ -211,9 +215,16 @@ function roleProblem(constraint: Constraint): string | undefined {
   return `'${renderConstraint(constraint)}' fits no node: the coordinator runs no tasks, and every node is a worker. Label one (davit node label n1 main=1) and write node.labels.main == 1`;
 }
 
-const FIXED = ["node.id", "node.hostname", "node.role", "node.ip", "node.platform.os", "node.platform.arch"] as const;
-const LABELLED = ["node.labels", "engine.labels"] as const;
-const LABEL = /^[A-Za-z0-9_./-]+$/;
+const FIXED_ATTRIBUTES = [
+  "node.id",
+  "node.hostname",
+  "node.role",
+  "node.ip",
+  "node.platform.os",
+  "node.platform.arch",
+] as const;
+const LABEL_PREFIXES = ["node.labels", "engine.labels"] as const;
+const LABEL_NAME = /^[A-Za-z0-9_./-]+$/;
 
 /** Returns the value of a node's attribute, or undefined if the node does not have it. */
 export function attributeOf(node: Node, status: NodeStatus | undefined, attribute: string): string | undefined {
@@ -243,14 +254,17 @@ export function attributeOf(node: Node, status: NodeStatus | undefined, attribut
  */
 export function attributeProblem(attribute: string): string | undefined {
   const [first = "", second = "", ...rest] = attribute.split(".");
-  const family = `${first}.${second}`;
-  if (FIXED.some((name) => name === attribute)) return undefined;
-  if (LABELLED.some((name) => name === family))
-    return LABEL.test(rest.join(".")) ? undefined : `'${attribute}' names no label: write ${family}.NAME`;
-  const label = nearest(family, LABELLED);
-  const near = rest.length > 0 && label !== undefined ? `${label}.${rest.join(".")}` : nearest(attribute, FIXED);
-  const known = `: ${FIXED.join(", ")}, ${LABELLED.map((name) => `${name}.NAME`).join(", ")}`;
-  return `'${attribute}' is not an attribute of a node${near === undefined ? known : `; did you mean ${near}?`}`;
+  const prefix = `${first}.${second}`;
+  if (FIXED_ATTRIBUTES.some((name) => name === attribute)) return undefined;
+  if (LABEL_PREFIXES.some((name) => name === prefix))
+    return LABEL_NAME.test(rest.join(".")) ? undefined : `'${attribute}' names no label: write ${prefix}.NAME`;
+  const closestPrefix = closestMatch(prefix, LABEL_PREFIXES);
+  const suggestion =
+    rest.length > 0 && closestPrefix !== undefined
+      ? `${closestPrefix}.${rest.join(".")}`
+      : closestMatch(attribute, FIXED_ATTRIBUTES);
+  const knownAttributes = `: ${FIXED_ATTRIBUTES.join(", ")}, ${LABEL_PREFIXES.map((name) => `${name}.NAME`).join(", ")}`;
+  return `'${attribute}' is not an attribute of a node${suggestion === undefined ? knownAttributes : `; did you mean ${suggestion}?`}`;
 }
 
 /** Validates a constraint's value. Returns an error message, or undefined if it is valid. */
@@ -261,7 +275,7 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
   if (
     attribute === "node.role" &&
     !isPattern(pattern) &&
-    nearest(pattern.toLowerCase(), ["worker", "manager"]) === undefined
+    closestMatch(pattern.toLowerCase(), ["worker", "manager"]) === undefined
   )
     return `'${pattern}' is not a role: every node is a worker`;
   if (attribute !== "node.ip" || !pattern.includes("/")) return undefined;
@@ -277,15 +291,15 @@ export function matcherOf(attribute: string, pattern: string): (value: string) =
   if (network !== undefined) {
     return (value) => networkOf(`${value}/${network.bits}`)?.base === network.base;
   }
-  const normal = attribute === "node.platform.arch" ? normalArchitecture : (text: string): string => text;
-  const wanted = normal(pattern.toLowerCase());
-  if (!isPattern(pattern)) return (value) => normal(value.toLowerCase()) === wanted;
-  const parts = partsOf(wanted);
-  return (value) => matchesParts(parts, normal(value.toLowerCase()));
+  const normalize = attribute === "node.platform.arch" ? normalizeArchitecture : (text: string): string => text;
+  const expected = normalize(pattern.toLowerCase());
+  if (!isPattern(pattern)) return (value) => normalize(value.toLowerCase()) === expected;
+  const parts = parsePattern(expected);
+  return (value) => matchesParts(parts, normalize(value.toLowerCase()));
 }
 
 /** Converts the kernel's name of an architecture to the name that images use. */
-function normalArchitecture(name: string): string {
+function normalizeArchitecture(name: string): string {
   return ARCHITECTURE_NAMES[name] ?? name;
 }
 
@@ -309,18 +323,18 @@ function isPattern(text: string): boolean {
   return /[*?\\]/.test(text);
 }
 
-const ANY = Symbol("any run of characters");
-const ONE = Symbol("one character");
-type Part = string | typeof ANY | typeof ONE;
+const ANY_CHARACTERS = Symbol("any run of characters");
+const ONE_CHARACTER = Symbol("one character");
+type PatternPart = string | typeof ANY_CHARACTERS | typeof ONE_CHARACTER;
 
 /** Splits a pattern into literal characters and wildcards. A backslash escapes the next character. */
-function partsOf(pattern: string): readonly Part[] {
-  const parts: Part[] = [];
+function parsePattern(pattern: string): readonly PatternPart[] {
+  const parts: PatternPart[] = [];
   const characters = Array.from(pattern);
-  for (let at = 0; at < characters.length; at++) {
-    const character = characters[at] ?? "";
-    if (character === "\\") parts.push(characters[++at] ?? "");
-    else parts.push(character === "*" ? ANY : character === "?" ? ONE : character);
+  for (let index = 0; index < characters.length; index++) {
+    const character = characters[index] ?? "";
+    if (character === "\\") parts.push(characters[++index] ?? "");
+    else parts.push(character === "*" ? ANY_CHARACTERS : character === "?" ? ONE_CHARACTER : character);
   }
   return parts;
 }
@@ -329,15 +343,15 @@ function partsOf(pattern: string): readonly Part[] {
  * Matches a value against a wildcard pattern. On a mismatch it backtracks only to the last star, which then consumes
  * one more character.
  */
-function matchesParts(parts: readonly Part[], value: string): boolean {
+function matchesParts(parts: readonly PatternPart[], value: string): boolean {
   const characters = Array.from(value);
   let part = 0;
   let at = 0;
   let star: { readonly part: number; at: number } | undefined;
   while (at < characters.length) {
-    const wanted = parts[part];
-    if (wanted === ANY) star = { part: part++, at };
-    else if (wanted === ONE || wanted === characters[at]) {
+    const expected = parts[part];
+    if (expected === ANY_CHARACTERS) star = { part: part++, at };
+    else if (expected === ONE_CHARACTER || expected === characters[at]) {
       part += 1;
       at += 1;
     } else if (star !== undefined) {
@@ -346,5 +360,5 @@ function matchesParts(parts: readonly Part[], value: string): boolean {
       at = star.at;
     } else return false;
   }
-  return parts.slice(part).every((rest) => rest === ANY);
+  return parts.slice(part).every((rest) => rest === ANY_CHARACTERS);
 }

@@ -7,35 +7,35 @@ import { engineCondition } from "../facts/nodes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
-import { FOLDERS, unknownToAgent } from "../protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_FOLDERS, unknownToAgent } from "../protocol/unknown-to-agent.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
-import { describeUnmet, meets, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
-import { hasFreeAddress, hostPortsFor, lacking, type NodeUsage } from "./node-usage.ts";
+import { describeUnmet, meetsConstraint, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
+import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */
 export type FilterFailure = { readonly one: string; readonly several: string; readonly missingLabel?: NodeLabel };
 type Filter = (context: SchedulingContext, usage: NodeUsage) => FilterFailure | undefined;
 
 const FILTERS: readonly Filter[] = [
-  isAvailable,
-  isReady,
+  checkAvailability,
+  checkConnection,
   hasEngine,
-  hasVolumes,
-  meetsConstraints,
-  canRunPlatform,
-  hasNewAgent,
-  matchesAffinity,
-  matchesAntiAffinity,
-  hasRoomForService,
-  hasResources,
-  hasPorts,
-  hasAddress,
+  checkVolumes,
+  checkConstraints,
+  checkPlatform,
+  checkAgentVersion,
+  checkAffinity,
+  checkAntiAffinity,
+  checkMaxPerNode,
+  checkResources,
+  checkHostPorts,
+  checkFreeAddress,
 ];
 
 /** Filters for resources that become free when tasks stop. */
-const ROOM: readonly Filter[] = [hasResources, hasPorts, hasAddress];
-const ONCE_CONNECTED: readonly Filter[] = FILTERS.filter((filter) => filter !== isReady);
-const REST: readonly Filter[] = FILTERS.filter((filter) => !ROOM.includes(filter));
+const CAPACITY_FILTERS: readonly Filter[] = [checkResources, checkHostPorts, checkFreeAddress];
+const FILTERS_IGNORING_CONNECTION: readonly Filter[] = FILTERS.filter((filter) => filter !== checkConnection);
+const FILTERS_IGNORING_CAPACITY: readonly Filter[] = FILTERS.filter((filter) => !CAPACITY_FILTERS.includes(filter));
 
 /** Returns the reason why a node is not eligible for a task, or undefined if it is eligible. */
 export function filterFailure(context: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
@@ -46,12 +46,12 @@ export function filterFailure(context: SchedulingContext, usage: NodeUsage): Fil
 export function isFeasibleOnceConnected(context: SchedulingContext, usage: NodeUsage): boolean {
   const { world } = context;
   if (world.connecting?.has(usage.node.id) !== true || usage.status?.unseenSinceMs !== undefined) return false;
-  return firstFailure(ONCE_CONNECTED, context, usage) === undefined;
+  return firstFailure(FILTERS_IGNORING_CONNECTION, context, usage) === undefined;
 }
 
 /** Whether the node would be eligible if it had no other tasks. */
 export function isFeasibleIfEmpty(context: SchedulingContext, usage: NodeUsage): boolean {
-  return firstFailure(REST, context, usage) === undefined;
+  return firstFailure(FILTERS_IGNORING_CAPACITY, context, usage) === undefined;
 }
 
 function firstFailure(
@@ -60,8 +60,8 @@ function firstFailure(
   usage: NodeUsage,
 ): FilterFailure | undefined {
   for (const filter of filters) {
-    const why = filter(context, usage);
-    if (why !== undefined) return why;
+    const result = filter(context, usage);
+    if (result !== undefined) return result;
   }
   return undefined;
 }
@@ -70,14 +70,14 @@ function failure(one: string, several: string): FilterFailure {
   return { one, several };
 }
 
-function isAvailable(_context: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
+function checkAvailability(_context: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
   if (node.confirmedDeadAtMs !== undefined) return failure("is confirmed dead", "are confirmed dead");
   if (node.availability === "drain") return failure("is draining", "are draining");
   if (node.availability === "pause") return failure("is paused", "are paused");
   return undefined;
 }
 
-function isReady({ world }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
+function checkConnection({ world }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
   const presence = world.presence.get(node.id);
   if (presence === "ready")
     return world.leaving?.has(node.id) === true ? failure("shuts down", "shut down") : undefined;
@@ -94,13 +94,13 @@ function hasEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFai
  * A task with a pinned volume can run only on a node with the volume's data. A global service has a separate volume on
  * each node.
  */
-function hasVolumes(
-  { request, pins, deletions, held }: SchedulingContext,
+function checkVolumes(
+  { request, pins, deletions, locked }: SchedulingContext,
   { node }: NodeUsage,
 ): FilterFailure | undefined {
-  const coming = held.find(({ nodeIds }) => nodeIds.includes(node.id));
-  if (coming !== undefined)
-    return failure(`waits for data of volume ${coming.volume}`, `wait for data of volume ${coming.volume}`);
+  const lockedVolume = locked.find(({ nodeIds }) => nodeIds.includes(node.id));
+  if (lockedVolume !== undefined)
+    return failure(`waits for data of volume ${lockedVolume.volume}`, `wait for data of volume ${lockedVolume.volume}`);
   const deletion = deletions.find(({ copies }) => copies.some(({ nodeId }) => nodeId === node.id));
   if (deletion !== undefined)
     return failure(
@@ -117,29 +117,34 @@ function hasVolumes(
   return undefined;
 }
 
-function meetsConstraints({ request }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
-  const failed = request.template.placement.constraints.find((constraint) => !meets(constraint, node, status));
+function checkConstraints({ request }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
+  const failed = request.template.placement.constraints.find(
+    (constraint) => !meetsConstraint(constraint, node, status),
+  );
   if (failed === undefined) return undefined;
   const missingLabel = requiredLabel(failed);
   return { ...describeUnmet(failed), ...(missingLabel && { missingLabel }) };
 }
 
-function canRunPlatform({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
+function checkPlatform({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
   const { platforms } = request.template.placement;
   if (runsPlatform(platforms, status)) return undefined;
   return failure(`cannot run ${platforms.join(" or ")}`, `cannot run ${platforms.join(" or ")}`);
 }
 
-function hasNewAgent({ request, pins }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
+function checkAgentVersion({ request, pins }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
   const protocol = status?.protocol ?? 1;
-  const fills = protocol < FOLDERS && pins.some(({ volume }) => volume.folder?.parts !== undefined);
-  const unknown = fills ? "volumes that begin with files" : unknownToAgent(protocol, request.template);
-  if (unknown === undefined) return undefined;
-  const why = `that does not know ${unknown}: run davit upgrade`;
-  return failure(`has an agent ${why}`, `have an agent ${why}`);
+  const needsVolumeSeeding =
+    protocol < FIRST_PROTOCOL_WITH_FOLDERS && pins.some(({ volume }) => volume.folder?.parts !== undefined);
+  const unsupportedFeature = needsVolumeSeeding
+    ? "volumes that begin with files"
+    : unknownToAgent(protocol, request.template);
+  if (unsupportedFeature === undefined) return undefined;
+  const detail = `that does not know ${unsupportedFeature}: run davit upgrade`;
+  return failure(`has an agent ${detail}`, `have an agent ${detail}`);
 }
 
-function matchesAffinity({ world, cluster, rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+function checkAffinity({ world, cluster, rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
   if (rules.affinity.length === 0) return undefined;
   const missing = unmetAffinity(rules, world, cluster, usage);
   return missing === undefined
@@ -147,19 +152,22 @@ function matchesAffinity({ world, cluster, rules }: SchedulingContext, usage: No
     : failure(`has no task of ${missing.name}`, `have no task of ${missing.name}`);
 }
 
-function matchesAntiAffinity({ rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  if (rules.antiAffinity.length === 0 && usage.refused.size === 0) return undefined;
-  const unwanted = violatedAntiAffinity(rules, usage);
-  if (unwanted === undefined) return undefined;
-  return failure(`runs ${unwanted}, which anti-affinity excludes`, `run ${unwanted}, which anti-affinity excludes`);
+function checkAntiAffinity({ rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+  if (rules.antiAffinity.length === 0 && usage.excludedBy.size === 0) return undefined;
+  const conflictingService = violatedAntiAffinity(rules, usage);
+  if (conflictingService === undefined) return undefined;
+  return failure(
+    `runs ${conflictingService}, which anti-affinity excludes`,
+    `run ${conflictingService}, which anti-affinity excludes`,
+  );
 }
 
-function hasRoomForService(
+function checkMaxPerNode(
   { request }: SchedulingContext,
-  { byService, finished }: NodeUsage,
+  { byService, completedByService }: NodeUsage,
 ): FilterFailure | undefined {
   const { maxPerNode } = request.template.placement;
-  const count = (byService.get(request.serviceId) ?? 0) - (finished.get(request.serviceId) ?? 0);
+  const count = (byService.get(request.serviceId) ?? 0) - (completedByService.get(request.serviceId) ?? 0);
   if (maxPerNode === 0 || count < maxPerNode) return undefined;
   return failure(
     `has its maximum of ${maxPerNode} of the service`,
@@ -167,27 +175,29 @@ function hasRoomForService(
   );
 }
 
-function hasResources({ request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  const missing = lacking(usage, request.template.resources.reservations);
+function checkResources({ request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+  const missing = describeMissingResources(usage, request.template.resources.reservations);
   return missing === "" ? undefined : failure(`lacks ${missing}`, `lack ${missing}`);
 }
 
-function hasPorts({ world, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+function checkHostPorts({ world, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
   const specs = request.template.ports.filter(({ mode }) => mode === "host");
   if (specs.length === 0) return undefined;
   const ports = hostPortsFor(world.state, usage, specs, request.serviceId);
   if (!("taken" in ports)) return undefined;
   const { from, to } = ports.taken.published;
   const { protocol } = ports.taken;
-  const what = from === to ? `port ${from}/${protocol} taken` : `all ports ${from}–${to}/${protocol} taken`;
-  return failure(`has ${what} by ${ports.by}`, `have ${what} by ${ports.by}`);
+  const description = from === to ? `port ${from}/${protocol} taken` : `all ports ${from}–${to}/${protocol} taken`;
+  return failure(`has ${description} by ${ports.by}`, `have ${description} by ${ports.by}`);
 }
 
-function hasAddress({ world }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+function checkFreeAddress({ world }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
   if (hasFreeAddress(world, usage)) return undefined;
-  const why =
-    usage.left.size === 0 ? "" : `: ${usage.left.size} addresses stay reserved until all nodes have dropped them`;
-  return failure(`has no address left${why}`, `have no address left${why}`);
+  const detail =
+    usage.quarantinedAddresses.size === 0
+      ? ""
+      : `: ${usage.quarantinedAddresses.size} addresses stay reserved until all nodes have dropped them`;
+  return failure(`has no address left${detail}`, `have no address left${detail}`);
 }
 
 /**
@@ -197,20 +207,22 @@ function hasAddress({ world }: SchedulingContext, usage: NodeUsage): FilterFailu
 export function eligibleNodes(world: World, version: ServiceVersion, tasks: readonly Task[]): readonly NodeId[] {
   const { placement } = version.spec.template;
   const { state, presence } = world;
-  const has = new Set(tasks.filter((task) => task.desired === "running").map((task) => task.onlyNode ?? task.nodeId));
+  const nodesWithTask = new Set(
+    tasks.filter((task) => task.desired === "running").map((task) => task.onlyNode ?? task.nodeId),
+  );
   return [...state.node.values()]
     .filter((node) => {
       if (node.confirmedDeadAtMs !== undefined || node.availability === "drain") return false;
       const status = state.nodeStatus.get(node.id);
-      if (status === undefined && !has.has(node.id)) return false;
+      if (status === undefined && !nodesWithTask.has(node.id)) return false;
       if (
-        !placement.constraints.every((constraint) => meets(constraint, node, status)) ||
+        !placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)) ||
         !runsPlatform(placement.platforms, status)
       )
         return false;
-      const isTaking =
+      const acceptsTasks =
         node.availability === "active" && presence.get(node.id) === "ready" && world.leaving?.has(node.id) !== true;
-      return has.has(node.id) || (isTaking && engineCondition(state, node.id) === undefined);
+      return nodesWithTask.has(node.id) || (acceptsTasks && engineCondition(state, node.id) === undefined);
     })
     .map((node) => node.id)
     .sort();

@@ -1,10 +1,10 @@
 // Computes the allocated and free resources of one node: CPUs, memory, generic resources, addresses and host ports. The
 // addresses of a node's subnet are assigned in rotation, so that each is reused as late as possible. Pure.
 
-import { lagging } from "../facts/nodes.ts";
-import { firstFreePort, type PortPlace } from "../facts/ports.ts";
+import { nodesBehind } from "../facts/nodes.ts";
+import { firstFreePort, type HostPortBinding } from "../facts/ports.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
-import type { HeldIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
+import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
 import { parseCidr, renderAddress } from "../model/subnets.ts";
 import type { State, World } from "../model/world.ts";
@@ -29,78 +29,86 @@ export type NodeUsage = {
   memoryBytes: number;
   readonly generic: Map<string, number>;
   /** IDs of the generic resources that tasks use. */
-  readonly ids: Map<string, Set<string>>;
+  readonly usedGenericIds: Map<string, Set<string>>;
   tasks: number;
   readonly byService: Map<ServiceId, number>;
   /** Number of non-terminating tasks by service. They count for affinity. */
-  readonly settled: Map<ServiceId, number>;
+  readonly activeByService: Map<ServiceId, number>;
   /** Number of those tasks that have completed. They do not count for anti-affinity. */
-  readonly finished: Map<ServiceId, number>;
+  readonly completedByService: Map<ServiceId, number>;
   /**
    * Maps a service name to the services on this node that have required anti-affinity to it, with their task counts.
    */
-  readonly refused: Map<string, Map<string, number>>;
+  readonly excludedBy: Map<string, Map<string, number>>;
   readonly byTemplate: Map<TemplateKey, number>;
   readonly ports: { readonly port: HostPort; readonly taskId: TaskId; readonly serviceId: ServiceId }[];
   readonly addresses: Map<string, AddressUsage>;
-  addressesHeld: number;
+  usedAddressCount: number;
   /**
    * Quarantined addresses: they have no task, but some node may still route to them. Each maps to the first routes
    * generation without it.
    */
-  readonly left: Map<string, number>;
+  readonly quarantinedAddresses: Map<string, number>;
 };
 
 /**
  * A pinned volume, the nodes with its data, and the nodes with stale data (`old`). The plan's first placement of the
  * volume adds a node.
  */
-export type Pin = { readonly volume: Volume; readonly nodeIds: readonly NodeId[]; readonly old: readonly NodeId[] };
+export type PinnedVolume = {
+  readonly volume: Volume;
+  readonly nodeIds: readonly NodeId[];
+  readonly old: readonly NodeId[];
+};
 
 /** Describes the requested resources that a node lacks. Returns an empty string if it has them all. */
-export function lacking(usage: NodeUsage, wanted: ResourceAmounts): string {
+export function describeMissingResources(usage: NodeUsage, requested: ResourceAmounts): string {
   const { node, status } = usage;
-  const has = status?.resources ?? { cpus: 0, memoryBytes: 0 };
-  const lacks: string[] = [];
+  const capacity = status?.resources ?? { cpus: 0, memoryBytes: 0 };
+  const missing: string[] = [];
   // The epsilon absorbs floating-point errors in sums of CPU fractions.
-  const freeCpus = has.cpus - node.reserved.cpus - usage.cpus + 1e-9;
-  if (wanted.cpus > 0 && wanted.cpus > freeCpus) lacks.push(`${wanted.cpus} CPUs free`);
-  const freeBytes = has.memoryBytes - node.reserved.memoryBytes - usage.memoryBytes;
-  if (wanted.memoryBytes > 0 && wanted.memoryBytes > freeBytes) {
-    lacks.push(`${Math.ceil(wanted.memoryBytes / 1_048_576)} MiB of memory free`);
+  const freeCpus = capacity.cpus - node.reserved.cpus - usage.cpus + 1e-9;
+  if (requested.cpus > 0 && requested.cpus > freeCpus) missing.push(`${requested.cpus} CPUs free`);
+  const freeBytes = capacity.memoryBytes - node.reserved.memoryBytes - usage.memoryBytes;
+  if (requested.memoryBytes > 0 && requested.memoryBytes > freeBytes) {
+    missing.push(`${Math.ceil(requested.memoryBytes / 1_048_576)} MiB of memory free`);
   }
-  for (const kind of Object.keys(wanted.generic).sort()) {
-    const amount = wanted.generic[kind] ?? 0;
-    const free = genericOf(node, status, kind) - (node.reserved.generic[kind] ?? 0) - (usage.generic.get(kind) ?? 0);
-    if (amount > free) lacks.push(`${amount} ${kind}`);
+  for (const kind of Object.keys(requested.generic).sort()) {
+    const amount = requested.generic[kind] ?? 0;
+    const free =
+      genericCapacityOf(node, status, kind) - (node.reserved.generic[kind] ?? 0) - (usage.generic.get(kind) ?? 0);
+    if (amount > free) missing.push(`${amount} ${kind}`);
   }
-  return lacks.join(" and ");
+  return missing.join(" and ");
 }
 
 /**
  * Picks free IDs for the requested generic resources, skipping resources that have no IDs. Returns undefined if too few
  * are free.
  */
-export function idsFor({ node, ids }: NodeUsage, wanted: ResourceAmounts): HeldIds | undefined {
-  const found: Record<string, readonly string[]> = {};
-  for (const [kind, amount] of Object.entries(wanted.generic)) {
+export function pickGenericIds(
+  { node, usedGenericIds }: NodeUsage,
+  requested: ResourceAmounts,
+): GenericResourceIds | undefined {
+  const picked: Record<string, readonly string[]> = {};
+  for (const [kind, amount] of Object.entries(requested.generic)) {
     const all = node.generic?.[kind];
     if (all === undefined || typeof all === "number" || amount === 0) continue;
-    const free = all.filter((id) => ids.get(kind)?.has(id) !== true).slice(0, amount);
+    const free = all.filter((id) => usedGenericIds.get(kind)?.has(id) !== true).slice(0, amount);
     if (free.length < amount) return undefined;
-    found[kind] = free;
+    picked[kind] = free;
   }
-  return found;
+  return picked;
 }
 
 /** Returns a node's amount of a generic resource. A value set by a user overrides the one that the agent detected. */
-export function genericOf(node: Node, status: NodeStatus | undefined, kind: string): number {
+export function genericCapacityOf(node: Node, status: NodeStatus | undefined, kind: string): number {
   return countOf(node.generic?.[kind] ?? status?.resources.generic[kind] ?? 0);
 }
 
 /** Returns the amount of a generic resource that is given as a number or as a list of IDs. */
-export function countOf(what: number | readonly string[]): number {
-  return typeof what === "number" ? what : what.length;
+export function countOf(amount: number | readonly string[]): number {
+  return typeof amount === "number" ? amount : amount.length;
 }
 
 /** Returns the reserved fraction of a node's CPU or memory, whichever is larger. */
@@ -118,11 +126,11 @@ export const LAST_HOST = 250;
 
 /** Whether a node has a free address. */
 export function hasFreeAddress(world: World, usage: NodeUsage): boolean {
-  return isAnyUnheld(usage) || longestLeft(world, usage) !== undefined;
+  return hasUnreservedAddress(usage) || oldestQuarantinedAddress(world, usage) !== undefined;
 }
 
-function isAnyUnheld({ addressesHeld }: NodeUsage): boolean {
-  return addressesHeld < LAST_HOST - FIRST_HOST + 1;
+function hasUnreservedAddress({ usedAddressCount }: NodeUsage): boolean {
+  return usedAddressCount < LAST_HOST - FIRST_HOST + 1;
 }
 
 /**
@@ -134,25 +142,25 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
   let oldest: { readonly address: string; readonly sinceMs: number } | undefined;
   for (let host = FIRST_HOST; host <= LAST_HOST; host++) {
     const address = renderAddress(base + host);
-    const given = usage.addresses.get(address);
-    if (given === undefined) return address;
-    if (given.holders === 0 && (oldest === undefined || given.sinceMs < oldest.sinceMs)) {
-      oldest = { address, sinceMs: given.sinceMs };
+    const addressUsage = usage.addresses.get(address);
+    if (addressUsage === undefined) return address;
+    if (addressUsage.holders === 0 && (oldest === undefined || addressUsage.sinceMs < oldest.sinceMs)) {
+      oldest = { address, sinceMs: addressUsage.sinceMs };
     }
   }
-  return oldest?.address ?? longestLeft(world, usage);
+  return oldest?.address ?? oldestQuarantinedAddress(world, usage);
 }
 
 /**
  * Returns the oldest quarantined address as a last resort, if only lost nodes may still route to it. Otherwise one node
  * that is down for days would block placements on others. That node gets new routes as soon as it returns.
  */
-function longestLeft(world: World, { left, addresses }: NodeUsage): string | undefined {
-  const unused = [...left].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);
-  const [oldest] = unused.sort(([a, from], [b, other]) => from - other || (a < b ? -1 : 1));
+function oldestQuarantinedAddress(world: World, { quarantinedAddresses, addresses }: NodeUsage): string | undefined {
+  const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);
+  const [oldest] = unused.sort(([a, generationA], [b, generationB]) => generationA - generationB || (a < b ? -1 : 1));
   if (oldest === undefined) return undefined;
   const [address, generation] = oldest;
-  return lagging(world, generation).length === 0 ? address : undefined;
+  return nodesBehind(world, generation).length === 0 ? address : undefined;
 }
 
 /** Finds a free host port for each port in host mode, or returns the first port that is taken. */
@@ -162,38 +170,44 @@ export function hostPortsFor(
   specs: readonly PortSpec[],
   serviceId: ServiceId,
 ): readonly HostPort[] | { readonly taken: PortSpec; readonly by: string } {
-  const found: HostPort[] = [];
+  const chosen: HostPort[] = [];
   for (const spec of specs) {
     if (spec.mode !== "host") continue;
-    const port = firstFreePort(spec, claimsOn(state, usage, serviceId, found));
+    const port = firstFreePort(spec, claimsOn(state, usage, serviceId, chosen));
     if ("owners" in port) return { taken: spec, by: port.owners[0]?.by ?? "" };
-    found.push(port);
+    chosen.push(port);
   }
-  return found;
+  return chosen;
 }
 
-type Claim = PortPlace & { readonly by: string };
+type Claim = HostPortBinding & { readonly by: string };
 
 /**
  * Yields the claims on a node's ports that can block a task of the service, with the most useful reason first.
  * `taskPorts` are the ports already chosen for this task.
  */
-function* claimsOn(state: State, usage: NodeUsage, serviceId: ServiceId, own: readonly HostPort[]): Iterable<Claim> {
+function* claimsOn(
+  state: State,
+  usage: NodeUsage,
+  serviceId: ServiceId,
+  taskPorts: readonly HostPort[],
+): Iterable<Claim> {
   // Every node routes connections to a published port to its service, even if another program listens there.
   for (const { name, ports = [] } of state.service.values())
     for (const port of ports) yield { ...port, by: `${name}, on every node` };
-  for (const held of usage.ports) yield { ...held.port, by: holderName(state, held.serviceId, serviceId) };
-  for (const port of own) yield { ...port, by: "the task itself" };
-  for (const port of listenedOn(usage.status)) yield { ...port, by: "something outside davit" };
+  for (const allocation of usage.ports)
+    yield { ...allocation.port, by: holderName(state, allocation.serviceId, serviceId) };
+  for (const port of taskPorts) yield { ...port, by: "the task itself" };
+  for (const port of listeningPorts(usage.status)) yield { ...port, by: "something outside davit" };
 }
 
-function holderName({ service }: State, holder: ServiceId, asking: ServiceId): string {
-  if (holder === asking) return "another task of the service";
+function holderName({ service }: State, holder: ServiceId, requester: ServiceId): string {
+  if (holder === requester) return "another task of the service";
   return service.get(holder)?.name ?? "a task that is stopping";
 }
 
-function listenedOn(status: NodeStatus | undefined): readonly PortPlace[] {
-  if (status?.listeners !== undefined) return status.listeners.map(placeOf);
+function listeningPorts(status: NodeStatus | undefined): readonly HostPortBinding[] {
+  if (status?.listeners !== undefined) return status.listeners.map(bindingOf);
   // Older agents report only the protocol and the port, as "tcp/22".
   return (status?.listening ?? []).map((text) => {
     const [protocol, port] = text.split("/");
@@ -202,6 +216,6 @@ function listenedOn(status: NodeStatus | undefined): readonly PortPlace[] {
 }
 
 /** Converts a listening socket to the port binding that it occupies. */
-export function placeOf({ protocol, port, address }: Listener): PortPlace {
+export function bindingOf({ protocol, port, address }: Listener): HostPortBinding {
   return { protocol, published: port, ...(address === undefined ? {} : { hostIp: address }) };
 }

@@ -3,76 +3,76 @@
 // little more than a thousand single-node checks. Pure.
 
 import { engineCondition } from "../facts/nodes.ts";
-import { heldVolumes } from "../facts/volume-transfers.ts";
+import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import { LEASE_MS } from "../model/lease.ts";
-import type { HeldIds, HostPort, Node } from "../model/records.ts";
+import type { GenericResourceIds, HostPort, Node } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
 import type { NodeLabel } from "./constraint.ts";
 import { isFeasibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
-import { hostPortsFor, idsFor, nextAddress, type NodeUsage } from "./node-usage.ts";
+import { hostPortsFor, pickGenericIds, nextAddress, type NodeUsage } from "./node-usage.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 import { findPreemption, type Preemption } from "./preempt.ts";
-import { constrainedServices, ranking, scoresOf } from "./ranking.ts";
+import { constrainedServices, nodeComparator, scoresOf } from "./ranking.ts";
 
-export type Placed = {
+export type Allocation = {
   readonly nodeId: NodeId;
   readonly address: string;
   readonly hostPorts: readonly HostPort[];
-  readonly generic?: HeldIds;
+  readonly generic?: GenericResourceIds;
 };
 export type Placement =
-  | { readonly placed: Placed }
+  | { readonly placed: Allocation }
   /** The reason why no node is eligible. `isSoon` means that possibly eligible nodes are about to connect. */
   | { readonly reason: string; readonly isSoon?: true };
 
 /** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
   const context = schedulingContext(world, cluster, nowMs, request);
-  if (areNodesAwaited(context)) return { reason: CONNECTING, isSoon: true };
-  const known = canReuseRanking(context) ? bestFor(context) : undefined;
-  const placed = known === undefined ? undefined : placedOn(known, context);
-  return placed === undefined ? look(context) : { placed };
+  if (shouldWaitForNodes(context)) return { reason: CONNECTING_REASON, isSoon: true };
+  const best = canReuseRanking(context) ? bestFromRanking(context) : undefined;
+  const placed = best === undefined ? undefined : allocationOn(best, context);
+  return placed === undefined ? scanAllNodes(context) : { placed };
 }
 
 /** This reason names no nodes, so that the task's record does not change with each node that connects. */
-const CONNECTING = `more nodes may connect within ${LEASE_MS / 1_000} s, and the first one would get everything`;
+const CONNECTING_REASON = `more nodes may connect within ${LEASE_MS / 1_000} s, and the first one would get everything`;
 
 /**
  * Whether possibly eligible nodes are about to connect. Placement waits for them, or the first node to connect would
  * get all waiting tasks.
  */
-function areNodesAwaited(context: SchedulingContext): boolean {
+function shouldWaitForNodes(context: SchedulingContext): boolean {
   if ((context.world.connecting?.size ?? 0) === 0) return false;
-  const only = onlyNode(context);
-  if (typeof only === "string") return false;
-  return [...(only?.usages ?? context.cluster.nodes)].some((usage) => isFeasibleOnceConnected(context, usage));
+  const fixedNode = fixedNodeOf(context);
+  if (typeof fixedNode === "string") return false;
+  return [...(fixedNode?.usages ?? context.cluster.nodes)].some((usage) => isFeasibleOnceConnected(context, usage));
 }
 
 /** Finds the best node by checking every node, without the cached ranking. */
-function look(context: SchedulingContext): Placement {
+function scanAllNodes(context: SchedulingContext): Placement {
   const { world, cluster, request } = context;
-  const only = onlyNode(context);
-  if (typeof only === "string") return { reason: only };
+  const fixedNode = fixedNodeOf(context);
+  if (typeof fixedNode === "string") return { reason: fixedNode };
   const failures: FilterFailure[] = [];
-  const isBetter = ranking(scoresOf(context));
+  const isBetter = nodeComparator(scoresOf(context));
   let best: NodeUsage | undefined;
-  for (const usage of only === undefined ? cluster.nodes : only.usages) {
-    const why = filterFailure(context, usage);
-    if (why !== undefined) failures.push(why);
+  for (const usage of fixedNode === undefined ? cluster.nodes : fixedNode.usages) {
+    const failure = filterFailure(context, usage);
+    if (failure !== undefined) failures.push(failure);
     else if (best === undefined || isBetter(usage, best)) best = usage;
   }
-  const placed = best === undefined ? undefined : placedOn(best, context);
+  const placed = best === undefined ? undefined : allocationOn(best, context);
   if (placed !== undefined) return { placed };
-  return { reason: pinnedAway(world, cluster, request) ?? summarise(failures, only?.name) };
+  return { reason: unavailableVolumeReason(world, cluster, request) ?? summarise(failures, fixedNode?.name) };
 }
 
-function placedOn(usage: NodeUsage, { world, request }: SchedulingContext): Placed | undefined {
+function allocationOn(usage: NodeUsage, { world, request }: SchedulingContext): Allocation | undefined {
   const address = nextAddress(world, usage);
   const hostPorts = hostPortsFor(world.state, usage, request.template.ports, request.serviceId);
-  const ids = idsFor(usage, request.template.resources.reservations);
+  const ids = pickGenericIds(usage, request.template.resources.reservations);
   if (address === undefined || ids === undefined || "taken" in hostPorts) return undefined;
   return { nodeId: usage.node.id, address, hostPorts, ...(Object.keys(ids).length === 0 ? {} : { generic: ids }) };
 }
@@ -91,35 +91,35 @@ export function planPreemption(
   // A task that has just failed would probably stop other tasks for nothing.
   if (!preempt || priority === 0 || request.avoid.size > 0) return undefined;
   const context = schedulingContext(world, cluster, nowMs, request);
-  const only = onlyNode(context);
-  if (typeof only === "string") return undefined;
-  const room = findPreemption(context, only === undefined ? cluster.nodes : only.usages);
-  const usage = room === undefined ? undefined : cluster.usageOf(room.nodeId);
+  const fixedNode = fixedNodeOf(context);
+  if (typeof fixedNode === "string") return undefined;
+  const preemption = findPreemption(context, fixedNode === undefined ? cluster.nodes : fixedNode.usages);
+  const usage = preemption === undefined ? undefined : cluster.usageOf(preemption.nodeId);
   if (usage !== undefined) cluster.reserve(usage, request.template.resources.reservations);
-  return room;
+  return preemption;
 }
 
 /**
  * Returns a better node for a running task and the deciding score, or undefined if there is none. The caller must
  * exclude the task from the cluster usage. Equal scores never move a task.
  */
-export function betterPlace(
+export function findBetterNode(
   world: World,
   cluster: ClusterUsage,
   nowMs: number,
   request: PlacementRequest,
   from: NodeId | undefined,
-): { readonly placed: Placed; readonly why: string } | undefined {
-  const found = place(world, cluster, nowMs, request);
-  const here = from === undefined ? undefined : cluster.usageOf(from);
-  if (!("placed" in found) || here === undefined || found.placed.nodeId === from) return undefined;
-  const there = cluster.usageOf(found.placed.nodeId);
-  if (there === undefined) return undefined;
+): { readonly placed: Allocation; readonly reason: string } | undefined {
+  const placement = place(world, cluster, nowMs, request);
+  const currentNode = from === undefined ? undefined : cluster.usageOf(from);
+  if (!("placed" in placement) || currentNode === undefined || placement.placed.nodeId === from) return undefined;
+  const candidateNode = cluster.usageOf(placement.placed.nodeId);
+  if (candidateNode === undefined) return undefined;
   for (const { name, of } of scoresOf(schedulingContext(world, cluster, nowMs, request))) {
-    const [stays, goes] = [of(here), of(there)];
-    if (stays === goes) continue;
-    const why = `${name}: ${stays} beside it on ${here.node.name}, ${goes} on ${there.node.name}`;
-    return goes < stays ? { placed: found.placed, why } : undefined;
+    const [currentScore, candidateScore] = [of(currentNode), of(candidateNode)];
+    if (currentScore === candidateScore) continue;
+    const reason = `${name}: ${currentScore} beside it on ${currentNode.node.name}, ${candidateScore} on ${candidateNode.node.name}`;
+    return candidateScore < currentScore ? { placed: placement.placed, reason } : undefined;
   }
   return undefined;
 }
@@ -129,42 +129,44 @@ export function betterPlace(
  * The new task stays on `from` unless another node is clearly better, because within one node the agent hands over
  * without the coordinator.
  */
-export function placeInstead(
+export function placeReplacement(
   world: World,
   cluster: ClusterUsage,
   nowMs: number,
   request: PlacementRequest,
   from: NodeId,
 ): Placement {
-  const found = place(world, cluster, nowMs, request);
-  const isTied = request.onlyNode !== undefined || request.template.placement.with !== undefined;
-  if (!("placed" in found) || found.placed.nodeId === from || isTied) return found;
-  const stays = place(world, cluster, nowMs, { ...request, onlyNode: from });
-  const [here, there] = [cluster.usageOf(from), cluster.usageOf(found.placed.nodeId)];
-  if (!("placed" in stays) || here === undefined || there === undefined) return found;
+  const placement = place(world, cluster, nowMs, request);
+  const hasFixedNode = request.onlyNode !== undefined || request.template.placement.with !== undefined;
+  if (!("placed" in placement) || placement.placed.nodeId === from || hasFixedNode) return placement;
+  const sameNodePlacement = place(world, cluster, nowMs, { ...request, onlyNode: from });
+  const [currentNode, candidateNode] = [cluster.usageOf(from), cluster.usageOf(placement.placed.nodeId)];
+  if (!("placed" in sameNodePlacement) || currentNode === undefined || candidateNode === undefined) return placement;
   const scores = scoresOf(schedulingContext(world, cluster, nowMs, request));
-  return scores.some(({ of, isSlight }) => isSlight !== true && of(here) !== of(there)) ? found : stays;
+  return scores.some(({ of, isVolatile }) => isVolatile !== true && of(currentNode) !== of(candidateNode))
+    ? placement
+    : sameNodePlacement;
 }
 
 /**
  * Returns the only node on which a task may run, with its name for messages. Returns a reason if that node does not
  * exist, or undefined if the task can run on any node.
  */
-function onlyNode({ world, cluster, request }: SchedulingContext): OnlyNode | string | undefined {
-  const usesOf = (id: NodeId): readonly NodeUsage[] => [cluster.usageOf(id)].filter((usage) => usage !== undefined);
+function fixedNodeOf({ world, cluster, request }: SchedulingContext): FixedNode | string | undefined {
+  const usagesOf = (id: NodeId): readonly NodeUsage[] => [cluster.usageOf(id)].filter((usage) => usage !== undefined);
   const nameOf = (id: NodeId): string => world.state.node.get(id)?.name ?? "a removed node";
-  if (request.onlyNode !== undefined) return { usages: usesOf(request.onlyNode), name: nameOf(request.onlyNode) };
+  if (request.onlyNode !== undefined) return { usages: usagesOf(request.onlyNode), name: nameOf(request.onlyNode) };
   const { with: partner } = request.template.placement;
   if (partner === undefined || request.slot === undefined) return undefined;
   const task = colocatedTask(world, cluster, partner, request.slot);
   if (typeof task === "string") return task;
   if (task.nodeId === undefined) return undefined;
-  return { usages: usesOf(task.nodeId), name: `${nameOf(task.nodeId)}, where ${partner}.${request.slot} is,` };
+  return { usages: usagesOf(task.nodeId), name: `${nameOf(task.nodeId)}, where ${partner}.${request.slot} is,` };
 }
 
-type OnlyNode = { readonly usages: readonly NodeUsage[]; readonly name: string };
+type FixedNode = { readonly usages: readonly NodeUsage[]; readonly name: string };
 
-export type Explanation = {
+export type NodeExplanation = {
   readonly node: Node;
   /** Whether the node is eligible. If not, `reason` explains why. */
   readonly takes: boolean;
@@ -182,28 +184,29 @@ export function explain(
   cluster: ClusterUsage,
   nowMs: number,
   request: PlacementRequest,
-): readonly Explanation[] {
+): readonly NodeExplanation[] {
   const context = schedulingContext(world, cluster, nowMs, request);
-  const only = onlyNode(context);
+  const fixedNode = fixedNodeOf(context);
   const scores = scoresOf(context);
-  const isBetter = ranking(scores);
-  const why = (usage: NodeUsage): Pick<Explanation, "reason" | "missingLabel"> => {
-    if (typeof only === "string") return { reason: only };
-    if (only !== undefined && !only.usages.includes(usage)) return { reason: `is not ${only.name.replace(/,$/, "")}` };
+  const isBetter = nodeComparator(scores);
+  const reasonFor = (usage: NodeUsage): Pick<NodeExplanation, "reason" | "missingLabel"> => {
+    if (typeof fixedNode === "string") return { reason: fixedNode };
+    if (fixedNode !== undefined && !fixedNode.usages.includes(usage))
+      return { reason: `is not ${fixedNode.name.replace(/,$/, "")}` };
     const { one: reason = "", missingLabel } = filterFailure(context, usage) ?? {};
     return { reason, ...(missingLabel && { missingLabel }) };
   };
-  const told = [...cluster.nodes].map((usage) => ({ usage, ...why(usage) }));
-  const takers = told.filter(({ reason }) => reason === "").sort((a, b) => (isBetter(a.usage, b.usage) ? -1 : 1));
-  const others = told
+  const results = [...cluster.nodes].map((usage) => ({ usage, ...reasonFor(usage) }));
+  const eligible = results.filter(({ reason }) => reason === "").sort((a, b) => (isBetter(a.usage, b.usage) ? -1 : 1));
+  const ineligible = results
     .filter(({ reason }) => reason !== "")
     .sort((a, b) => compare(a.usage.node.name, b.usage.node.name));
-  return [...takers, ...others].map(({ usage, reason, missingLabel }, at) => ({
+  return [...eligible, ...ineligible].map(({ usage, reason, missingLabel }, index) => ({
     node: usage.node,
     takes: reason === "",
     reason,
     ...(missingLabel && { missingLabel }),
-    ...(reason === "" ? { rank: at + 1 } : {}),
+    ...(reason === "" ? { rank: index + 1 } : {}),
     scores: reason === "" ? scores.map(({ name, of }) => ({ name, value: of(usage) })) : [],
   }));
 }
@@ -212,15 +215,15 @@ export function explain(
  * Summarises filter failures, most frequent first: "2 nodes lack label disk=ssd; 1 node is draining". The second
  * argument names the only possible node, if there is one.
  */
-function summarise(failures: readonly FilterFailure[], only: string | undefined): string {
+function summarise(failures: readonly FilterFailure[], fixedNodeName: string | undefined): string {
   const [first] = failures;
-  if (only !== undefined) return `${only} ${first?.one ?? "is gone"}`;
+  if (fixedNodeName !== undefined) return `${fixedNodeName} ${first?.one ?? "is gone"}`;
   if (first === undefined) return "there are no nodes; add one with davit node add user@host";
   const counts = new Map<string, { readonly failure: FilterFailure; count: number }>();
-  for (const why of failures) {
-    const entry = counts.get(why.one) ?? { failure: why, count: 0 };
+  for (const nodeFailure of failures) {
+    const entry = counts.get(nodeFailure.one) ?? { failure: nodeFailure, count: 0 };
     entry.count += 1;
-    counts.set(why.one, entry);
+    counts.set(nodeFailure.one, entry);
   }
   return [...counts.values()]
     .sort((a, b) => b.count - a.count || compare(a.failure.one, b.failure.one))
@@ -232,49 +235,49 @@ function summarise(failures: readonly FilterFailure[], only: string | undefined)
  * Returns the reason why a task's volume is unavailable: a transfer has locked it, or all nodes with its data are
  * unavailable. Example: "volume shop_data: its data is on n2, which is down".
  */
-export function pinnedAway(
+export function unavailableVolumeReason(
   world: World,
   cluster: ClusterUsage,
   { template, mode, slot }: Pick<PlacementRequest, "template" | "mode" | "slot">,
 ): string | undefined {
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const names = volumeNames(template, slot);
-  const held = heldVolumes(world.state).find(({ volume }) => names.includes(volume));
-  if (held !== undefined) return held.why;
+  const locked = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
+  if (locked !== undefined) return locked.reason;
   for (const { volume, nodeIds } of cluster.pinsOf(names)) {
     if (nodeIds.length === 0) continue;
     const nodes = nodeIds.flatMap((id) => world.state.node.get(id) ?? []);
-    if (nodes.length === 0) return `volume ${volume.name}: ${onRemovedNodes(world, volume.name, nodeIds)}`;
-    const why = nodes.map((node) => trouble(world, node));
-    if (why.every((text) => text !== undefined)) {
-      const places = nodes.map((node, at) => `${node.name}, which is ${why[at]}`);
-      return `volume ${volume.name}: its data is on ${places.join("; ")}`;
+    if (nodes.length === 0) return `volume ${volume.name}: ${describeDataOnRemovedNodes(world, volume.name, nodeIds)}`;
+    const nodeProblems = nodes.map((node) => unavailabilityOf(world, node));
+    if (nodeProblems.every((text) => text !== undefined)) {
+      const descriptions = nodes.map((node, index) => `${node.name}, which is ${nodeProblems[index]}`);
+      return `volume ${volume.name}: its data is on ${descriptions.join("; ")}`;
     }
   }
   return undefined;
 }
 
 /** Describes volume data on removed nodes. The task waits until the host rejoins or a user gives up the data. */
-function onRemovedNodes({ state }: World, volume: string, ids: readonly NodeId[]): string {
+function describeDataOnRemovedNodes({ state }: World, volume: string, ids: readonly NodeId[]): string {
   const removed = ids.map((id) => state.removedNode.get(id));
-  const names = removed.map((node, at) => node?.name ?? ids[at]).join(", ");
+  const names = removed.map((node, index) => node?.name ?? ids[index]).join(", ");
   const command = `'davit volume forget ${volume}' starts with an empty one`;
   return removed.every((node) => node?.isWithoutData === true)
     ? `its data was on ${names}, which was removed, and the host joined again without it; ${command}`
     : `its data is on ${names}, which was removed; 'davit node add' brings the host back, ${command}`;
 }
 
-function trouble(world: World, node: Node): string | undefined {
+function unavailabilityOf(world: World, node: Node): string | undefined {
   if (node.confirmedDeadAtMs !== undefined) return "confirmed dead";
   const presence = world.presence.get(node.id);
-  if (presence === "lost" || (presence !== "ready" && isUnseen(world, node))) return "down";
+  if (presence === "lost" || (presence !== "ready" && isRecordedAsLost(world, node))) return "down";
   if (presence !== "ready") return "silent";
   if (engineCondition(world.state, node.id) !== undefined) return "waiting for Docker to answer";
   if (node.availability === "drain") return "draining";
   return node.availability === "pause" ? "paused" : undefined;
 }
 
-function isUnseen(world: World, node: Node): boolean {
+function isRecordedAsLost(world: World, node: Node): boolean {
   return world.state.nodeStatus.get(node.id)?.unseenSinceMs !== undefined;
 }
 
@@ -286,7 +289,7 @@ function compare(a: string, b: string): number {
  * Returns the best node from the cached ranking, or undefined if none is eligible. A ranking for another template is
  * rebuilt first.
  */
-function bestFor(context: SchedulingContext): NodeUsage | undefined {
+function bestFromRanking(context: SchedulingContext): NodeUsage | undefined {
   const { cluster, request } = context;
   if (cluster.ranked === undefined || !isSameRequest(cluster.ranked.request, request)) {
     cluster.ranked = rankNodes(context);
@@ -309,7 +312,7 @@ function isSameRequest(one: PlacementRequest, other: PlacementRequest): boolean 
 }
 
 function rankNodes(context: SchedulingContext): RankedNodes {
-  const isBetter = ranking(scoresOf(context));
+  const isBetter = nodeComparator(scoresOf(context));
   const nodes = [...context.cluster.nodes].filter((usage) => filterFailure(context, usage) === undefined);
   return { request: context.request, isBetter, nodes: nodes.sort((a, b) => (isBetter(a, b) ? -1 : 1)) };
 }
@@ -318,13 +321,13 @@ function rankNodes(context: SchedulingContext): RankedNodes {
 function updateRanking(ranked: RankedNodes, context: SchedulingContext, changed: Iterable<NodeUsage>): void {
   const { nodes } = ranked;
   for (const usage of changed) {
-    const at = nodes.indexOf(usage);
-    if (at >= 0) nodes.splice(at, 1);
-    if (filterFailure(context, usage) === undefined) nodes.splice(rankOf(ranked, usage), 0, usage);
+    const index = nodes.indexOf(usage);
+    if (index >= 0) nodes.splice(index, 1);
+    if (filterFailure(context, usage) === undefined) nodes.splice(insertionIndex(ranked, usage), 0, usage);
   }
 }
 
-function rankOf({ nodes, isBetter }: RankedNodes, usage: NodeUsage): number {
+function insertionIndex({ nodes, isBetter }: RankedNodes, usage: NodeUsage): number {
   let from = 0;
   let to = nodes.length;
   while (from < to) {

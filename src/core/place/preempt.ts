@@ -1,7 +1,7 @@
 // Finds lower-priority tasks to stop so that a waiting task fits. Preemption only frees resources; placement rules
 // still apply. Each victim has a lower priority than the new task, so preemptions cannot form a cycle. Pure.
 
-import { isOver } from "../facts/tasks.ts";
+import { hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Task } from "../model/records.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
@@ -10,7 +10,7 @@ import type { SchedulingContext } from "./scheduling-context.ts";
 import { isFeasibleIfEmpty, filterFailure } from "./filters.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import type { NodeUsage } from "./node-usage.ts";
-import { ranking, scoresOf } from "./ranking.ts";
+import { nodeComparator, scoresOf } from "./ranking.ts";
 
 export type Preemption = {
   readonly nodeId: NodeId;
@@ -18,7 +18,7 @@ export type Preemption = {
   readonly victims: readonly Task[];
 };
 
-type Offer = Preemption & { readonly usage: NodeUsage; readonly highest: number };
+type PreemptionCandidate = Preemption & { readonly usage: NodeUsage; readonly highestPriority: number };
 
 /** Returns the priority of the task's version. */
 function priorityOf(world: World, task: Task): number {
@@ -34,48 +34,58 @@ function templateOf(world: World, task: Task): TaskTemplate | undefined {
  * victim priority, then the fewest victims.
  */
 export function findPreemption(context: SchedulingContext, usages: Iterable<NodeUsage>): Preemption | undefined {
-  const isBetterNode = ranking(scoresOf(context));
-  let best: Offer | undefined;
+  const isBetterNode = nodeComparator(scoresOf(context));
+  let best: PreemptionCandidate | undefined;
   for (const usage of usages) {
     if (!isFeasibleIfEmpty(context, usage)) continue;
-    const offer = offerOf(context, usage);
-    if (offer !== undefined && (best === undefined || isBetter(offer, best, isBetterNode))) best = offer;
+    const candidate = candidateOn(context, usage);
+    if (candidate !== undefined && (best === undefined || isBetter(candidate, best, isBetterNode))) best = candidate;
   }
   return best;
 }
 
-function isBetter(a: Offer, b: Offer, isBetterNode: (a: NodeUsage, b: NodeUsage) => boolean): boolean {
-  const difference = a.highest - b.highest || a.victims.length - b.victims.length;
+function isBetter(
+  a: PreemptionCandidate,
+  b: PreemptionCandidate,
+  isBetterNode: (a: NodeUsage, b: NodeUsage) => boolean,
+): boolean {
+  const difference = a.highestPriority - b.highestPriority || a.victims.length - b.victims.length;
   return difference === 0 ? isBetterNode(a.usage, b.usage) : difference < 0;
 }
 
-function offerOf(context: SchedulingContext, usage: NodeUsage): Offer | undefined {
+function candidateOn(context: SchedulingContext, usage: NodeUsage): PreemptionCandidate | undefined {
   const { world, cluster } = context;
-  const present = cluster.tasksOn(usage.node.id);
-  const going = present.filter((task) => isGoing(context, task));
+  const nodeTasks = cluster.tasksOn(usage.node.id);
+  const terminating = nodeTasks.filter((task) => isTerminating(context, task));
   const fitsWithout = (tasks: readonly Task[]): boolean => fits(context, cluster, usage, tasks);
-  if (going.length > 0 && fitsWithout(going)) return { nodeId: usage.node.id, usage, victims: [], highest: -1 };
-  const lower = present.filter((task) => !going.includes(task) && givesWay(context, task));
-  if (lower.length === 0 || !fitsWithout([...going, ...lower])) return undefined;
-  const victims = fewest(world, lower, (chosen) => fitsWithout([...going, ...chosen]));
-  const highest = Math.max(...victims.map((task) => priorityOf(world, task)));
-  return { nodeId: usage.node.id, usage, victims, highest };
+  if (terminating.length > 0 && fitsWithout(terminating))
+    return { nodeId: usage.node.id, usage, victims: [], highestPriority: -1 };
+  const preemptible = nodeTasks.filter((task) => !terminating.includes(task) && isPreemptible(context, task));
+  if (preemptible.length === 0 || !fitsWithout([...terminating, ...preemptible])) return undefined;
+  const victims = minimizeVictims(world, preemptible, (chosen) => fitsWithout([...terminating, ...chosen]));
+  const highestPriority = Math.max(...victims.map((task) => priorityOf(world, task)));
+  return { nodeId: usage.node.id, usage, victims, highestPriority };
 }
 
-function fits(context: SchedulingContext, cluster: ClusterUsage, usage: NodeUsage, without: readonly Task[]): boolean {
-  return cluster.withoutAll(without, () => filterFailure(context, usage) === undefined);
+function fits(
+  context: SchedulingContext,
+  cluster: ClusterUsage,
+  usage: NodeUsage,
+  excludedTasks: readonly Task[],
+): boolean {
+  return cluster.withoutAll(excludedTasks, () => filterFailure(context, usage) === undefined);
 }
 
-function isGoing({ world, cluster }: SchedulingContext, task: Task): boolean {
-  if (isOver(world.state, task)) return false;
-  return task.desired !== "running" || cluster.isEnding(task);
+function isTerminating({ world, cluster }: SchedulingContext, task: Task): boolean {
+  if (hasReleasedResources(world.state, task)) return false;
+  return task.desired !== "running" || cluster.isTerminating(task);
 }
 
 /**
  * Whether a task may be preempted. Job tasks and tasks that write to a volume may not, because their work would be
  * lost.
  */
-function givesWay({ world, request }: SchedulingContext, task: Task): boolean {
+function isPreemptible({ world, request }: SchedulingContext, task: Task): boolean {
   const template = templateOf(world, task);
   if (template === undefined || task.run !== undefined) return false;
   if (template.container.mounts.some((mount) => mount.kind === "volume" && !mount.readOnly)) return false;
@@ -86,20 +96,20 @@ function givesWay({ world, request }: SchedulingContext, task: Task): boolean {
  * Reduces the candidates to the victims that are needed. It tries to spare higher-priority tasks first, then smaller
  * ones, then older ones.
  */
-function fewest(
+function minimizeVictims(
   world: World,
-  lower: readonly Task[],
+  candidates: readonly Task[],
   isEnough: (victims: readonly Task[]) => boolean,
 ): readonly Task[] {
-  const order = lower.toSorted(
+  const sorted = candidates.toSorted(
     (a, b) =>
       priorityOf(world, b) - priorityOf(world, a) ||
       sizeOf(world, a) - sizeOf(world, b) ||
       a.createdAtMs - b.createdAtMs ||
       (a.id < b.id ? -1 : 1),
   );
-  let victims: readonly Task[] = order;
-  for (const task of order) {
+  let victims: readonly Task[] = sorted;
+  for (const task of sorted) {
     const others = victims.filter((other) => other !== task);
     if (isEnough(others)) victims = others;
   }

@@ -5,7 +5,7 @@
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
-import { type SchedulingContext, schedulingContext, isThere, unmetPreferences } from "./scheduling-context.ts";
+import { type SchedulingContext, schedulingContext, hasTasksOf, unmetPreferences } from "./scheduling-context.ts";
 import { attributeOf } from "./constraint.ts";
 import { isFeasibleIfEmpty } from "./filters.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
@@ -16,7 +16,7 @@ import { placementRequest } from "./placement-request.ts";
  * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly, so no task
  * leaves its node because of it.
  */
-export type Score = { readonly name: string; readonly of: (usage: NodeUsage) => number; readonly isSlight?: true };
+export type Score = { readonly name: string; readonly of: (usage: NodeUsage) => number; readonly isVolatile?: true };
 type Strategy = (context: SchedulingContext) => readonly Score[];
 
 /** To add a strategy, add its name to PLACEMENT_STRATEGIES and its scores here. */
@@ -26,21 +26,21 @@ const STRATEGIES: Readonly<Record<PlacementStrategy, Strategy>> = { spread, binp
 const FLAPPING_WINDOW_MS = 600_000;
 
 /** With binpack, a node whose load reaches this fraction gets no more tasks while another node has room. */
-const BUSY = 0.9;
+const BUSY_THRESHOLD = 0.9;
 
 /** Returns the scores for a task, the most important first. */
 export function scoresOf(context: SchedulingContext): readonly Score[] {
   const { request, rules, cluster, nowMs } = context;
   const { placement } = request.template;
   const failing = cluster.failingNodes(request.serviceId, request.version, nowMs);
-  const failed: Score = {
+  const failureScore: Score = {
     name: "failed there",
     of: ({ node }) => (request.avoid.has(node.id) || failing.has(node.id) ? 1 : 0),
   };
   const hasPreferences = [...rules.affinity, ...rules.antiAffinity].some(({ required }) => !required);
   const constrained = constrainedServices(context);
   return [
-    failed,
+    failureScore,
     ...(constrained.length > 0
       ? [
           {
@@ -58,7 +58,7 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
 }
 
 /** Returns a function that reports whether node `a` ranks before node `b` by these scores. */
-export function ranking(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) => boolean {
+export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) => boolean {
   return (a, b) => {
     for (const { of } of scores) {
       const difference = of(a) - of(b);
@@ -70,10 +70,10 @@ export function ranking(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) 
 
 /** Returns a node's measured CPU or memory load as a fraction, whichever is larger. Returns 0 without metrics. */
 function busyFraction({ measured }: World, { node, status }: NodeUsage): number {
-  const now = measured.get(node.id);
-  if (now === undefined) return 0;
-  const memory = now.memoryUsedBytes / (status?.resources.memoryBytes || Number.POSITIVE_INFINITY);
-  return Math.max(now.cpuFraction, memory);
+  const metrics = measured.get(node.id);
+  if (metrics === undefined) return 0;
+  const memory = metrics.memoryUsedBytes / (status?.resources.memoryBytes || Number.POSITIVE_INFINITY);
+  return Math.max(metrics.cpuFraction, memory);
 }
 
 /**
@@ -87,20 +87,20 @@ function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] 
     { name: "tasks of the service", of: ({ byService }) => byService.get(request.serviceId) ?? 0 },
     // Spreading the service matters more than avoiding flapping nodes: if all its tasks ran on the one stable node,
     // they could fail together.
-    unsteady(nowMs),
+    flappingScore(nowMs),
     { name: "tenths reserved", of: (usage) => Math.floor(reservedFraction(usage) * 10) },
-    { name: "quarters busy", of: (usage) => Math.floor(busyFraction(world, usage) * 4), isSlight: true },
-    { name: "tasks", of: ({ tasks }) => tasks, isSlight: true },
+    { name: "quarters busy", of: (usage) => Math.floor(busyFraction(world, usage) * 4), isVolatile: true },
+    { name: "tasks", of: ({ tasks }) => tasks, isVolatile: true },
   ];
 }
 
 /** Prefers the fullest node, so that other nodes stay empty, unless its measured load is high. */
 function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
   return [
-    unsteady(nowMs),
+    flappingScore(nowMs),
     {
       name: "busy",
-      of: (usage) => (busyFraction(world, usage) >= BUSY ? 1 : 0),
+      of: (usage) => (busyFraction(world, usage) >= BUSY_THRESHOLD ? 1 : 0),
     },
     { name: "hundredths not reserved", of: (usage) => 100 - Math.floor(reservedFraction(usage) * 100) },
     { name: "fewer tasks", of: ({ tasks }) => -tasks },
@@ -108,13 +108,14 @@ function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
 }
 
 /** Penalises a node that was lost twice within ten minutes, because it may fail again soon. The node stays eligible. */
-function unsteady(nowMs: number): Score {
+function flappingScore(nowMs: number): Score {
   return {
     name: "lost twice in ten minutes",
     of: ({ status }) => {
-      const [before, last] = (status?.lostAtMs ?? []).slice(-2);
-      if (before === undefined || last === undefined || last - before >= FLAPPING_WINDOW_MS) return 0;
-      return nowMs < last + FLAPPING_WINDOW_MS ? 1 : 0;
+      const [previousLossMs, lastLossMs] = (status?.lostAtMs ?? []).slice(-2);
+      if (previousLossMs === undefined || lastLossMs === undefined || lastLossMs - previousLossMs >= FLAPPING_WINDOW_MS)
+        return 0;
+      return nowMs < lastLossMs + FLAPPING_WINDOW_MS ? 1 : 0;
     },
   };
 }
@@ -127,13 +128,13 @@ function unsteady(nowMs: number): Score {
 function spreadScores({ cluster, request }: SchedulingContext): readonly Score[] {
   const { spreadOver } = request.template.placement;
   if (spreadOver.length === 0) return [];
-  const groups = new Map<NodeUsage, readonly Group[]>();
-  const known = new Map<string, Group>();
+  const groups = new Map<NodeUsage, readonly SpreadGroup[]>();
+  const groupsByPath = new Map<string, SpreadGroup>();
   for (const usage of cluster.nodes) {
-    const here = groupsOf(usage, spreadOver, known);
-    groups.set(usage, here);
+    const nodeGroups = groupsOf(usage, spreadOver, groupsByPath);
+    groups.set(usage, nodeGroups);
     const count = usage.byTemplate.get(request.templateKey) ?? 0;
-    for (const group of here) group.count += count;
+    for (const group of nodeGroups) group.count += count;
   }
   return spreadOver.map((attribute, level) => ({
     name: `tasks in the same ${attribute.replace(/^(node|engine)\.labels\./, "")}`,
@@ -141,19 +142,19 @@ function spreadScores({ cluster, request }: SchedulingContext): readonly Score[]
   }));
 }
 
-type Group = { count: number };
+type SpreadGroup = { count: number };
 
 function groupsOf(
   { node, status }: NodeUsage,
   spreadOver: readonly string[],
-  known: Map<string, Group>,
-): readonly Group[] {
+  groupsByPath: Map<string, SpreadGroup>,
+): readonly SpreadGroup[] {
   let path = "";
   return spreadOver.map((attribute) => {
     // JSON encoding is used because a value can contain any character, and a missing value differs from an empty one.
     path += `/${JSON.stringify(attributeOf(node, status, attribute) ?? null)}`;
-    const group = known.get(path) ?? { count: 0 };
-    known.set(path, group);
+    const group = groupsByPath.get(path) ?? { count: 0 };
+    groupsByPath.set(path, group);
     return group;
   });
 }
@@ -169,8 +170,8 @@ export function constrainedServices({
   request,
   rules,
 }: SchedulingContext): readonly ConstrainedService[] {
-  const mine = rules.antiAffinity.flatMap(({ required, id }) => (required && id !== undefined ? [id] : []));
-  const ids = new Set([...mine, ...cluster.refusersOf(rules.name)]);
+  const avoidedIds = rules.antiAffinity.flatMap(({ required, id }) => (required && id !== undefined ? [id] : []));
+  const ids = new Set([...avoidedIds, ...cluster.servicesAvoiding(rules.name)]);
   ids.delete(request.serviceId);
   return [...ids].flatMap((id) => {
     const service = world.state.service.get(id);
@@ -185,7 +186,7 @@ export function constrainedServices({
       placementRequest(service, version, { force: 0, slot: undefined }, new Set()),
     );
     const feasibleNodes = [...cluster.nodes].filter(
-      (usage) => !isThere(service, usage) && isFeasibleIfEmpty(context, usage),
+      (usage) => !hasTasksOf(service, usage) && isFeasibleIfEmpty(context, usage),
     );
     return [{ needed, feasibleNodes: new Set(feasibleNodes) }];
   });
@@ -206,8 +207,8 @@ function nodesNeeded(cluster: ClusterUsage, service: Service, { spec }: ServiceV
   if (mode.kind === "global" || mode.kind === "global-job") return Number.POSITIVE_INFINITY;
   const tasks = mode.kind === "replicated" ? mode.replicas : mode.concurrency;
   const { maxPerNode, antiAffinity = [] } = spec.template.placement;
-  const isAlone = antiAffinity.some((one) => one.required && one.service === spec.name);
-  const perNode = isAlone ? 1 : maxPerNode || tasks;
-  const has = [...cluster.nodes].filter((usage) => isThere(service, usage)).length;
-  return tasks === 0 ? 0 : Math.ceil(tasks / perNode) - has;
+  const avoidsItself = antiAffinity.some((term) => term.required && term.service === spec.name);
+  const perNode = avoidsItself ? 1 : maxPerNode || tasks;
+  const usedNodeCount = [...cluster.nodes].filter((usage) => hasTasksOf(service, usage)).length;
+  return tasks === 0 ? 0 : Math.ceil(tasks / perNode) - usedNodeCount;
 }

@@ -10,13 +10,13 @@ import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import { isJobMode, isPinnedVolume, type TaskTemplate } from "../model/service-spec.ts";
 import { copyState, type MutableState, type State, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
-import { betterPlace } from "./place.ts";
+import { findBetterNode } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
 
 /** The maximum number of passes over all tasks. One move can make room for a better one. */
 const MAX_PASSES = 10;
 
-export type Rebalanced = {
+export type RebalancePlan = {
   readonly moves: readonly { readonly task: Task; readonly nodeId: string; readonly why: string }[];
   readonly stays: readonly { readonly service: Service; readonly reason: string }[];
 };
@@ -25,69 +25,71 @@ export type Rebalanced = {
  * Plans the moves and reports why services are skipped. Services are sorted by name, tasks by slot. `onlyServiceId`
  * limits the plan to one service.
  */
-export function planRebalance(now: World, nowMs: number, only?: ServiceId): Rebalanced {
-  const world = lasting(now);
+export function planRebalance(currentWorld: World, nowMs: number, onlyServiceId?: ServiceId): RebalancePlan {
+  const world = withoutTemporaryData(currentWorld);
   const stays: { service: Service; reason: string }[] = [];
   const movable: { service: Service; version: ServiceVersion }[] = [];
   for (const service of [...world.state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const version = world.state.serviceVersion.get(versionKey(service.id, service.version));
     if (version === undefined || service.mode.kind === "global" || isJobMode(service.mode)) continue;
-    if (only !== undefined && service.id !== only) continue;
-    const reason = whyNotMoved(world, service, version);
+    if (onlyServiceId !== undefined && service.id !== onlyServiceId) continue;
+    const reason = skipReason(world, service, version);
     if (reason === undefined) movable.push({ service, version });
     else stays.push({ service, reason });
   }
   const state = copyState(world.state);
-  const scratch: World = { ...world, state };
+  const simulated: World = { ...world, state };
   for (let pass = 0; pass < MAX_PASSES; pass++) {
-    const before = movable.map(({ service, version }) => moveOnce(scratch, state, nowMs, service, version));
-    if (!before.includes(true)) break;
+    const movedByService = movable.map(({ service, version }) =>
+      simulatePass(simulated, state, nowMs, service, version),
+    );
+    if (!movedByService.includes(true)) break;
   }
   const moved = movable
-    .flatMap(({ service }) => tasksOf(world, service.id))
+    .flatMap(({ service }) => activeTasksOf(world, service.id))
     .filter((task) => {
-      const end = state.task.get(task.id)?.nodeId;
-      return end !== undefined && end !== task.nodeId;
+      const finalNodeId = state.task.get(task.id)?.nodeId;
+      return finalNodeId !== undefined && finalNodeId !== task.nodeId;
     });
-  return { moves: moved.map((task) => described(world, nowMs, state, task)), stays };
+  return { moves: moved.map((task) => describeMove(world, nowMs, state, task)), stays };
 }
 
 /** Returns the world without temporary differences between nodes: metrics and recent losses. */
-function lasting(world: World): World {
+function withoutTemporaryData(world: World): World {
   const nodeStatus = new Map([...world.state.nodeStatus].map(([id, status]) => [id, { ...status, lostAtMs: [] }]));
   return { ...world, state: { ...world.state, nodeStatus }, measured: new Map() };
 }
 
 /** Returns the reason why a service is skipped, or undefined if its tasks may move. */
-function whyNotMoved(world: World, service: Service, version: ServiceVersion): string | undefined {
+function skipReason(world: World, service: Service, version: ServiceVersion): string | undefined {
   const { state } = world;
   const { placement } = version.spec.template;
   if (version.spec.rebalance === false) return "its file says rebalance: false";
   if (placement.with !== undefined) return `it follows ${placement.with}`;
   // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
-  const pinned = runsPinned(state, version.spec.template) ?? pinnedFollower(state, service);
-  if (pinned !== undefined) return pinned;
+  const immovable = immovableReason(state, version.spec.template) ?? immovableFollowerReason(state, service);
+  if (immovable !== undefined) return immovable;
   const rollout = state.rollout.get(service.id);
   const isSettled = rollout?.state === "completed" || rollout?.state === "rolled_back" || rollout?.state === "watching";
   if (!isSettled || rollout.toVersion !== service.version || rollout.force !== service.force)
     return "it is being updated";
-  const ill = tasksOf(world, service.id).find((task) => !isHealthy(world, task));
-  return ill === undefined ? undefined : "not all of its tasks are healthy";
+  const unhealthy = activeTasksOf(world, service.id).find((task) => !isHealthy(world, task));
+  return unhealthy === undefined ? undefined : "not all of its tasks are healthy";
 }
 
 /** Returns the reason why a service that is co-located with this one cannot move along, if there is one. */
-function pinnedFollower(state: State, { name }: Service): string | undefined {
+function immovableFollowerReason(state: State, { name }: Service): string | undefined {
   for (const { id, version } of state.service.values()) {
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
     if (spec?.template.placement.with !== name) continue;
-    const pinned = runsPinned(state, spec.template);
-    if (pinned !== undefined) return `${spec.name} follows it: ${pinned}`;
+    const immovable = immovableReason(state, spec.template);
+    if (immovable !== undefined) return `${spec.name} follows it: ${immovable}`;
   }
   return undefined;
 }
 
-function tasksOf({ state }: World, id: string): readonly Task[] {
+function activeTasksOf({ state }: World, id: string): readonly Task[] {
   return [...state.task.values()]
     .filter((task) => task.serviceId === id && task.desired === "running" && task.withdrawal === undefined)
     .sort((a, b) => a.slot - b.slot || (a.id < b.id ? -1 : 1));
@@ -97,7 +99,7 @@ function tasksOf({ state }: World, id: string): readonly Task[] {
  * Tries to find a better node for each task of a service. It starts with tasks on the fullest nodes, so that few have
  * to move. Returns true if any task moved.
  */
-function moveOnce(
+function simulatePass(
   world: World,
   state: MutableState,
   nowMs: number,
@@ -105,12 +107,13 @@ function moveOnce(
   version: ServiceVersion,
 ): boolean {
   let hasMoved = false;
-  const before = new ClusterUsage(state, world.routesGeneration > 0);
-  const fullness = ({ nodeId }: Task): number => (nodeId === undefined ? 0 : (before.usageOf(nodeId)?.tasks ?? 0));
-  for (const task of tasksOf(world, service.id).toSorted((a, b) => fullness(b) - fullness(a))) {
+  const initialUsage = new ClusterUsage(state, world.routesGeneration > 0);
+  const nodeTaskCount = ({ nodeId }: Task): number =>
+    nodeId === undefined ? 0 : (initialUsage.usageOf(nodeId)?.tasks ?? 0);
+  for (const task of activeTasksOf(world, service.id).toSorted((a, b) => nodeTaskCount(b) - nodeTaskCount(a))) {
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
     const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-    const better = cluster.without(task, () => betterPlace(world, cluster, nowMs, request, task.nodeId));
+    const better = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
     if (better === undefined) continue;
     state.task.set(task.id, { ...task, ...better.placed });
     hasMoved = true;
@@ -119,20 +122,20 @@ function moveOnce(
 }
 
 /** Describes a move with the first score that differs between the two nodes. */
-function described(world: World, nowMs: number, state: MutableState, task: Task): Rebalanced["moves"][number] {
-  const end = state.task.get(task.id);
+function describeMove(world: World, nowMs: number, state: MutableState, task: Task): RebalancePlan["moves"][number] {
+  const movedTask = state.task.get(task.id);
   const service = state.service.get(task.serviceId);
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
-  const nodeId = end?.nodeId ?? "";
+  const nodeId = movedTask?.nodeId ?? "";
   if (service === undefined || version === undefined) return { task, nodeId, why: "" };
   const cluster = new ClusterUsage(world.state, world.routesGeneration > 0);
   const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-  const better = cluster.without(task, () => betterPlace(world, cluster, nowMs, request, task.nodeId));
-  return { task, nodeId, why: better?.why ?? "makes room for others" };
+  const better = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
+  return { task, nodeId, why: better?.reason ?? "makes room for others" };
 }
 
 /** Returns the reason why a task of this template cannot move without downtime, or undefined if it can. */
-function runsPinned(state: State, { container, onLeaseLost }: TaskTemplate): string | undefined {
+function immovableReason(state: State, { container, onLeaseLost }: TaskTemplate): string | undefined {
   if (onLeaseLost === "stop") return "it must never run twice, so it would have to stop before another one starts";
   const mounted = container.mounts.filter((mount) => mount.kind === "volume");
   for (const volume of state.volume.values()) {
@@ -140,32 +143,32 @@ function runsPinned(state: State, { container, onLeaseLost }: TaskTemplate): str
     if ((state.volumePin.get(volume.id)?.nodeIds.length ?? 0) > 0)
       return `its volume ${volume.name} is on one node's disk`;
   }
-  const written = mounted.find((mount) => !mount.readOnly);
-  return written === undefined
+  const writableMount = mounted.find((mount) => !mount.readOnly);
+  return writableMount === undefined
     ? undefined
-    : `it writes to volume ${written.volume}, so it would have to stop before another one starts`;
+    : `it writes to volume ${writableMount.volume}, so it would have to stop before another one starts`;
 }
 
-export type Crowded = {
+export type SingleNodeService = {
   readonly service: Service;
   /** Whether one of the service's tasks may move and another node is eligible now. */
   readonly hasRoomElsewhere: boolean;
 };
 
 /** Returns the services whose tasks all run on one node, sorted by name. Services with pending moves are included. */
-export function crowdedServices(world: World, nowMs: number): readonly Crowded[] {
+export function singleNodeServices(world: World, nowMs: number): readonly SingleNodeService[] {
   const { state } = world;
   const active = state.task.values().filter((task) => task.desired === "running" && task.withdrawal === undefined);
   const byService = Map.groupBy(active, ({ serviceId }) => serviceId);
-  const crowded = [...state.service.values()]
+  const onOneNode = [...state.service.values()]
     .filter(({ id, mode, moves }) => {
       const tasks = byService.get(id) ?? [];
       return mode.kind === "replicated" && tasks.length > 1 && (moves !== undefined || isOnOneNode(tasks));
     })
     .sort((a, b) => (a.name < b.name ? -1 : 1));
-  if (crowded.length === 0) return [];
+  if (onOneNode.length === 0) return [];
   const cluster = new ClusterUsage(state, world.routesGeneration > 0);
-  return crowded.map((service) => ({
+  return onOneNode.map((service) => ({
     service,
     hasRoomElsewhere: hasRoomElsewhere(world, cluster, nowMs, service, byService.get(service.id)?.[0]),
   }));
@@ -188,7 +191,7 @@ function isOnOneNode([first, ...others]: readonly Task[]): boolean {
 
 function hasRoomElsewhere(world: World, cluster: ClusterUsage, nowMs: number, service: Service, task?: Task): boolean {
   const version = world.state.serviceVersion.get(versionKey(service.id, service.version));
-  if (task === undefined || version === undefined || whyNotMoved(world, service, version) !== undefined) return false;
+  if (task === undefined || version === undefined || skipReason(world, service, version) !== undefined) return false;
   const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-  return cluster.without(task, () => betterPlace(world, cluster, nowMs, request, task.nodeId)) !== undefined;
+  return cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId)) !== undefined;
 }

@@ -3,15 +3,15 @@
 
 import { engineCondition, isLost } from "../facts/nodes.ts";
 import { isOnLeavingNode, isOnLostNode } from "../facts/tasks.ts";
-import { type HeldVolume, heldVolumes } from "../facts/volume-transfers.ts";
+import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/left-on-hosts.ts";
 import type { Task } from "../model/records.ts";
-import { wantedReplicas } from "../model/scale.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import type { PlacementSpec } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
-import type { NodeUsage, Pin } from "./node-usage.ts";
+import type { NodeUsage, PinnedVolume } from "./node-usage.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 
 /** One placement request and the data needed to evaluate it. */
@@ -20,11 +20,11 @@ export type SchedulingContext = {
   readonly cluster: ClusterUsage;
   readonly nowMs: number;
   readonly request: PlacementRequest;
-  readonly pins: readonly Pin[];
+  readonly pins: readonly PinnedVolume[];
   /** Pending deletions of stale data of volumes with the same names. They must finish first. */
   readonly deletions: readonly VolumeDeletion[];
   /** Volumes that are locked while a transfer puts their data in place. */
-  readonly held: readonly HeldVolume[];
+  readonly locked: readonly LockedVolume[];
   readonly rules: AffinityRules;
 };
 
@@ -40,8 +40,8 @@ export function schedulingContext(
   const rules = resolveAffinity(world, cluster, name, template.placement);
   const volumes = volumeNames(template, request.slot);
   const [pins, deletions] = [cluster.pinsOf(volumes), cluster.deletionsOf(volumes)];
-  const held = heldVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
-  return { world, cluster, nowMs, request, pins, deletions, held, rules };
+  const locked = lockedVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
+  return { world, cluster, nowMs, request, pins, deletions, locked, rules };
 }
 
 /** The affinity rules of a task, with service names resolved to IDs. The ID of a removed service is undefined. */
@@ -65,40 +65,40 @@ function resolveAffinity(
   name: string,
   { affinity = [], antiAffinity = [] }: PlacementSpec,
 ): AffinityRules {
-  const known = ({ service, required }: { service: string; required: boolean }): AffinityTerm => ({
+  const resolveTerm = ({ service, required }: { service: string; required: boolean }): AffinityTerm => ({
     name: service,
     id: cluster.serviceNamed(service),
     required,
   });
   const mutual = affinity.some(({ required }) => required) ? mutualServices(world, cluster, name) : [];
-  return { name, affinity: affinity.map(known), antiAffinity: antiAffinity.map(known), mutual };
+  return { name, affinity: affinity.map(resolveTerm), antiAffinity: antiAffinity.map(resolveTerm), mutual };
 }
 
 function mutualServices(world: World, cluster: ClusterUsage, name: string): readonly ServiceId[] {
-  const members = [...requiredServices(world, cluster, name)].filter((one) =>
-    requiredServices(world, cluster, one).has(name),
+  const members = [...requiredServices(world, cluster, name)].filter((member) =>
+    requiredServices(world, cluster, member).has(name),
   );
-  return members.flatMap((one) => cluster.serviceNamed(one) ?? []);
+  return members.flatMap((member) => cluster.serviceNamed(member) ?? []);
 }
 
 /** Returns the services that this one requires on its node, directly or transitively. */
 function requiredServices({ state }: World, cluster: ClusterUsage, name: string): ReadonlySet<string> {
-  const found = new Set<string>();
-  const add = (one: string): void => {
-    const service = state.service.get(cluster.serviceNamed(one) ?? "");
+  const names = new Set<string>();
+  const addRequirementsOf = (serviceName: string): void => {
+    const service = state.service.get(cluster.serviceNamed(serviceName) ?? "");
     const version = service && state.serviceVersion.get(versionKey(service.id, service.version));
     for (const { service: other, required } of version?.spec.template.placement.affinity ?? [])
-      if (required) found.add(other);
+      if (required) names.add(other);
   };
-  add(name);
+  addRequirementsOf(name);
   // Iterating over a Set also visits the entries that are added during the loop.
-  for (const one of found) add(one);
-  return found;
+  for (const serviceName of names) addRequirementsOf(serviceName);
+  return names;
 }
 
 /** Whether a node runs tasks of a service. Terminating tasks do not count. */
-export function isThere({ id }: Pick<AffinityTerm, "id">, usage: NodeUsage): boolean {
-  return id !== undefined && (usage.settled.get(id) ?? 0) > 0;
+export function hasTasksOf({ id }: Pick<AffinityTerm, "id">, usage: NodeUsage): boolean {
+  return id !== undefined && (usage.activeByService.get(id) ?? 0) > 0;
 }
 
 /**
@@ -111,16 +111,16 @@ export function unmetAffinity(
   cluster: ClusterUsage,
   usage: NodeUsage,
 ): AffinityTerm | undefined {
-  return affinity.find((one) => {
-    if (!one.required || isThere(one, usage)) return false;
-    if (one.id === undefined || !mutual.includes(one.id) || canBeJoined(world, cluster, one.id)) return true;
-    const first = mutual.filter((id) => canBeJoined(world, cluster, id));
-    return first.length > 0 && !first.some((id) => isThere({ id }, usage));
+  return affinity.find((term) => {
+    if (!term.required || hasTasksOf(term, usage)) return false;
+    if (term.id === undefined || !mutual.includes(term.id) || hasTaskOnUsableNode(world, cluster, term.id)) return true;
+    const alreadyPlaced = mutual.filter((id) => hasTaskOnUsableNode(world, cluster, id));
+    return alreadyPlaced.length > 0 && !alreadyPlaced.some((id) => hasTasksOf({ id }, usage));
   });
 }
 
 /** Whether other tasks can be placed next to a task of this service. They cannot on nodes that are lost, draining or without an engine. */
-function canBeJoined(world: World, cluster: ClusterUsage, id: ServiceId): boolean {
+function hasTaskOnUsableNode(world: World, cluster: ClusterUsage, id: ServiceId): boolean {
   return [...cluster.nodesWith(id)].some(
     ({ node }) =>
       node.availability !== "drain" && !isLost(world, node.id) && engineCondition(world.state, node.id) === undefined,
@@ -132,21 +132,21 @@ function canBeJoined(world: World, cluster: ClusterUsage, id: ServiceId): boolea
  * two services may have the rule.
  */
 export function violatedAntiAffinity({ name, antiAffinity }: AffinityRules, usage: NodeUsage): string | undefined {
-  const mine = antiAffinity.find((one) => one.required && isInTheWay(one, usage));
-  if (mine !== undefined) return mine.name;
-  for (const [refuser, count] of usage.refused.get(name) ?? []) if (count > 0) return refuser;
+  const ownViolation = antiAffinity.find((term) => term.required && hasUncompletedTasksOf(term, usage));
+  if (ownViolation !== undefined) return ownViolation.name;
+  for (const [serviceName, count] of usage.excludedBy.get(name) ?? []) if (count > 0) return serviceName;
   return undefined;
 }
 
 /** Counts the preferred affinity and anti-affinity rules that a node does not meet. */
 export function unmetPreferences({ affinity, antiAffinity }: AffinityRules, usage: NodeUsage): number {
-  const missing = affinity.filter((one) => !one.required && !isThere(one, usage)).length;
-  return missing + antiAffinity.filter((one) => !one.required && isInTheWay(one, usage)).length;
+  const missing = affinity.filter((term) => !term.required && !hasTasksOf(term, usage)).length;
+  return missing + antiAffinity.filter((term) => !term.required && hasUncompletedTasksOf(term, usage)).length;
 }
 
 /** Whether a node runs tasks of a service that have not completed yet. */
-function isInTheWay({ id }: AffinityTerm, usage: NodeUsage): boolean {
-  return id !== undefined && (usage.settled.get(id) ?? 0) > (usage.finished.get(id) ?? 0);
+function hasUncompletedTasksOf({ id }: AffinityTerm, usage: NodeUsage): boolean {
+  return id !== undefined && (usage.activeByService.get(id) ?? 0) > (usage.completedByService.get(id) ?? 0);
 }
 
 /**
@@ -158,25 +158,25 @@ export function colocatedTask(world: World, cluster: ClusterUsage, partner: stri
   const id = cluster.serviceNamed(partner);
   if (id === undefined) return `it must run next to ${partner}, which does not exist`;
   const service = world.state.service.get(id);
-  const replicas = service === undefined ? undefined : wantedReplicas(service);
+  const replicas = service === undefined ? undefined : desiredReplicas(service);
   if (replicas !== undefined && replicas < slot)
     return `it must run next to ${partner}.${slot}, and ${partner} has only ${replicas} replicas`;
-  const present = cluster
+  const candidates = cluster
     .tasksOf(id, slot)
     .filter(
       (task) =>
         task.desired === "running" &&
-        !cluster.isEnding(task) &&
+        !cluster.isTerminating(task) &&
         task.nodeId !== undefined &&
         !isOnLostNode(world, task),
     )
     .sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1));
-  const [first] = present;
-  const staying = present.find((task) => !isEmptied(world, task));
+  const [first] = candidates;
+  const staying = candidates.find((task) => !isOnEvacuatingNode(world, task));
   return staying ?? first ?? `it must run next to ${partner}.${slot}, which has no node yet`;
 }
 
-function isEmptied(world: World, task: Task): boolean {
+function isOnEvacuatingNode(world: World, task: Task): boolean {
   const node = task.nodeId === undefined ? undefined : world.state.node.get(task.nodeId);
   return node?.availability === "drain" || isOnLeavingNode(world, task);
 }

@@ -23,9 +23,9 @@ export function bestNodeFor(
   const reasons: string[] = [];
   for (const { id, name } of nodesByRank(world, nowMs, volumeIds)) {
     if (id === from || isExcluded(id)) continue;
-    const why = whyNotThere(world, nowMs, volumeIds, id);
-    if (why === undefined) return { nodeId: id };
-    reasons.push(`${name}: ${why}`);
+    const problem = targetNodeProblem(world, nowMs, volumeIds, id);
+    if (problem === undefined) return { nodeId: id };
+    reasons.push(`${name}: ${problem}`);
   }
   return { reason: reasons.length === 0 ? "there is no other node" : reasons.join("; ") };
 }
@@ -51,7 +51,7 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
  * Returns the reason why a service that mounts the volumes cannot run on the target node, such as "shop_db cannot run
  * there: n2 is draining". Returns undefined if all of them can.
  */
-export function whyNotThere(
+export function targetNodeProblem(
   world: World,
   nowMs: number,
   volumeIds: readonly VolumeId[],

@@ -5,63 +5,65 @@ import type { Change, Cluster, NodeStatus, Task } from "../model/records.ts";
 import type { JobRun } from "../model/job.ts";
 import { mapConditions } from "../model/node-conditions.ts";
 import type { Rollout } from "../model/rollout.ts";
-import type { VolumeCopy } from "../model/volume-copy.ts";
+import type { VolumeReplica } from "../model/volume-copy.ts";
 import type { State } from "../model/world.ts";
 
 /** The smallest difference that counts as a clock jump. Smaller ones come from slewing and rounding. */
-const STEP_MS = 1_000;
+const MIN_CLOCK_JUMP_MS = 1_000;
 
 /** A simultaneous reading of a machine's wall clock and boot clock. */
-export type Clocks = NonNullable<Cluster["clock"]>;
+export type ClockReading = NonNullable<Cluster["clock"]>;
 
 /**
  * Returns the changes that compensate for a jump of the wall clock. The boot clock shows how much time really passed.
  * It restarts at a reboot, so the wall clock is trusted then, unless stored timestamps would lie in the future. In that
  * case the newest stored timestamp counts as now.
  */
-export function clockChanges(state: State, { bootId, wallMs, bootMs }: Clocks): readonly Change[] {
+export function clockChanges(state: State, { bootId, wallMs, bootMs }: ClockReading): readonly Change[] {
   const [cluster] = state.cluster.values();
   if (cluster === undefined) return [];
   const { clock } = cluster;
-  const noted: Cluster = { ...cluster, clock: { bootId, wallMs, bootMs } };
-  const note: Change = { op: "put", kind: "cluster", record: noted };
+  const updatedCluster: Cluster = { ...cluster, clock: { bootId, wallMs, bootMs } };
+  const clockUpdate: Change = { op: "put", kind: "cluster", record: updatedCluster };
   const isSameBoot = clock?.bootId === bootId;
-  const stepMs = isSameBoot
+  const jumpMs = isSameBoot
     ? wallMs - clock.wallMs - (bootMs - clock.bootMs)
-    : Math.min(0, wallMs - newestDateMs(state, clock?.wallMs));
-  const isStep = Math.abs(stepMs) >= STEP_MS;
-  if (isStep) return [note, ...moved(state, stepMs)];
-  return isSameBoot ? [] : [note];
+    : Math.min(0, wallMs - newestTimestampMs(state, clock?.wallMs));
+  const isJump = Math.abs(jumpMs) >= MIN_CLOCK_JUMP_MS;
+  if (isJump) return [clockUpdate, ...shiftTimestamps(state, jumpMs)];
+  return isSameBoot ? [] : [clockUpdate];
 }
 
-function newestDateMs(state: State, notedMs = 0): number {
-  let newestMs = notedMs;
-  dated(state, (atMs) => {
+function newestTimestampMs(state: State, lastWallMs = 0): number {
+  let newestMs = lastWallMs;
+  mapTimestamps(state, (atMs) => {
     newestMs = Math.max(newestMs, atMs);
     return atMs;
   });
   return newestMs;
 }
 
-function moved(state: State, byMs: number): readonly Change[] {
-  return dated(state, (atMs) => atMs + byMs);
+function shiftTimestamps(state: State, offsetMs: number): readonly Change[] {
+  return mapTimestamps(state, (atMs) => atMs + offsetMs);
 }
 
 /** Maps a stored timestamp to its new value. */
-type Dating = (atMs: number) => number;
+type TimeMapper = (atMs: number) => number;
 
 /** Returns a change for every record with timers, with each timestamp passed through `mapTime`. */
-function dated(state: State, dating: Dating): readonly Change[] {
+function mapTimestamps(state: State, mapTime: TimeMapper): readonly Change[] {
   return [
-    ...[...state.rollout.values()].map((rollout): Change => put("rollout", datedRollout(rollout, dating))),
-    ...[...state.task.values()].map((task): Change => put("task", datedTask(task, dating))),
+    ...[...state.rollout.values()].map((rollout): Change => put("rollout", mapRolloutTimes(rollout, mapTime))),
+    ...[...state.task.values()].map((task): Change => put("task", mapTaskTimes(task, mapTime))),
     ...[...state.nodeStatus.values()]
       .filter(({ lostAtMs, conditions }) => lostAtMs.length > 0 || conditions !== undefined)
-      .map((status): Change => put("nodeStatus", datedStatus(status, dating))),
+      .map((status): Change => put("nodeStatus", mapNodeStatusTimes(status, mapTime))),
     ...[...state.run.values()]
       .filter(({ endedAtMs }) => endedAtMs === undefined)
-      .map((run): Change => put("run", datedRun(run, dating))),
-    ...[...state.volumeCopy.values()].map((copy): Change => put("volumeCopy", datedCopy(copy, dating))),
+      .map((run): Change => put("run", mapRunTimes(run, mapTime))),
+    ...[...state.volumeCopy.values()].map((replica): Change =>
+      put("volumeCopy", mapVolumeReplicaTimes(replica, mapTime)),
+    ),
   ];
 }
 
@@ -72,33 +74,35 @@ function put<Kind extends "rollout" | "task" | "nodeStatus" | "run" | "volumeCop
   return { op: "put", kind, record } as Change;
 }
 
-function datedRollout(rollout: Rollout, dating: Dating): Rollout {
+function mapRolloutTimes(rollout: Rollout, mapTime: TimeMapper): Rollout {
   const { progress, paused } = rollout;
   const names = ["startedAtMs", "batchDoneAtMs", "convergedAtMs", "healthySinceMs", "promotedAtMs"] as const;
   return {
-    ...datedFields(rollout, names, dating),
-    ...(progress === undefined ? {} : { progress: { ...progress, atMs: dating(progress.atMs) } }),
-    ...(paused === undefined ? {} : { paused: { ...paused, atMs: dating(paused.atMs) } }),
+    ...mapTimeFields(rollout, names, mapTime),
+    ...(progress === undefined ? {} : { progress: { ...progress, atMs: mapTime(progress.atMs) } }),
+    ...(paused === undefined ? {} : { paused: { ...paused, atMs: mapTime(paused.atMs) } }),
   };
 }
 
-function datedTask(task: Task, dating: Dating): Task {
+function mapTaskTimes(task: Task, mapTime: TimeMapper): Task {
   const { withdrawal, resize } = task;
   return {
-    ...datedFields(task, ["createdAtMs", "assignedAtMs", "endedAtMs"], dating),
-    ...(withdrawal === undefined ? {} : { withdrawal: { ...withdrawal, startedAtMs: dating(withdrawal.startedAtMs) } }),
-    ...(resize === undefined ? {} : { resize: { ...resize, atMs: dating(resize.atMs) } }),
+    ...mapTimeFields(task, ["createdAtMs", "assignedAtMs", "endedAtMs"], mapTime),
+    ...(withdrawal === undefined
+      ? {}
+      : { withdrawal: { ...withdrawal, startedAtMs: mapTime(withdrawal.startedAtMs) } }),
+    ...(resize === undefined ? {} : { resize: { ...resize, atMs: mapTime(resize.atMs) } }),
   };
 }
 
-function datedStatus(status: NodeStatus, dating: Dating): NodeStatus {
+function mapNodeStatusTimes(status: NodeStatus, mapTime: TimeMapper): NodeStatus {
   const { conditions } = status;
   return {
-    ...datedFields(status, ["unseenSinceMs"], dating),
-    lostAtMs: status.lostAtMs.map((atMs) => dating(atMs)),
+    ...mapTimeFields(status, ["unseenSinceMs"], mapTime),
+    lostAtMs: status.lostAtMs.map((atMs) => mapTime(atMs)),
     ...(conditions === undefined
       ? {}
-      : { conditions: mapConditions(conditions, (one) => datedFields(one, ["sinceMs"], dating)) }),
+      : { conditions: mapConditions(conditions, (one) => mapTimeFields(one, ["sinceMs"], mapTime)) }),
   };
 }
 
@@ -106,19 +110,19 @@ function datedStatus(status: NodeStatus, dating: Dating): NodeStatus {
  * Scheduled times refer to the wall clock and stay unchanged. The creation time is shifted, because it determines the
  * run's duration.
  */
-function datedRun(run: JobRun, dating: Dating): JobRun {
-  return datedFields(run, ["createdAtMs"], dating);
+function mapRunTimes(run: JobRun, mapTime: TimeMapper): JobRun {
+  return mapTimeFields(run, ["createdAtMs"], mapTime);
 }
 
-function datedCopy(copy: VolumeCopy, dating: Dating): VolumeCopy {
-  return datedFields(copy, ["atMs", "arrivedAtMs", "doneAtMs"], dating);
+function mapVolumeReplicaTimes(replica: VolumeReplica, mapTime: TimeMapper): VolumeReplica {
+  return mapTimeFields(replica, ["atMs", "arrivedAtMs", "doneAtMs"], mapTime);
 }
 
-function datedFields<Kind extends object>(record: Kind, names: readonly (keyof Kind)[], dating: Dating): Kind {
+function mapTimeFields<Kind extends object>(record: Kind, names: readonly (keyof Kind)[], mapTime: TimeMapper): Kind {
   const next = { ...record };
   for (const name of names) {
     const atMs = record[name];
-    if (typeof atMs === "number") next[name] = dating(atMs) as Kind[keyof Kind];
+    if (typeof atMs === "number") next[name] = mapTime(atMs) as Kind[keyof Kind];
   }
   return next;
 }

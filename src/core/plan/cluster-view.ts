@@ -2,12 +2,19 @@
 // resources. It records which of these were read, so that the planner can skip an up-to-date service until one of them
 // may have changed. Each plan has its own instance.
 
-import { heldBack, serviceNamed } from "../facts/dependencies.ts";
+import { unmetDependency, serviceNamed } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
-import { engineCondition, isAnyNodeSilent, isLost, lagging } from "../facts/nodes.ts";
-import { lackingVolumes } from "../facts/replica-volumes.ts";
-import { goneAfter, hasOwnLease, isOnDeadNode, isOnLostNode, isOver, taskName } from "../facts/tasks.ts";
-import { type HeldVolume, heldVolumes } from "../facts/volume-transfers.ts";
+import { engineCondition, isAnyNodeSilent, isLost, nodesBehind } from "../facts/nodes.ts";
+import { missingPerReplicaVolumes } from "../facts/replica-volumes.ts";
+import {
+  taskReplacementDelayMs,
+  hasTaskLease,
+  isOnDeadNode,
+  isOnLostNode,
+  hasReleasedResources,
+  taskName,
+} from "../facts/tasks.ts";
+import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { IdSource, NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
@@ -15,9 +22,16 @@ import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "..
 import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask } from "../place/scheduling-context.ts";
 import { eligibleNodes } from "../place/filters.ts";
-import { PREPARATION } from "../protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/unknown-to-agent.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
-import { planPreemption, pinnedAway, place, placeInstead, type Placed, type Placement } from "../place/place.ts";
+import {
+  planPreemption,
+  unavailableVolumeReason,
+  place,
+  placeReplacement,
+  type Allocation,
+  type Placement,
+} from "../place/place.ts";
 import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
@@ -27,11 +41,11 @@ import type { Wait } from "./wait.ts";
  * The conditions under which an up-to-date service must be planned again, in addition to changes of its own records or
  * of node records.
  */
-export type Rest = {
+export type UpToDateUntil = {
   /** Plan again at this time on the coordinator's wall clock. Undefined if the service has no timer. */
   readonly wakeAtMs: number | undefined;
   /** If false, plan again after any change in the cluster. */
-  readonly isByItself: boolean;
+  readonly dependsOnlyOnItself: boolean;
   /** Plan again when one of these nodes connects or disconnects. */
   readonly nodes: ReadonlySet<NodeId>;
 };
@@ -40,17 +54,17 @@ export type Rest = {
 export const ENGINE_RESTART_MS = 10_000;
 
 /** A map of node presence that records which nodes were looked up. */
-class NotedPresence extends Map<NodeId, Presence> {
-  asked = new Set<NodeId>();
+class TrackedPresence extends Map<NodeId, Presence> {
+  accessed = new Set<NodeId>();
 
   override get(id: NodeId): Presence | undefined {
-    this.asked.add(id);
+    this.accessed.add(id);
     return super.get(id);
   }
 }
 
 /** The slot, and optionally the node, for a hypothetical task. */
-type Spot = {
+type PlacementTarget = {
   readonly slot: number;
   readonly onlyNode?: NodeId | undefined;
   /** An existing task whose resources count as free. */
@@ -60,12 +74,12 @@ type Spot = {
 export class ClusterView {
   readonly nowMs: number;
   readonly #world: World;
-  readonly #presence: NotedPresence;
+  readonly #presence: TrackedPresence;
   /** Tasks that this plan stops. */
   readonly #stopping = new Map<TaskId, Task>();
-  readonly #unmet = new Map<ServiceId, string | undefined>();
+  readonly #unmetDependencies = new Map<ServiceId, string | undefined>();
   #usage: ClusterUsage | undefined;
-  #held: readonly HeldVolume[] | undefined;
+  #lockedVolumes: readonly LockedVolume[] | undefined;
   #wakeAtMs: number | undefined;
   /** Whether the current service's plan read other services, allocations or metrics. */
   #isClusterWide = false;
@@ -73,7 +87,7 @@ export class ClusterView {
   #needsRecheck = false;
 
   constructor(world: World, nowMs: number) {
-    this.#presence = new NotedPresence(world.presence);
+    this.#presence = new TrackedPresence(world.presence);
     this.#world = { ...world, presence: this.#presence };
     this.nowMs = nowMs;
   }
@@ -82,16 +96,18 @@ export class ClusterView {
    * Plans one service by calling `planService`, and returns the inputs that the result depends on. Returns undefined if
    * the service must be planned again in any case.
    */
-  restOf(decide: () => void): Rest | undefined {
-    const before = this.#wakeAtMs;
+  trackDependencies(planService: () => void): UpToDateUntil | undefined {
+    const earlierWakeAtMs = this.#wakeAtMs;
     this.#wakeAtMs = undefined;
     this.#isClusterWide = false;
     this.#needsRecheck = false;
-    this.#presence.asked = new Set();
-    decide();
+    this.#presence.accessed = new Set();
+    planService();
     const wakeAtMs = this.#wakeAtMs;
-    if (before !== undefined) this.#wakeAtMs = Math.min(before, wakeAtMs ?? before);
-    return this.#needsRecheck ? undefined : { wakeAtMs, isByItself: !this.#isClusterWide, nodes: this.#presence.asked };
+    if (earlierWakeAtMs !== undefined) this.#wakeAtMs = Math.min(earlierWakeAtMs, wakeAtMs ?? earlierWakeAtMs);
+    return this.#needsRecheck
+      ? undefined
+      : { wakeAtMs, dependsOnlyOnItself: !this.#isClusterWide, nodes: this.#presence.accessed };
   }
 
   /** The time at which the planner must run again if nothing else changes. */
@@ -110,13 +126,13 @@ export class ClusterView {
   snapshotOf(service: Service, tasks: readonly Task[]): ServiceSnapshot {
     const { rollout } = this.#world.state;
     const versionOf = (number: number): ServiceVersion | undefined => this.#version(service.id, number);
-    const of = { service, version: this.keptVersion(service.id, service.version) };
-    return { ...of, versionOf, rollout: rollout.get(service.id), tasks: this.evaluate(tasks, of) };
+    const owner = { service, version: this.requireVersion(service.id, service.version) };
+    return { ...owner, versionOf, rollout: rollout.get(service.id), tasks: this.evaluate(tasks, owner) };
   }
 
   /** Evaluates tasks. `owner` is their service and its version; it is absent if the service was removed. */
-  evaluate(tasks: readonly Task[], of?: Pick<ServiceSnapshot, "service" | "version">): readonly EvaluatedTask[] {
-    return tasks.map((task) => evaluateTask(this.#world, of, task, this.#isTerminating(task)));
+  evaluate(tasks: readonly Task[], owner?: Pick<ServiceSnapshot, "service" | "version">): readonly EvaluatedTask[] {
+    return tasks.map((task) => evaluateTask(this.#world, owner, task, this.#isTerminating(task)));
   }
 
   /** Returns the stored state of a job and its stored runs, oldest first. */
@@ -129,7 +145,7 @@ export class ClusterView {
   }
 
   /** Returns a version that must exist, because tasks use it or are created from it. */
-  keptVersion(id: ServiceId, number: number): ServiceVersion {
+  requireVersion(id: ServiceId, number: number): ServiceVersion {
     const version = this.#version(id, number);
     invariant(version !== undefined, `service ${id} has no version ${number}`);
     return version;
@@ -138,9 +154,10 @@ export class ClusterView {
   /** Whether davit is stopping the task and its container may still exist. */
   #isTerminating(task: Task): boolean {
     const world = this.#world;
-    if (hasOwnLease(world, task)) return task.desired === "running" ? task.withdrawal !== undefined : this.mayRun(task);
+    if (hasTaskLease(world, task))
+      return task.desired === "running" ? task.withdrawal !== undefined : this.mayStillRun(task);
     if (task.nodeId === undefined || isOnLostNode(world, task)) return false;
-    return task.desired === "running" ? task.withdrawal !== undefined : !isOver(world.state, task);
+    return task.desired === "running" ? task.withdrawal !== undefined : !hasReleasedResources(world.state, task);
   }
 
   /**
@@ -148,14 +165,14 @@ export class ClusterView {
    * node reports that, or when the stop is committed and the node has been silent for longer than the task may keep
    * running.
    */
-  mayRun(task: Task): boolean {
+  mayStillRun(task: Task): boolean {
     const world = this.#world;
-    if (task.nodeId === undefined || isOnDeadNode(world, task) || isOver(world.state, task)) return false;
-    if (!hasOwnLease(world, task)) return !isOnLostNode(world, task);
+    if (task.nodeId === undefined || isOnDeadNode(world, task) || hasReleasedResources(world.state, task)) return false;
+    if (!hasTaskLease(world, task)) return !isOnLostNode(world, task);
     if (task.desired === "running") return true;
     // A node that reconnects now may still get the old assignments.
     if (world.routesGeneration < (task.endsFrom ?? 0)) return true;
-    return !this.isSilentFor(task.nodeId, goneAfter(world, task));
+    return !this.isSilentFor(task.nodeId, taskReplacementDelayMs(world, task));
   }
 
   node(id: NodeId | undefined): Node | undefined {
@@ -208,8 +225,8 @@ export class ClusterView {
     if (!isLost(this.#world, id)) return false;
     // Silence is measured with the boot clock, but the wall clock may jump. So this service is checked in every plan.
     this.#needsRecheck = true;
-    const leftMs = ms - this.#world.silentMs(id);
-    return this.isDue(this.nowMs + Math.max(0, leftMs));
+    const remainingMs = ms - this.#world.silentMs(id);
+    return this.isDue(this.nowMs + Math.max(0, remainingMs));
   }
 
   /** Returns the nodes on which a global service with this version runs, sorted by ID. */
@@ -221,7 +238,7 @@ export class ClusterView {
   /** Returns the names of nodes that are not lost and have not applied this routes generation yet. */
   nodesBehind(generation: number): readonly string[] {
     this.#isClusterWide = true;
-    return lagging(this.#world, generation).map(({ name }) => name);
+    return nodesBehind(this.#world, generation).map(({ name }) => name);
   }
 
   /** The first routes generation that will reflect this plan's removals, or 0 while there are no routes. */
@@ -240,12 +257,12 @@ export class ClusterView {
 
   /** Returns the wait reason for a replacement whose predecessor must stop first, such as "web.1 on n2 stops first". */
   waitForStop(task: Task): Wait {
-    const where = this.nodeName(task.nodeId);
-    const reason = `${this.taskName(task)} on ${where} stops first`;
+    const nodeName = this.nodeName(task.nodeId);
+    const reason = `${this.taskName(task)} on ${nodeName} stops first`;
     if (task.nodeId !== undefined && !this.hasEngine(task.nodeId) && !this.isLost(task.nodeId))
       return { reason: `${reason}: Docker does not answer there`, waitsFor: "task" };
     return isOnLostNode(this.#world, task)
-      ? { reason: `${reason}: ${where} is lost, and it may run there until its lease is over`, waitsFor: "task" }
+      ? { reason: `${reason}: ${nodeName} is lost, and it may run there until its lease is over`, waitsFor: "task" }
       : { reason, waitsFor: "task" };
   }
 
@@ -260,11 +277,11 @@ export class ClusterView {
     if (version.spec.dependsOn === undefined) return undefined;
     this.#isClusterWide = true;
     // Cached, because this is called for each slot and the result is the same.
-    if (!this.#unmet.has(service.id)) {
+    if (!this.#unmetDependencies.has(service.id)) {
       const records = tasks.map(({ record }) => record);
-      this.#unmet.set(service.id, heldBack(this.#world, service, version, records)?.reason);
+      this.#unmetDependencies.set(service.id, unmetDependency(this.#world, service, version, records)?.reason);
     }
-    return this.#unmet.get(service.id);
+    return this.#unmetDependencies.get(service.id);
   }
 
   /** Returns the number of the last successful run of each named job, by job ID. */
@@ -279,16 +296,16 @@ export class ClusterView {
     this.#isClusterWide = true;
     if (this.#usage === undefined) {
       this.#usage = new ClusterUsage(this.#world.state, this.#world.routesGeneration > 0);
-      for (const task of this.#stopping.values()) this.#usage.end(task);
+      for (const task of this.#stopping.values()) this.#usage.markTerminating(task);
     }
     return this.#usage;
   }
 
   /** Records that this plan stops a task. Returns false if that was already recorded. */
-  noteStop(task: Task): boolean {
+  recordStop(task: Task): boolean {
     if (this.#stopping.has(task.id)) return false;
     this.#stopping.set(task.id, task);
-    this.#usage?.end(task);
+    this.#usage?.markTerminating(task);
     return true;
   }
 
@@ -302,7 +319,7 @@ export class ClusterView {
     const placement =
       from === undefined
         ? place(this.#world, this.usage, this.nowMs, request)
-        : placeInstead(this.#world, this.usage, this.nowMs, request, from);
+        : placeReplacement(this.#world, this.usage, this.nowMs, request, from);
     // No record changes when the coordinator stops waiting for nodes to connect.
     if ("isSoon" in placement) this.#needsRecheck = true;
     return placement;
@@ -314,16 +331,16 @@ export class ClusterView {
   }
 
   /** Whether another task of this version would fit on some node now. */
-  wouldFit(service: Service, version: number, spot: Spot): boolean {
-    return this.placeFor(service, version, spot) !== undefined;
+  wouldFit(service: Service, version: number, target: PlacementTarget): boolean {
+    return this.placeFor(service, version, target) !== undefined;
   }
 
   /** Returns where another task of this version would be placed now, or undefined if no node is eligible. */
-  placeFor(service: Service, version: number, { slot, onlyNode, insteadOf }: Spot): Placed | undefined {
-    const made = this.keptVersion(service.id, version);
-    const request = placementRequest(service, made, { force: service.force, onlyNode, slot }, new Set());
-    const ask = (): Placement => this.place(request, insteadOf?.record.nodeId);
-    const placement = insteadOf === undefined ? ask() : this.usage.without(insteadOf.record, ask);
+  placeFor(service: Service, version: number, { slot, onlyNode, insteadOf }: PlacementTarget): Allocation | undefined {
+    const serviceVersion = this.requireVersion(service.id, version);
+    const request = placementRequest(service, serviceVersion, { force: service.force, onlyNode, slot }, new Set());
+    const tryPlace = (): Placement => this.place(request, insteadOf?.record.nodeId);
+    const placement = insteadOf === undefined ? tryPlace() : this.usage.without(insteadOf.record, tryPlace);
     return "placed" in placement ? placement.placed : undefined;
   }
 
@@ -331,7 +348,7 @@ export class ClusterView {
    * Whether the data of one of the task's volumes is due for deletion on its node. The task's container would keep that
    * volume in use.
    */
-  hasDoomedData({ nodeId, volumes }: Task): boolean {
+  usesVolumePendingDeletion({ nodeId, volumes }: Task): boolean {
     const { volumeDeletion } = this.#world.state;
     if (volumeDeletion.size === 0) return false;
     return volumes.some((name) => volumeDeletion.get(name)?.copies.some((copy) => copy.nodeId === nodeId) === true);
@@ -339,7 +356,7 @@ export class ClusterView {
 
   /** Whether a node's agent can prepare a task without starting it. */
   canPrepare(id: NodeId): boolean {
-    return (this.nodeStatus(id)?.protocol ?? 1) >= PREPARATION;
+    return (this.nodeStatus(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PREPARATION;
   }
 
   /**
@@ -347,7 +364,7 @@ export class ClusterView {
    * the other one, that is the reason. Otherwise the reason is that the other task stops first.
    */
   waitForOther(service: Service, task: Task, other: Task): Wait {
-    const version = this.keptVersion(service.id, task.specVersion);
+    const version = this.requireVersion(service.id, task.specVersion);
     const request = placementRequest(service, version, task, new Set());
     const placement = this.usage.without(other, () => this.place(request));
     return "placed" in placement ? this.waitForStop(other) : { reason: placement.reason };
@@ -356,14 +373,14 @@ export class ClusterView {
   /**
    * Returns the reason why a task has to wait for its pinned volumes, for example because their nodes are unavailable.
    */
-  unavailableData(of: Pick<PlacementRequest, "template" | "mode" | "slot">): string | undefined {
-    return pinnedAway(this.#world, this.usage, of);
+  unavailableDataReason(owner: Pick<PlacementRequest, "template" | "mode" | "slot">): string | undefined {
+    return unavailableVolumeReason(this.#world, this.usage, owner);
   }
 
   /** Returns the per-replica volumes that a new task still needs, and records that this plan creates them. */
   newVolumes({ serviceId, specVersion, slot }: Task, newId: IdSource): readonly Volume[] {
-    const { template } = this.keptVersion(serviceId, specVersion).spec;
-    return lackingVolumes(this.#world.state, template, slot).flatMap((spec) => {
+    const { template } = this.requireVersion(serviceId, specVersion).spec;
+    return missingPerReplicaVolumes(this.#world.state, template, slot).flatMap((spec) => {
       const volume = { ...spec, id: newId<"volume">(), index: 1, createdAtMs: this.nowMs };
       return this.usage.addVolume(volume) ? [volume] : [];
     });
@@ -373,10 +390,11 @@ export class ClusterView {
    * Returns the reason why a task must stop now because a transfer is putting its volume's data in place. The task
    * starts again with the new data.
    */
-  reasonToYield({ nodeId, volumes }: Task): string | undefined {
+  volumeLockReason({ nodeId, volumes }: Task): string | undefined {
     if (nodeId === undefined || volumes.length === 0) return undefined;
-    this.#held ??= heldVolumes(this.#world.state);
-    return this.#held.find(({ volume, nodeIds }) => volumes.includes(volume) && nodeIds.includes(nodeId))?.why;
+    this.#lockedVolumes ??= lockedVolumes(this.#world.state);
+    return this.#lockedVolumes.find(({ volume, nodeIds }) => volumes.includes(volume) && nodeIds.includes(nodeId))
+      ?.reason;
   }
 
   /** Returns the task that this slot must run next to (`x-davit.with`), or the reason why there is none. */

@@ -1,25 +1,28 @@
 // Decides which task to keep when a slot has several: after a node came back, during a move, or during an update. Pure.
 
 import type { ClusterView } from "./cluster-view.ts";
-import { drainUntilMs, isDrainOver, reasonToMove, requestedMove } from "./moves.ts";
+import { drainUntilMs, isDrainDeadlinePassed, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { isPrepared } from "./prepared.ts";
 import { type EvaluatedTask, isWorking, type ServiceSnapshot } from "./service-snapshot.ts";
 
 /** A replacement that has been healthy for this long is kept when the original task comes back. */
-const REPLACEMENT_STAYS_MS = 60_000;
+const REPLACEMENT_STABLE_MS = 60_000;
 
 /** Stops a task on a lost node once its replacement, of the same or a newer version, has been healthy for a minute. */
-export function retireLost(
+export function stopLostDuplicates(
   builder: PlanBuilder,
   lost: readonly EvaluatedTask[],
-  present: readonly EvaluatedTask[],
+  reachable: readonly EvaluatedTask[],
 ): void {
   const { view } = builder;
   for (const task of lost) {
-    const successor = present.find((other) => (other.isCurrent || !task.isCurrent) && isReadyForLong(view, other));
+    const successor = reachable.find((other) => (other.isCurrent || !task.isCurrent) && isStablyHealthy(view, other));
     if (successor !== undefined)
-      builder.end(task, `replaced by a task on ${view.nodeName(successor.record.nodeId)}, ready for a minute`);
+      builder.stopGracefully(
+        task,
+        `replaced by a task on ${view.nodeName(successor.record.nodeId)}, ready for a minute`,
+      );
   }
 }
 
@@ -27,10 +30,10 @@ export function retireLost(
  * Whether a task has been healthy for a minute. The start time comes from the agent's wall clock, but is never earlier
  * than the assignment time on the coordinator's clock.
  */
-function isReadyForLong(view: ClusterView, { record, status, isHealthy }: EvaluatedTask): boolean {
+function isStablyHealthy(view: ClusterView, { record, status, isHealthy }: EvaluatedTask): boolean {
   if (!isHealthy) return false;
   const sinceMs = Math.max(status?.stateAtMs ?? view.nowMs, record.assignedAtMs ?? 0);
-  return view.isDue(Math.min(sinceMs, view.nowMs) + REPLACEMENT_STAYS_MS);
+  return view.isDue(Math.min(sinceMs, view.nowMs) + REPLACEMENT_STABLE_MS);
 }
 
 /**
@@ -41,58 +44,59 @@ function isReadyForLong(view: ClusterView, { record, status, isHealthy }: Evalua
 export function resolveDuplicates(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
-  present: readonly EvaluatedTask[],
-  moveTo: (task: EvaluatedTask) => number,
+  reachable: readonly EvaluatedTask[],
+  versionForMove: (task: EvaluatedTask) => number,
 ): void {
   const { view } = builder;
-  const current = present.filter(({ isCurrent }) => isCurrent);
+  const current = reachable.filter(({ isCurrent }) => isCurrent);
   const working = current.filter(isWorking);
   const winner = working.find((task) => reasonToMove(view, task) === undefined) ?? working[0];
-  const older = winner === undefined ? undefined : olderToMoveTo(view, snapshot, winner, moveTo);
+  const olderVersion = winner === undefined ? undefined : olderVersionForMove(view, snapshot, winner, versionForMove);
   // Tasks of older versions must be stopped here, or they could wait for each other forever.
-  const beaten = (task: EvaluatedTask): boolean =>
-    winner !== undefined && !current.includes(task) && task.record.specVersion !== older;
-  for (const task of present) if (beaten(task)) builder.end(task, `updated to version ${winner?.record.specVersion}`);
-  const left = present.filter((task) => !beaten(task));
-  const moving = pairs(left).find(({ original }) => reasonToMove(view, original) !== undefined);
+  const isSuperseded = (task: EvaluatedTask): boolean =>
+    winner !== undefined && !current.includes(task) && task.record.specVersion !== olderVersion;
+  for (const task of reachable)
+    if (isSuperseded(task)) builder.stopGracefully(task, `updated to version ${winner?.record.specVersion}`);
+  const remaining = reachable.filter((task) => !isSuperseded(task));
+  const moving = replacementPairs(remaining).find(({ original }) => reasonToMove(view, original) !== undefined);
   if (moving !== undefined) {
-    giveWay(builder, snapshot, moving);
+    resolveForcedMove(builder, snapshot, moving);
     return;
   }
-  const stays = left.find((task) => task.record.specVersion === older && task.isHealthy);
-  if (stays !== undefined && winner !== undefined) {
-    builder.end(winner, reasonToMove(view, winner) ?? "the previous task works");
+  const healthyOlderTask = remaining.find((task) => task.record.specVersion === olderVersion && task.isHealthy);
+  if (healthyOlderTask !== undefined && winner !== undefined) {
+    builder.stopGracefully(winner, reasonToMove(view, winner) ?? "the previous task works");
     return;
   }
-  const equals = current.length > 1 ? current : left.filter((task) => !current.includes(task));
-  const [pair] = pairs(equals);
+  const equalTasks = current.length > 1 ? current : remaining.filter((task) => !current.includes(task));
+  const [pair] = replacementPairs(equalTasks);
   if (pair !== undefined) {
-    if (isRequested(snapshot, pair)) settleMove(builder, pair);
-    else settleReturn(builder, pair);
-  } else if (equals.length > 1) keepOldestHealthy(builder, equals);
+    if (isRequestedMove(snapshot, pair)) resolveRequestedMove(builder, pair);
+    else resolveAfterNodeReturn(builder, pair);
+  } else if (equalTasks.length > 1) keepOldestHealthy(builder, equalTasks);
 }
 
 /**
  * Returns the version for a moving task's replacement if it has another template than the service's current version.
  */
-function olderToMoveTo(
+function olderVersionForMove(
   view: ClusterView,
   { version, versionOf }: ServiceSnapshot,
   task: EvaluatedTask,
-  moveTo: (task: EvaluatedTask) => number,
+  versionForMove: (task: EvaluatedTask) => number,
 ): number | undefined {
   if (reasonToMove(view, task) === undefined) return undefined;
-  const next = moveTo(task);
+  const next = versionForMove(task);
   return versionOf(next)?.templateHash === version.templateHash ? undefined : next;
 }
 
-type Pair = { readonly original: EvaluatedTask; readonly replacement: EvaluatedTask };
+type ReplacementPair = { readonly original: EvaluatedTask; readonly replacement: EvaluatedTask };
 
 /**
  * Pairs replacements with their originals, newest first. A chain of replacements is resolved from its end, one pair at
  * a time.
  */
-function pairs(tasks: readonly EvaluatedTask[]): readonly Pair[] {
+function replacementPairs(tasks: readonly EvaluatedTask[]): readonly ReplacementPair[] {
   return tasks.toReversed().flatMap((replacement) => {
     const original = tasks.find((task) => task.record.id === replacement.record.replaces);
     return original === undefined ? [] : [{ original, replacement }];
@@ -103,45 +107,51 @@ function pairs(tasks: readonly EvaluatedTask[]): readonly Pair[] {
  * Stops a task that must move once its replacement works, or is prepared and waits for the stop. A draining node is
  * emptied even if no other node can run the task; the replacement then waits and reports why.
  */
-function giveWay(builder: PlanBuilder, snapshot: ServiceSnapshot, { original, replacement }: Pair): void {
+function resolveForcedMove(
+  builder: PlanBuilder,
+  snapshot: ServiceSnapshot,
+  { original, replacement }: ReplacementPair,
+): void {
   const { view } = builder;
   const mayWait = drainUntilMs(view, original) !== undefined || original.isOnLeavingNode;
   const { nodeId, waiting } = replacement.record;
   const isWaiting = nodeId === undefined && waiting !== undefined && !builder.isPlacedNow(replacement);
   const isUnplaceable = isWaiting && !view.isAnyNodeSilent();
-  const why = reasonToMove(view, original) ?? "its replacement is healthy";
-  if (isPrepared(replacement)) return builder.handOver(snapshot, original, why);
-  const mayGo = isWorking(replacement) || (isUnplaceable && !mayWait);
-  if (mayGo || isDrainOver(view, original)) builder.end(original, why);
+  const reason = reasonToMove(view, original) ?? "its replacement is healthy";
+  if (isPrepared(replacement)) return builder.handOver(snapshot, original, reason);
+  const mayStop = isWorking(replacement) || (isUnplaceable && !mayWait);
+  if (mayStop || isDrainDeadlinePassed(view, original)) builder.stopGracefully(original, reason);
 }
 
-function isRequested({ service }: ServiceSnapshot, { original, replacement }: Pair): boolean {
+function isRequestedMove({ service }: ServiceSnapshot, { original, replacement }: ReplacementPair): boolean {
   const { nodeId } = replacement.record;
   return nodeId !== undefined && requestedMove(service, original.record.id)?.nodeId === nodeId;
 }
 
 /** Finishes a requested move: the replacement takes over as soon as it is healthy. */
-function settleMove(builder: PlanBuilder, { original, replacement }: Pair): void {
-  const where = builder.view.nodeName(replacement.record.nodeId);
-  if (replacement.isHealthy) builder.end(original, `rebalanced to ${where}`);
-  else if (replacement.hasFailed) builder.end(replacement, `it does not work on ${where}`);
-  else if (replacement.isCompleted) builder.end(replacement, "it has completed, and the previous task still runs");
-  else if (original.isCompleted) builder.end(replacement, "the previous task has completed");
+function resolveRequestedMove(builder: PlanBuilder, { original, replacement }: ReplacementPair): void {
+  const nodeName = builder.view.nodeName(replacement.record.nodeId);
+  if (replacement.isHealthy) builder.stopGracefully(original, `rebalanced to ${nodeName}`);
+  else if (replacement.hasFailed) builder.stopGracefully(replacement, `it does not work on ${nodeName}`);
+  else if (replacement.isCompleted)
+    builder.stopGracefully(replacement, "it has completed, and the previous task still runs");
+  else if (original.isCompleted) builder.stopGracefully(replacement, "the previous task has completed");
 }
 
 /**
  * Resolves a pair after a lost node came back. The original task is kept, unless the replacement has been healthy for a
  * minute.
  */
-function settleReturn(builder: PlanBuilder, { original, replacement }: Pair): void {
-  const where = builder.view.nodeName(original.record.nodeId);
-  if (isReadyForLong(builder.view, replacement)) builder.end(original, "its replacement has been ready for a minute");
-  else if (original.isHealthy) builder.end(replacement, `the original is back on ${where}`);
-  else if (original.isCompleted) builder.end(replacement, `the original on ${where} has completed`);
+function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }: ReplacementPair): void {
+  const nodeName = builder.view.nodeName(original.record.nodeId);
+  if (isStablyHealthy(builder.view, replacement))
+    builder.stopGracefully(original, "its replacement has been ready for a minute");
+  else if (original.isHealthy) builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
+  else if (original.isCompleted) builder.stopGracefully(replacement, `the original on ${nodeName} has completed`);
 }
 
-function keepOldestHealthy(builder: PlanBuilder, equals: readonly EvaluatedTask[]): void {
-  const keeper = equals.find(({ isHealthy }) => isHealthy);
-  if (keeper === undefined) return;
-  for (const task of equals) if (task !== keeper) builder.end(task, "one task too many in its slot");
+function keepOldestHealthy(builder: PlanBuilder, equalTasks: readonly EvaluatedTask[]): void {
+  const kept = equalTasks.find(({ isHealthy }) => isHealthy);
+  if (kept === undefined) return;
+  for (const task of equalTasks) if (task !== kept) builder.stopGracefully(task, "one task too many in its slot");
 }

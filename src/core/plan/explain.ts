@@ -7,16 +7,16 @@ import { invariant } from "../model/invariant.ts";
 import type { Service, Task } from "../model/records.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
-import { explain, type Explanation } from "../place/place.ts";
+import { explain, type NodeExplanation } from "../place/place.ts";
 import { placementRequest } from "../place/placement-request.ts";
 
 export type ServiceExplanation = {
   /** The waiting task that was checked, or undefined if an additional task was checked instead. */
-  readonly about: Task | undefined;
+  readonly checkedTask: Task | undefined;
   /** The reasons why tasks are waiting, most frequent first, with the names of the tasks. */
   readonly waiting: readonly { readonly reason: string; readonly tasks: readonly string[] }[];
   /** Eligible nodes by rank, then the others by name. */
-  readonly nodes: readonly (Explanation & { readonly tasks: number })[];
+  readonly nodes: readonly (NodeExplanation & { readonly tasks: number })[];
 };
 
 /** Checks every node. A task that is bound to one node is checked only on that node. */
@@ -24,12 +24,12 @@ export function explainService(world: World, nowMs: number, service: Service): S
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id && task.desired === "running");
   const waiting = tasks.filter((task) => task.waiting !== undefined && task.withdrawal === undefined);
-  const about = waiting.filter((task) => task.nodeId === undefined).sort(bySlot)[0];
+  const checkedTask = waiting.filter((task) => task.nodeId === undefined).sort(bySlot)[0];
   const counts = Map.groupBy(tasks, (task) => task.nodeId);
   return {
-    about,
-    waiting: reasonsOf(world, waiting),
-    nodes: explanations(world, nowMs, service, about).map((explanation) => ({
+    checkedTask,
+    waiting: groupByReason(world, waiting),
+    nodes: explainNodes(world, nowMs, service, checkedTask).map((explanation) => ({
       ...explanation,
       tasks: counts.get(explanation.node.id)?.length ?? 0,
     })),
@@ -40,25 +40,30 @@ function bySlot(a: Task, b: Task): number {
   return a.slot - b.slot || a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1);
 }
 
-function reasonsOf({ state }: World, waiting: readonly Task[]): ServiceExplanation["waiting"] {
+function groupByReason({ state }: World, waiting: readonly Task[]): ServiceExplanation["waiting"] {
   const byReason = Map.groupBy(waiting.toSorted(bySlot), (task) => task.waiting ?? "");
   return [...byReason]
-    .map(([reason, those]) => ({ reason, tasks: those.map((task) => taskName(task, state)) }))
+    .map(([reason, tasks]) => ({ reason, tasks: tasks.map((task) => taskName(task, state)) }))
     .sort((a, b) => b.tasks.length - a.tasks.length || (a.reason < b.reason ? -1 : 1));
 }
 
-function explanations(world: World, nowMs: number, service: Service, about: Task | undefined): readonly Explanation[] {
-  const version = world.state.serviceVersion.get(versionKey(service.id, about?.specVersion ?? service.version));
+function explainNodes(
+  world: World,
+  nowMs: number,
+  service: Service,
+  checkedTask: Task | undefined,
+): readonly NodeExplanation[] {
+  const version = world.state.serviceVersion.get(versionKey(service.id, checkedTask?.specVersion ?? service.version));
   invariant(version !== undefined, `service ${service.name} has no version ${service.version}`);
   const cluster = new ClusterUsage(world.state, world.routesGeneration > 0);
-  const ask = (onlyNode: NodeId | undefined): readonly Explanation[] => {
-    const task = { force: service.force, slot: about?.slot, onlyNode };
+  const explainFor = (onlyNode: NodeId | undefined): readonly NodeExplanation[] => {
+    const task = { force: service.force, slot: checkedTask?.slot, onlyNode };
     return explain(world, cluster, nowMs, placementRequest(service, version, task, new Set()));
   };
-  const isEverywhere = service.mode.kind === "global" || service.mode.kind === "global-job";
-  if (!isEverywhere) return ask(about?.onlyNode);
+  const isGlobal = service.mode.kind === "global" || service.mode.kind === "global-job";
+  if (!isGlobal) return explainFor(checkedTask?.onlyNode);
   // A global service has one slot per node, so each node is checked for its own slot.
   return [...world.state.node.values()]
     .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .flatMap((node) => ask(node.id).filter((told) => told.node.id === node.id));
+    .flatMap((node) => explainFor(node.id).filter((explanation) => explanation.node.id === node.id));
 }

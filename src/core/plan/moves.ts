@@ -4,46 +4,46 @@
 
 import { isLost } from "../facts/nodes.ts";
 import { parallelismOf } from "../facts/rollouts.ts";
-import { hasFailed, isOnlyPrepared, isOnLostNode, isOver } from "../facts/tasks.ts";
+import { hasFailed, isOnlyPrepared, isOnLostNode, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, TaskId } from "../model/ids.ts";
 import type { Move } from "../model/move.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { meets, renderConstraint, runsPlatform } from "../place/constraint.ts";
+import { meetsConstraint, renderConstraint, runsPlatform } from "../place/constraint.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { type EvaluatedTask, isWorking, type ServiceSnapshot, type Slot } from "./service-snapshot.ts";
 
 /** Counts how many more tasks of a service may start to move in this plan. */
 export class MoveBudget {
-  #left: number;
+  #remaining: number;
   readonly #limit: number;
   /** Whether a task of the service is already being replaced, or its replacement starts in this plan. */
-  #isUsed: boolean;
+  #hasMoveInProgress: boolean;
 
   constructor(view: ClusterView, { version }: ServiceSnapshot, slots: readonly Slot[]) {
     const parallelism = parallelismOf(version.spec.update, slots.length);
-    const moving = slots.filter((slot) => isInMotion(view, slot)).length;
+    const moving = slots.filter((slot) => isInTransition(view, slot)).length;
     this.#limit = parallelism;
-    this.#left = parallelism === 0 ? Number.POSITIVE_INFINITY : parallelism - moving;
-    this.#isUsed = moving > 0;
+    this.#remaining = parallelism === 0 ? Number.POSITIVE_INFINITY : parallelism - moving;
+    this.#hasMoveInProgress = moving > 0;
   }
 
   /**
    * Consumes one unit of the budget for a healthy task; an unhealthy task may move at any time. Returns false if the
    * task must wait.
    */
-  take({ isHealthy }: EvaluatedTask): boolean {
+  tryConsume({ isHealthy }: EvaluatedTask): boolean {
     if (!isHealthy) return true;
-    if (this.#left <= 0) return false;
-    this.#left -= 1;
-    this.#isUsed = true;
+    if (this.#remaining <= 0) return false;
+    this.#remaining -= 1;
+    this.#hasMoveInProgress = true;
     return true;
   }
 
   /** Whether a requested move may start now. */
   allows({ alone }: Move): boolean {
-    return this.#left > 0 && !(alone === true && this.#isUsed);
+    return this.#remaining > 0 && !(alone === true && this.#hasMoveInProgress);
   }
 
   /** The reason why a task cannot move yet. */
@@ -56,32 +56,32 @@ export class MoveBudget {
  * Whether a slot is in transition: its task is starting or being replaced. Failed tasks, unplaced tasks, tasks that are
  * only prepared and tasks on lost nodes do not count.
  */
-function isInMotion(view: ClusterView, { active, terminating }: Slot): boolean {
-  const present = active.filter((task) => !task.isOnLostNode);
+function isInTransition(view: ClusterView, { active, terminating }: Slot): boolean {
+  const reachable = active.filter((task) => !task.isOnLostNode);
   const isStopping = terminating.some((task) => !task.isOnLostNode);
-  const [first] = present;
+  const [first] = reachable;
   if (first === undefined) return isStopping && active.length === 0;
-  const waits = ({ record }: EvaluatedTask): boolean => record.nodeId === undefined || isOnlyPrepared(record);
-  const isStarting = (task: EvaluatedTask): boolean => !waits(task) && !isWorking(task) && !task.hasFailed;
-  if (present.length === 1) return isStarting(first) || (waits(first) && isStopping);
-  const isTakenOver = present.some(
-    (task) => isWorking(task) && isSuccessor(task, present) && reasonToMove(view, task) === undefined,
+  const isWaiting = ({ record }: EvaluatedTask): boolean => record.nodeId === undefined || isOnlyPrepared(record);
+  const isStarting = (task: EvaluatedTask): boolean => !isWaiting(task) && !isWorking(task) && !task.hasFailed;
+  if (reachable.length === 1) return isStarting(first) || (isWaiting(first) && isStopping);
+  const isTakenOver = reachable.some(
+    (task) => isWorking(task) && isSuccessor(task, reachable) && reasonToMove(view, task) === undefined,
   );
-  return !isTakenOver && present.some((task) => isStarting(task) || isPreparedMove(view, task, present));
+  return !isTakenOver && reachable.some((task) => isStarting(task) || isPreparedMove(view, task, reachable));
 }
 
 /** Whether the task is only prepared, and replaces a task that must leave its node. */
-function isPreparedMove(view: ClusterView, { record }: EvaluatedTask, present: readonly EvaluatedTask[]): boolean {
+function isPreparedMove(view: ClusterView, { record }: EvaluatedTask, reachable: readonly EvaluatedTask[]): boolean {
   if (!isOnlyPrepared(record)) return false;
-  return present.some((other) => other.record.id === record.replaces && reasonToMove(view, other) !== undefined);
+  return reachable.some((other) => other.record.id === record.replaces && reasonToMove(view, other) !== undefined);
 }
 
-function isSuccessor({ record }: EvaluatedTask, present: readonly EvaluatedTask[]): boolean {
-  return present.some((other) => other.record.id === record.replaces);
+function isSuccessor({ record }: EvaluatedTask, reachable: readonly EvaluatedTask[]): boolean {
+  return reachable.some((other) => other.record.id === record.replaces);
 }
 
 /** Whether the drain deadline of the task's node has passed. All remaining tasks on the node are then stopped. */
-export function isDrainOver(view: ClusterView, task: EvaluatedTask): boolean {
+export function isDrainDeadlinePassed(view: ClusterView, task: EvaluatedTask): boolean {
   const untilMs = drainUntilMs(view, task);
   return untilMs !== undefined && view.isDue(untilMs);
 }
@@ -101,7 +101,7 @@ export function requestedMove({ moves }: Service, taskId: TaskId): Move | undefi
 }
 
 /** Whether a task was created for this move. */
-function isMadeFor({ taskId, nodeId }: Move, task: Task): boolean {
+function isCreatedForMove({ taskId, nodeId }: Move, task: Task): boolean {
   return task.replaces === taskId && task.nodeId === nodeId;
 }
 
@@ -114,11 +114,11 @@ export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnaps
   const kept = moves.filter((move) => {
     const task = tasks.find(({ record }) => record.id === move.taskId);
     if (task === undefined || !task.isActive || task.isOnLostNode || !task.isCurrent || task.hasFailed) return false;
-    const successor = tasks.find(({ record }) => isMadeFor(move, record));
+    const successor = tasks.find(({ record }) => isCreatedForMove(move, record));
     return successor === undefined || (successor.isActive && !successor.isOnLostNode);
   });
   if (kept.length === moves.length) return false;
-  builder.steps.push({ kind: "moved", service, moves: kept, why: "done or obsolete" });
+  builder.steps.push({ kind: "moved", service, moves: kept, reason: "done or obsolete" });
   return true;
 }
 
@@ -128,27 +128,33 @@ export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnaps
  */
 export function dropStuckMoves(builder: PlanBuilder, world: World): void {
   const { state } = world;
-  const waiting = [...state.service.values()].filter(({ moves }) => moves !== undefined);
-  if (waiting.length === 0) return;
+  const servicesWithMoves = [...state.service.values()].filter(({ moves }) => moves !== undefined);
+  if (servicesWithMoves.length === 0) return;
   const tasks = [...state.task.values()];
-  const leavesRoom = new Set(tasks.filter((task) => isLeaving(world, task)).map(({ nodeId }) => nodeId));
-  const canBegin = (service: Service, move: Move): boolean => {
+  const nodesFreeingResources = new Set(
+    tasks.filter((task) => isFreeingResources(world, task)).map(({ nodeId }) => nodeId),
+  );
+  const canStart = (service: Service, move: Move): boolean => {
     const { taskId, nodeId } = move;
     const task = state.task.get(taskId);
     if (task === undefined) return false;
-    if (leavesRoom.has(nodeId) || tasks.some((one) => one.desired === "running" && isMadeFor(move, one))) return true;
+    if (
+      nodesFreeingResources.has(nodeId) ||
+      tasks.some((other) => other.desired === "running" && isCreatedForMove(move, other))
+    )
+      return true;
     const isSilent = state.node.has(nodeId) && world.presence.get(nodeId) !== "ready" && !isLost(world, nodeId);
     return isSilent || builder.view.wouldFit(service, task.specVersion, { slot: task.slot, onlyNode: nodeId });
   };
-  if (waiting.some((service) => service.moves?.some((move) => canBegin(service, move)))) return;
-  for (const service of waiting.sort((a, b) => (a.name < b.name ? -1 : 1)))
-    builder.steps.push({ kind: "moved", service, moves: [], why: "their target nodes cannot take them any more" });
+  if (servicesWithMoves.some((service) => service.moves?.some((move) => canStart(service, move)))) return;
+  for (const service of servicesWithMoves.sort((a, b) => (a.name < b.name ? -1 : 1)))
+    builder.steps.push({ kind: "moved", service, moves: [], reason: "their target nodes cannot take them any more" });
 }
 
 /** Whether the task is terminating on a node that is not lost, and so will free its resources there. */
-function isLeaving(world: World, task: Task): boolean {
-  const isWanted = task.desired === "running" && task.withdrawal === undefined;
-  return !isWanted && !isOver(world.state, task) && !isOnLostNode(world, task);
+function isFreeingResources(world: World, task: Task): boolean {
+  const shouldRun = task.desired === "running" && task.withdrawal === undefined;
+  return !shouldRun && !hasReleasedResources(world.state, task) && !isOnLostNode(world, task);
 }
 
 /** Returns the reason why a task must leave its node, or undefined if it may stay. */
@@ -158,23 +164,23 @@ export function reasonToMove(
 ): string | undefined {
   const node = view.node(record.nodeId);
   if (node === undefined || template === undefined) return undefined;
-  const yields = view.reasonToYield(record);
-  if (yields !== undefined) return yields;
+  const lockReason = view.volumeLockReason(record);
+  if (lockReason !== undefined) return lockReason;
   const { with: partner } = template.placement;
-  const followed = partner === undefined ? undefined : view.colocatedTask(partner, record.slot);
-  if (typeof followed === "object" && followed.nodeId !== node.id)
-    return `${partner}.${record.slot} is on ${view.nodeName(followed.nodeId)} now`;
+  const partnerTask = partner === undefined ? undefined : view.colocatedTask(partner, record.slot);
+  if (typeof partnerTask === "object" && partnerTask.nodeId !== node.id)
+    return `${partner}.${record.slot} is on ${view.nodeName(partnerTask.nodeId)} now`;
   // A co-located task waits until its partner task has moved.
-  if (node.availability === "drain" && typeof followed !== "object") return `${node.name} is draining`;
-  if (isOnLeavingNode && typeof followed !== "object") return `${node.name} shuts down`;
+  if (node.availability === "drain" && typeof partnerTask !== "object") return `${node.name} is draining`;
+  if (isOnLeavingNode && typeof partnerTask !== "object") return `${node.name} shuts down`;
   const status = view.nodeStatus(node.id);
   if (status === undefined) return undefined;
-  const failed = template.placement.constraints.find((constraint) => !meets(constraint, node, status));
+  const failed = template.placement.constraints.find((constraint) => !meetsConstraint(constraint, node, status));
   if (failed !== undefined) return `${node.name} does not meet ${renderConstraint(failed)} any more`;
   return runsPlatform(template.placement.platforms, status) ? undefined : `${node.name} cannot run its platform`;
 }
 
-export type Leaving = {
+export type LeavingTasks = {
   /** Tasks that stop on this node as soon as their replacements work elsewhere. */
   readonly moving: readonly Task[];
   /** Tasks that stop with the host, because their data is there or no other node is eligible. */
@@ -185,7 +191,7 @@ export type Leaving = {
  * Classifies the tasks on a node whose host is shutting down. Call it when the planner has nothing left to do, because
  * by then every moving task has a replacement. A task whose replacement fails counts as staying.
  */
-export function leavingTasks(state: State, nodeId: NodeId): Leaving {
+export function leavingTasks(state: State, nodeId: NodeId): LeavingTasks {
   const tasks = [...state.task.values()];
   const replaced = new Set(
     tasks
@@ -193,8 +199,8 @@ export function leavingTasks(state: State, nodeId: NodeId): Leaving {
       .filter((task) => !hasFailed(state.taskStatus.get(task.id)))
       .map(({ replaces }) => replaces),
   );
-  const here = tasks.filter((task) => task.nodeId === nodeId && !isOver(state, task));
+  const nodeTasks = tasks.filter((task) => task.nodeId === nodeId && !hasReleasedResources(state, task));
   const isMoving = (task: Task): boolean =>
     task.desired !== "running" || task.withdrawal !== undefined || replaced.has(task.id);
-  return { moving: here.filter(isMoving), staying: here.filter((task) => !isMoving(task)) };
+  return { moving: nodeTasks.filter(isMoving), staying: nodeTasks.filter((task) => !isMoving(task)) };
 }

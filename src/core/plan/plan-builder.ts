@@ -1,27 +1,27 @@
 // Collects the steps of one plan, with helpers to create a task, place a waiting task and stop a task gracefully. Each
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
-import { isEnded, isOnlyPrepared } from "../facts/tasks.ts";
+import { hasTerminated, isOnlyPrepared } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
-import type { Placed, Placement } from "../place/place.ts";
+import type { Allocation, Placement } from "../place/place.ts";
 import { placementRequest, volumeNames } from "../place/placement-request.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
 import type { Step } from "./step.ts";
-import { type Wait, waitingFor } from "./wait.ts";
+import { type Wait, waitFields } from "./wait.ts";
 
 /**
  * How long a stop waits for nodes to apply routes without the task. This is longer than a lease, so a node that is
  * still behind by then is lost or broken.
  */
-export const WITHDRAWAL_DEADLINE_MS = 10_000;
+export const DEREGISTRATION_TIMEOUT_MS = 10_000;
 
 export type NewTask = {
   readonly slot: number;
   readonly version: number;
-  readonly why: string;
+  readonly reason: string;
   readonly replaces?: TaskId | undefined;
   /** The number of the job run that the task belongs to. */
   readonly run?: number;
@@ -31,7 +31,7 @@ export type NewTask = {
   /** Nodes to use only if no other is eligible. */
   readonly avoid?: ReadonlySet<NodeId>;
   /** If set, the task is not placed yet and waits for this reason. */
-  readonly hold?: Wait | undefined;
+  readonly waitReason?: Wait | undefined;
 };
 
 export class PlanBuilder {
@@ -46,36 +46,36 @@ export class PlanBuilder {
   }
 
   /** Adds a step that saves the new state of a rollout. */
-  noteRollout(rollout: Rollout, why: string): void {
-    this.steps.push({ kind: "rollout", rollout, atMs: this.view.nowMs, why });
+  saveRollout(rollout: Rollout, reason: string): void {
+    this.steps.push({ kind: "rollout", rollout, atMs: this.view.nowMs, reason });
   }
 
   /** Creates a task for a slot. It is placed immediately unless `waitReason` is set or no node is eligible. */
   create(snapshot: ServiceSnapshot, input: NewTask): void {
     const { service } = snapshot;
     const { nowMs } = this.view;
-    const version = this.view.keptVersion(service.id, input.version);
+    const version = this.view.requireVersion(service.id, input.version);
     const base = this.#newTask(snapshot, input);
     const placement: Placement | Wait =
-      input.hold === undefined
+      input.waitReason === undefined
         ? this.#place(service, { ...base, ...onlyOn(input.targetNode) }, version, input.avoid)
-        : input.hold;
+        : input.waitReason;
     if (!("placed" in placement)) {
-      this.#add({ ...base, ...waitingFor(placement) }, input.why);
+      this.#add({ ...base, ...waitFields(placement) }, input.reason);
       return;
     }
     const task: Task = { ...base, ...placement.placed, assignedAtMs: nowMs };
-    this.#add(task, input.why);
-    this.#book(service, task, placement.placed.nodeId);
+    this.#add(task, input.reason);
+    this.#allocate(service, task, placement.placed.nodeId);
   }
 
-  #add(task: Task, why: string): void {
+  #add(task: Task, reason: string): void {
     const volumes = this.view.newVolumes(task, this.#newId);
-    this.steps.push({ kind: "create", task, why, ...(volumes.length === 0 ? {} : { volumes }) });
+    this.steps.push({ kind: "create", task, reason, ...(volumes.length === 0 ? {} : { volumes }) });
   }
 
   #newTask({ service, taskSet }: ServiceSnapshot, input: NewTask): Task {
-    const { template } = this.view.keptVersion(service.id, input.version).spec;
+    const { template } = this.view.requireVersion(service.id, input.version).spec;
     return {
       id: this.#newId<"task">(),
       serviceId: service.id,
@@ -83,7 +83,7 @@ export class PlanBuilder {
       specVersion: input.version,
       force: service.force,
       desired: "running",
-      desiredReason: input.why,
+      desiredReason: input.reason,
       createdAtMs: this.view.nowMs,
       hostPorts: [],
       volumes: volumeNames(template, input.slot),
@@ -95,18 +95,24 @@ export class PlanBuilder {
   }
 
   /** Creates the replacement of a task that must stop first. The replacement's node prepares it in the meantime. */
-  prepare(snapshot: ServiceSnapshot, input: NewTask, placed: Placed, before: Task): void {
-    const waiting = waitingFor(this.view.waitForStop(before));
+  prepare(snapshot: ServiceSnapshot, input: NewTask, placed: Allocation, predecessor: Task): void {
+    const waiting = waitFields(this.view.waitForStop(predecessor));
     const base = this.#newTask(snapshot, input);
     const task: Task = { ...base, ...placed, assignedAtMs: this.view.nowMs, onlyPrepare: true, ...waiting };
-    this.#add(task, input.why);
-    this.#book(snapshot.service, task, placed.nodeId);
+    this.#add(task, input.reason);
+    this.#allocate(snapshot.service, task, placed.nodeId);
   }
 
   /** Places a waiting task so that its node prepares it. `predecessor` is the task that must stop first. */
-  prepareWaiting({ service }: ServiceSnapshot, { record }: EvaluatedTask, placed: Placed, before: Task): void {
-    this.steps.push({ kind: "place", taskId: record.id, ...placed, preparedFor: before.id, atMs: this.view.nowMs });
-    this.#book(service, { ...record, ...placed, onlyPrepare: true, replaces: before.id }, placed.nodeId);
+  prepareWaiting({ service }: ServiceSnapshot, { record }: EvaluatedTask, placed: Allocation, predecessor: Task): void {
+    this.steps.push({
+      kind: "place",
+      taskId: record.id,
+      ...placed,
+      preparedFor: predecessor.id,
+      atMs: this.view.nowMs,
+    });
+    this.#allocate(service, { ...record, ...placed, onlyPrepare: true, replaces: predecessor.id }, placed.nodeId);
   }
 
   /** Whether this plan has placed a waiting task. The task's record shows that only in the next plan. */
@@ -117,12 +123,12 @@ export class PlanBuilder {
   /** Places a waiting task, or updates its wait reason. */
   placeWaiting({ service }: ServiceSnapshot, task: EvaluatedTask, avoid: ReadonlySet<NodeId>): void {
     const { record } = task;
-    const placement = this.#place(service, record, this.view.keptVersion(service.id, record.specVersion), avoid);
+    const placement = this.#place(service, record, this.view.requireVersion(service.id, record.specVersion), avoid);
     if ("placed" in placement) {
       const { placed } = placement;
       this.#placed.add(record.id);
       this.steps.push({ kind: "place", taskId: record.id, ...placed, atMs: this.view.nowMs });
-      this.#book(service, { ...record, ...placed }, placed.nodeId);
+      this.#allocate(service, { ...record, ...placed }, placed.nodeId);
     } else {
       this.wait(task, placement);
     }
@@ -138,17 +144,17 @@ export class PlanBuilder {
    * Stops a task gracefully by removing it from the routes first. That step is skipped if the task has no running
    * container or its node is lost.
    */
-  end(task: EvaluatedTask, why: string): void {
+  stopGracefully(task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;
-    if (record.withdrawal !== undefined || !this.view.noteStop(record)) return;
+    if (record.withdrawal !== undefined || !this.view.recordStop(record)) return;
     if (record.nodeId === undefined) {
       this.steps.push({ kind: "forget", taskId: record.id, now: true });
-    } else if (isOnLostNode || isEnded(status) || isOnlyPrepared(record)) {
-      this.#stop(task, why);
+    } else if (isOnLostNode || hasTerminated(status) || isOnlyPrepared(record)) {
+      this.#stop(task, reason);
     } else {
       // The current routes still contain the task; the next generation will not.
       const { nowMs, nextGeneration } = this.view;
-      this.steps.push({ kind: "withdraw", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, why });
+      this.steps.push({ kind: "withdraw", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });
     }
   }
 
@@ -157,40 +163,47 @@ export class PlanBuilder {
    * it has stopped, and its connections are not drained: one client with an open connection would leave all others
    * without the service. A drain time in the Compose file takes precedence.
    */
-  handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, why: string): void {
+  handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;
-    const isGone = record.nodeId === undefined || isOnLostNode || isEnded(status);
-    const serves = (other: EvaluatedTask): boolean =>
+    const isNotRunning = record.nodeId === undefined || isOnLostNode || hasTerminated(status);
+    const isServing = (other: EvaluatedTask): boolean =>
       other !== task &&
       other.isActive &&
       other.isHealthy &&
       other.record.weight > 0 &&
       !this.view.isStopping(other.record);
     const hasDrainTime = versionOf(record.specVersion)?.spec.reach?.drainMs !== undefined;
-    if (isGone || hasDrainTime || tasks.some(serves)) return this.end(task, why);
-    if (record.withdrawal === undefined && this.view.noteStop(record)) this.#stop(task, why, true);
+    if (isNotRunning || hasDrainTime || tasks.some(isServing)) return this.stopGracefully(task, reason);
+    if (record.withdrawal === undefined && this.view.recordStop(record)) this.#stop(task, reason, true);
   }
 
-  #stop({ record, template }: EvaluatedTask, why: string, isLastServing = false): void {
-    const from = template?.onLeaseLost === "stop" ? { endsFrom: this.view.nextGeneration } : {};
-    const last = isLastServing ? { isLastServing: true as const } : {};
-    this.steps.push({ kind: "stop", taskId: record.id, atMs: this.view.nowMs, why, ...last, ...from });
+  #stop({ record, template }: EvaluatedTask, reason: string, isLastServing = false): void {
+    const stopGenerationField = template?.onLeaseLost === "stop" ? { endsFrom: this.view.nextGeneration } : {};
+    const lastServingField = isLastServing ? { isLastServing: true as const } : {};
+    this.steps.push({
+      kind: "stop",
+      taskId: record.id,
+      atMs: this.view.nowMs,
+      reason,
+      ...lastServingField,
+      ...stopGenerationField,
+    });
   }
 
   /**
    * Second phase of a graceful stop: shuts the task down once all connected nodes have applied routes without it, or
    * after the timeout.
    */
-  finishWithdrawal(task: EvaluatedTask): void {
+  finishDeregistration(task: EvaluatedTask): void {
     const { withdrawal, desired, desiredReason } = task.record;
     if (withdrawal === undefined || desired !== "running") return;
-    const late = task.isOnLostNode ? [] : this.view.nodesBehind(withdrawal.routesGeneration);
-    if (late.length > 0 && !this.view.isDue(withdrawal.startedAtMs + WITHDRAWAL_DEADLINE_MS)) return;
-    const but =
-      late.length === 0
+    const laggingNodes = task.isOnLostNode ? [] : this.view.nodesBehind(withdrawal.routesGeneration);
+    if (laggingNodes.length > 0 && !this.view.isDue(withdrawal.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;
+    const timeoutNote =
+      laggingNodes.length === 0
         ? ""
-        : `; ${late.join(", ")} did not leave it out of the routes in ${WITHDRAWAL_DEADLINE_MS / 1_000} s`;
-    this.#stop(task, `${desiredReason}${but}`);
+        : `; ${laggingNodes.join(", ")} did not leave it out of the routes in ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`;
+    this.#stop(task, `${desiredReason}${timeoutNote}`);
   }
 
   #place(
@@ -199,36 +212,36 @@ export class PlanBuilder {
     version: ServiceVersion,
     avoid: ReadonlySet<NodeId> = new Set(),
   ): Placement | Wait {
-    const other = this.#besideWhom(task, version);
-    if (other !== undefined) return this.view.waitForOther(service, task, other);
+    const conflicting = this.#findConflictingTask(task, version);
+    if (conflicting !== undefined) return this.view.waitForOther(service, task, conflicting);
     const request = placementRequest(service, version, task, avoid);
     const placement = this.view.place(request);
     if ("placed" in placement || placement.isSoon === true) return placement;
-    const room = this.view.planPreemption(request);
-    if (room === undefined) return placement;
+    const preemption = this.view.planPreemption(request);
+    if (preemption === undefined) return placement;
     const { priority } = version.spec.template.placement;
-    for (const victim of this.view.evaluate(room.victims))
-      this.end(victim, `gives way to ${this.view.taskName(task)} of priority ${priority}`);
-    return { reason: `room is made on ${this.view.nodeName(room.nodeId)}: tasks there end first` };
+    for (const victim of this.view.evaluate(preemption.victims))
+      this.stopGracefully(victim, `gives way to ${this.view.taskName(task)} of priority ${priority}`);
+    return { reason: `room is made on ${this.view.nodeName(preemption.nodeId)}: tasks there end first` };
   }
 
   /**
    * For a task that must never run twice, returns another task of its slot that may still be running. For a global
    * service the node itself prevents duplicates.
    */
-  #besideWhom(task: Task, { spec: { template } }: ServiceVersion): Task | undefined {
+  #findConflictingTask(task: Task, { spec: { template } }: ServiceVersion): Task | undefined {
     if (task.slot === 0 || template.onLeaseLost !== "stop") return undefined;
     const others = this.view.usage.tasksOf(task.serviceId, task.slot);
-    return others.find((other) => other.id !== task.id && this.view.mayRun(other));
+    return others.find((other) => other.id !== task.id && this.view.mayStillRun(other));
   }
 
   /**
    * Allocates the task's resources on its node. The first placement of a task with a local volume pins the volume to
    * that node.
    */
-  #book(service: Service, task: Task, nodeId: NodeId): void {
+  #allocate(service: Service, task: Task, nodeId: NodeId): void {
     const { usage } = this.view;
-    usage.take(task, nodeId);
+    usage.allocate(task, nodeId);
     const isGlobal = service.mode.kind === "global" || service.mode.kind === "global-job";
     for (const { volume, nodeIds } of usage.pinsOf(task.volumes)) {
       if (nodeIds.includes(nodeId) || (!isGlobal && nodeIds.length > 0)) continue;

@@ -3,10 +3,10 @@
 // and the service is down only between the stop and the start. If both tasks are on one node, the agent starts the new
 // one as soon as the old one has exited. Pure.
 
-import { isHalted } from "../facts/rollouts.ts";
-import { isEnded, isOnlyPrepared } from "../facts/tasks.ts";
+import { isPausedByFailure } from "../facts/rollouts.ts";
+import { hasTerminated, isOnlyPrepared } from "../facts/tasks.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
-import type { Placed } from "../place/place.ts";
+import type { Allocation } from "../place/place.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { reasonToMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
@@ -25,10 +25,10 @@ export function isPrepared({ record, status }: EvaluatedTask): boolean {
 export function mayBePrepared(
   view: ClusterView,
   template: TaskTemplate | undefined,
-  { nodeId }: Placed,
+  { nodeId }: Allocation,
   old: EvaluatedTask,
 ): boolean {
-  return template?.onLeaseLost === "keep" && mustStop(old) && !isEnded(old.status) && view.canPrepare(nodeId);
+  return template?.onLeaseLost === "keep" && mustStop(old) && !hasTerminated(old.status) && view.canPrepare(nodeId);
 }
 
 /** Whether the task may be running, so that its replacement must wait for it to stop. */
@@ -37,20 +37,20 @@ export function mustStop({ record, isOnLostNode }: EvaluatedTask): boolean {
 }
 
 /** Stops prepared tasks that will never be started. Returns true if there were any. */
-export function endUselessPreparations(builder: PlanBuilder, snapshot: ServiceSnapshot): boolean {
-  const before = builder.steps.length;
+export function stopObsoletePreparedTasks(builder: PlanBuilder, snapshot: ServiceSnapshot): boolean {
+  const stepCountBefore = builder.steps.length;
   for (const task of snapshot.tasks) {
     if (!task.isActive || !isOnlyPrepared(task.record)) continue;
-    const why = whyUseless(builder, snapshot, task);
-    if (why !== undefined) builder.end(task, why);
+    const reason = obsoleteReason(builder, snapshot, task);
+    if (reason !== undefined) builder.stopGracefully(task, reason);
   }
-  return builder.steps.length > before;
+  return builder.steps.length > stepCountBefore;
 }
 
-function whyUseless({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: EvaluatedTask): string | undefined {
+function obsoleteReason({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: EvaluatedTask): string | undefined {
   const { specVersion, nodeId } = task.record;
   if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;
-  if (rollout !== undefined && isHalted(rollout)) return `the update to version ${specVersion} failed`;
+  if (rollout !== undefined && isPausedByFailure(rollout)) return `the update to version ${specVersion} failed`;
   if (task.isStranded) return view.whyLost(task);
   if (task.isOnLostNode) return `${view.nodeName(nodeId)} was lost before it started there`;
   return reasonToMove(view, task);
@@ -60,41 +60,45 @@ function whyUseless({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: E
  * Starts a prepared task as soon as no other task of its slot has to stop first. `lost` holds the tasks on lost nodes
  * that it must still wait for.
  */
-export function startWhenFree(
+export function startWhenUnblocked(
   builder: PlanBuilder,
   { active, terminating }: Slot,
   task: EvaluatedTask,
   lost: readonly EvaluatedTask[],
 ): void {
   const { record, template } = task;
-  const runs = (other: EvaluatedTask): boolean =>
+  const isRunning = (other: EvaluatedTask): boolean =>
     other !== task &&
     other.record.nodeId !== undefined &&
     !isOnlyPrepared(other.record) &&
     (!other.isOnLostNode || lost.includes(other));
-  const isAlone = template !== undefined && needsStopFirst(template);
+  const isExclusive = template !== undefined && needsStopFirst(template);
   // A task on the same node may still hold its ports and devices.
-  const mustEnd = (other: EvaluatedTask): boolean =>
-    isAlone || other.record.id === record.replaces || other.record.nodeId === record.nodeId;
-  const stopping = terminating.filter(mustEnd);
-  const running = active.find(runs);
-  const before = running ?? stopping[0];
-  if (before === undefined) {
+  const mustStopFirst = (other: EvaluatedTask): boolean =>
+    isExclusive || other.record.id === record.replaces || other.record.nodeId === record.nodeId;
+  const stopping = terminating.filter(mustStopFirst);
+  const running = active.find(isRunning);
+  const predecessor = running ?? stopping[0];
+  if (predecessor === undefined) {
     builder.steps.push({ kind: "start", taskId: record.id });
     return;
   }
-  builder.wait(task, builder.view.waitForStop(before.record));
-  if (running === undefined) follow(builder, task, stopping);
+  builder.wait(task, builder.view.waitForStop(predecessor.record));
+  if (running === undefined) delegateStartToAgent(builder, task, stopping);
 }
 
 /**
  * Lets the agent start the task as soon as its predecessors have exited, if they are all on the same node. This avoids
  * waiting for status reports and new assignments.
  */
-function follow(builder: PlanBuilder, { record }: EvaluatedTask, before: readonly EvaluatedTask[]): void {
+function delegateStartToAgent(
+  builder: PlanBuilder,
+  { record }: EvaluatedTask,
+  predecessors: readonly EvaluatedTask[],
+): void {
   const { startsAfter = [] } = record;
-  const after = before.map((other) => other.record.id);
-  const isOneNode = before.every((other) => other.record.nodeId === record.nodeId);
-  if (isOneNode && after.some((id) => !startsAfter.includes(id)))
+  const after = predecessors.map((other) => other.record.id);
+  const areOnSameNode = predecessors.every((other) => other.record.nodeId === record.nodeId);
+  if (areOnSameNode && after.some((id) => !startsAfter.includes(id)))
     builder.steps.push({ kind: "start", taskId: record.id, after });
 }

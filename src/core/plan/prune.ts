@@ -3,10 +3,10 @@
 // disconnected ones, has applied routes without it. Otherwise a node that returns with old routes would send
 // connections to the wrong service. Pure.
 
-import { acknowledgedByAll } from "../facts/nodes.ts";
-import { isOver } from "../facts/tasks.ts";
+import { oldestAppliedGeneration } from "../facts/nodes.ts";
+import { hasReleasedResources } from "../facts/tasks.ts";
 import type { ServiceId } from "../model/ids.ts";
-import { KEPT_TASKS_PER_SLOT, type Task } from "../model/records.ts";
+import { TASK_HISTORY_LIMIT, type Task } from "../model/records.ts";
 import { secretValuesOf } from "../model/secret.ts";
 import type { State, World } from "../model/world.ts";
 import { mountedConfigs } from "../work/work-of.ts";
@@ -20,13 +20,13 @@ import type { EvaluatedTask } from "./service-snapshot.ts";
 export function pruneHistory(
   builder: PlanBuilder,
   ended: readonly EvaluatedTask[],
-  keep: number = KEPT_TASKS_PER_SLOT,
+  keep: number = TASK_HISTORY_LIMIT,
 ): void {
   const oldestFirst = ended.toSorted(
     ({ record: a }, { record: b }) => (a.endedAtMs ?? 0) - (b.endedAtMs ?? 0) || (a.id < b.id ? -1 : 1),
   );
-  for (const [at, task] of oldestFirst.entries())
-    if (at < ended.length - keep || builder.view.hasDoomedData(task.record)) pruneTask(builder, task);
+  for (const [index, task] of oldestFirst.entries())
+    if (index < ended.length - keep || builder.view.usesVolumePendingDeletion(task.record)) pruneTask(builder, task);
 }
 
 /** Removes an ended task. If it has a container, its agent removes that first. */
@@ -52,8 +52,8 @@ export function planRemovedService(
   tasks: readonly EvaluatedTask[],
 ): void {
   for (const task of tasks) {
-    builder.finishWithdrawal(task);
-    if (task.isActive) builder.end(task, "its service was removed");
+    builder.finishDeregistration(task);
+    if (task.isActive) builder.stopGracefully(task, "its service was removed");
     else if (task.hasEnded) pruneTask(builder, task);
   }
   pruneOrphans(builder, tasks);
@@ -70,8 +70,8 @@ export function planRemovedService(
 export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (state.configFile.size === 0) return;
   const mounted = mountedConfigs([...state.serviceVersion.values()].map((version) => version.spec.template));
-  const first = new Set([...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []));
-  const ids = [...state.configFile.keys()].filter((id) => !mounted.has(id) && !first.has(id)).sort();
+  const initialVolumeFiles = new Set([...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []));
+  const ids = [...state.configFile.keys()].filter((id) => !mounted.has(id) && !initialVolumeFiles.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "dropConfigs", ids });
 }
 
@@ -95,17 +95,19 @@ export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const generation = routesGeneration + 1;
   const released: Task[] = [];
   for (const task of state.task.values())
-    if (task.address !== undefined && task.released !== true && isOver(state, task)) released.push(task);
-  const freed = [...state.freedAddress.values()];
-  const noted = freed.filter((address) => address.generation === undefined).map(({ id }) => id);
-  if (released.length + noted.length > 0)
+    if (task.address !== undefined && task.released !== true && hasReleasedResources(state, task)) released.push(task);
+  const quarantined = [...state.freedAddress.values()];
+  const pendingAddresses = quarantined.filter((address) => address.generation === undefined).map(({ id }) => id);
+  if (released.length + pendingAddresses.length > 0)
     builder.steps.push({
       kind: "release",
       taskIds: released.map(({ id }) => id).sort(),
-      noted: noted.sort(),
+      pendingAddresses: pendingAddresses.sort(),
       generation,
     });
-  const acknowledged = acknowledgedByAll(world);
-  const free = freed.filter((address) => (address.generation ?? Infinity) <= acknowledged).map(({ id }) => id);
-  if (free.length > 0) builder.steps.push({ kind: "free", addresses: free.sort() });
+  const appliedGeneration = oldestAppliedGeneration(world);
+  const reusable = quarantined
+    .filter((address) => (address.generation ?? Infinity) <= appliedGeneration)
+    .map(({ id }) => id);
+  if (reusable.length > 0) builder.steps.push({ kind: "free", addresses: reusable.sort() });
 }

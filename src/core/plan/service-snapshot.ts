@@ -4,7 +4,7 @@
 import {
   hasFailed,
   isCurrent,
-  isFinished,
+  isCompleted,
   isHealthy,
   isOnDeadNode,
   isOnLeavingNode,
@@ -12,7 +12,7 @@ import {
   isResizeRefused,
   isResizing,
   isStranded,
-  isUsedUp,
+  hasExhaustedRetries,
   templateOf,
 } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -84,7 +84,7 @@ export type Slot = {
 /** Evaluates a task. `owner` is its service with the current version, or undefined if the service was removed. */
 export function evaluateTask(
   world: World,
-  of: Pick<ServiceSnapshot, "service" | "version"> | undefined,
+  owner: Pick<ServiceSnapshot, "service" | "version"> | undefined,
   record: Task,
   isTerminating: boolean,
 ): EvaluatedTask {
@@ -97,11 +97,11 @@ export function evaluateTask(
     isActive: record.desired === "running" && record.withdrawal === undefined,
     isTerminating,
     hasEnded: record.desired === "shutdown" && !isTerminating,
-    isCurrent: of !== undefined && isCurrent(state, of.service, of.version, record),
+    isCurrent: owner !== undefined && isCurrent(state, owner.service, owner.version, record),
     isHealthy: isHealthy(world, record),
-    isCompleted: isFinished(state, record),
+    isCompleted: isCompleted(state, record),
     hasFailed: hasFailed(status),
-    hasExhaustedRetries: isUsedUp(state, record),
+    hasExhaustedRetries: hasExhaustedRetries(state, record),
     isOnLostNode: isOnLostNode(world, record),
     isStranded: isStranded(world, record),
     isOnDeadNode: isOnDeadNode(world, record),

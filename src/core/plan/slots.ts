@@ -2,15 +2,22 @@
 // their node. Rollouts are planned elsewhere, once the slots need none of this. Pure.
 
 import { backoffMs } from "../facts/restarts.ts";
-import { isBeside, isHalted, lastGoodVersion, phaseOf, policyOf, spanOf } from "../facts/rollouts.ts";
-import { goneAfterMs } from "../facts/tasks.ts";
+import {
+  runsBothVersions,
+  isPausedByFailure,
+  lastGoodVersion,
+  phaseOf,
+  policyOf,
+  formatSpan,
+} from "../facts/rollouts.ts";
+import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
-import { resolveDuplicates, retireLost } from "./duplicates.ts";
-import { drainUntilMs, isDrainOver, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
+import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
+import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
-import { mayBePrepared, startWhenFree } from "./prepared.ts";
+import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts";
 import { needsStopFirst } from "./stop-first.ts";
 import type { Wait } from "./wait.ts";
@@ -20,45 +27,47 @@ const REFILL_DELAY_MS = 1_000;
 
 /** Plans the next steps of one slot. */
 export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, budget: MoveBudget): void {
-  const here = slot.active.filter((task) => !endOnDeadNode(builder, task) && !endIfDrained(builder, task));
-  const givenUp = here.filter((task) => endOnLostNode(builder, snapshot, task));
-  const alive = here.filter((task) => !givenUp.includes(task));
-  const lost = alive.filter((task) => task.isOnLostNode && !task.isCompleted);
-  const present = alive.filter((task) => !lost.includes(task));
-  const gone = lost.filter((task) => !waitsForLostNode(builder, snapshot, task));
-  if (gone.length < lost.length && present.length === 0) return;
+  const notOnDeadNode = slot.active.filter((task) => !stopIfNodeDead(builder, task) && !endIfDrained(builder, task));
+  const leaseExpired = notOnDeadNode.filter((task) => stopIfLeaseExpired(builder, snapshot, task));
+  const remaining = notOnDeadNode.filter((task) => !leaseExpired.includes(task));
+  const lost = remaining.filter((task) => task.isOnLostNode && !task.isCompleted);
+  const reachable = remaining.filter((task) => !lost.includes(task));
+  const replaceable = lost.filter((task) => !waitsForLostNode(builder, snapshot, task));
+  if (replaceable.length < lost.length && reachable.length === 0) return;
 
-  if (present.length === 0) {
+  if (reachable.length === 0) {
     // the next plan fills the slot, and sees which task it replaces
-    if (slot.active.some((task) => task.isStranded && !here.includes(task))) return;
-    const before = gone.at(-1) ?? givenUp.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
-    if (before === undefined || !builder.view.failoverSuspended) refill(builder, snapshot, slot, before);
+    if (slot.active.some((task) => task.isStranded && !notOnDeadNode.includes(task))) return;
+    const predecessor = replaceable.at(-1) ?? leaseExpired.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
+    if (predecessor === undefined || !builder.view.failoverSuspended) refill(builder, snapshot, slot, predecessor);
     return;
   }
-  for (const task of present) {
-    if (task.record.nodeId === undefined) placeOrHold(builder, snapshot, slot, task);
-    else if (task.hasExhaustedRetries) builder.end(task, "it has no attempts left");
+  for (const task of reachable) {
+    if (task.record.nodeId === undefined) placeOrWait(builder, snapshot, slot, task);
+    else if (task.hasExhaustedRetries) builder.stopGracefully(task, "it has no attempts left");
     else if (task.record.onlyPrepare === true)
-      startWhenFree(
+      startWhenUnblocked(
         builder,
         slot,
         task,
-        builder.view.failoverSuspended ? lost : lost.filter((one) => !gone.includes(one)),
+        builder.view.failoverSuspended ? lost : lost.filter((lostTask) => !replaceable.includes(lostTask)),
       );
   }
-  retireLost(builder, gone, present);
-  const [only] = present;
-  const stays = present.length === 1 && only !== undefined ? moveAway(builder, snapshot, slot, only, budget) : "";
-  for (const task of present)
-    if (task.record.nodeId !== undefined && task.record.onlyPrepare !== true) builder.wait(task, { reason: stays });
-  if (present.length > 1) resolveDuplicates(builder, snapshot, present, (task) => versionFor(snapshot, task));
+  stopLostDuplicates(builder, replaceable, reachable);
+  const [onlyTask] = reachable;
+  const waitReason =
+    reachable.length === 1 && onlyTask !== undefined ? planMove(builder, snapshot, slot, onlyTask, budget) : "";
+  for (const task of reachable)
+    if (task.record.nodeId !== undefined && task.record.onlyPrepare !== true)
+      builder.wait(task, { reason: waitReason });
+  if (reachable.length > 1) resolveDuplicates(builder, snapshot, reachable, (task) => versionFor(snapshot, task));
 }
 
 /** Stops a task whose node was removed or confirmed dead. Returns true if it did. */
-function endOnDeadNode(builder: PlanBuilder, task: EvaluatedTask): boolean {
+function stopIfNodeDead(builder: PlanBuilder, task: EvaluatedTask): boolean {
   if (!task.isOnDeadNode) return false;
   const node = builder.view.node(task.record.nodeId);
-  builder.end(task, node === undefined ? "its node was removed" : `${node.name} is confirmed dead`);
+  builder.stopGracefully(task, node === undefined ? "its node was removed" : `${node.name} is confirmed dead`);
   return true;
 }
 
@@ -66,7 +75,7 @@ function endOnDeadNode(builder: PlanBuilder, task: EvaluatedTask): boolean {
 function endIfDrained(builder: PlanBuilder, task: EvaluatedTask): boolean {
   const node = task.isStranded ? builder.view.node(task.record.nodeId) : undefined;
   if (node?.availability !== "drain") return false;
-  builder.end(task, `${node.name} is draining`);
+  builder.stopGracefully(task, `${node.name} is draining`);
   return true;
 }
 
@@ -74,18 +83,18 @@ function endIfDrained(builder: PlanBuilder, task: EvaluatedTask): boolean {
  * Stops a task that must never run twice once its lost node has certainly stopped it. Only then is a replacement
  * created. Returns true if it stopped the task.
  */
-function endOnLostNode(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
+function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { view } = builder;
   const { template } = task;
   const { nodeId, onlyNode } = task.record;
   if (template?.onLeaseLost !== "stop" || nodeId === undefined || onlyNode !== undefined) return false;
   if (!task.isOnLostNode || task.isCompleted) return false;
-  const afterMs = Math.max(goneAfterMs(template) ?? 0, version.spec.replaceAfterMs ?? 0);
+  const afterMs = Math.max(safeReplacementDelayMs(template) ?? 0, version.spec.replaceAfterMs ?? 0);
   if (view.failoverSuspended || !view.isSilentFor(nodeId, afterMs)) {
-    builder.wait(task, { reason: lostUntil(view, nodeId, afterMs) });
+    builder.wait(task, { reason: describeFailoverDelay(view, nodeId, afterMs) });
     return false;
   }
-  builder.end(task, `${view.nodeName(nodeId)} is lost, and its lease is over`);
+  builder.stopGracefully(task, `${view.nodeName(nodeId)} is lost, and its lease is over`);
   return true;
 }
 
@@ -98,10 +107,10 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
   if (record.onlyNode !== undefined || template?.onLeaseLost === "stop") return true;
   if (template === undefined) return false;
   const reason =
-    builder.view.unavailableData({ template, mode: service.mode, slot: record.slot }) ??
+    builder.view.unavailableDataReason({ template, mode: service.mode, slot: record.slot }) ??
     (task.isStranded
       ? waitForEngine(builder.view, version.spec.replaceAfterMs, task)
-      : waitForReturn(builder.view, version.spec.replaceAfterMs, record.nodeId));
+      : failoverDelayReason(builder.view, version.spec.replaceAfterMs, record.nodeId));
   if (reason === undefined && task.isStranded) builder.wait(task, { reason: "" });
   if (reason === undefined) return false;
   builder.wait(task, { reason });
@@ -109,22 +118,22 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
 }
 
 /** Returns the reason why a task is not replaced yet, if its service has a failover delay. */
-function waitForReturn(view: ClusterView, replaceAfterMs?: number, nodeId?: NodeId): string | undefined {
+function failoverDelayReason(view: ClusterView, replaceAfterMs?: number, nodeId?: NodeId): string | undefined {
   if (replaceAfterMs === undefined || nodeId === undefined || view.isSilentFor(nodeId, replaceAfterMs))
     return undefined;
-  return lostUntil(view, nodeId, replaceAfterMs);
+  return describeFailoverDelay(view, nodeId, replaceAfterMs);
 }
 
 /** Why a stranded task is not replaced yet: the engine may only be restarting, or its service has a failover delay. */
 function waitForEngine(view: ClusterView, replaceAfterMs: number | undefined, task: EvaluatedTask): string | undefined {
   if (view.isEngineDownFor(task.record.nodeId, replaceAfterMs)) return undefined;
-  const span = spanOf(Math.max(replaceAfterMs ?? 0, ENGINE_RESTART_MS));
+  const span = formatSpan(Math.max(replaceAfterMs ?? 0, ENGINE_RESTART_MS));
   return `${view.whyLost(task)}; the task is replaced if that lasts for ${span}`;
 }
 
-function lostUntil(view: ClusterView, nodeId: NodeId, afterMs: number): string {
-  const span = spanOf(Math.ceil(afterMs / 1_000) * 1_000);
-  return `${view.nodeName(nodeId)} is lost; the task is replaced ${span} after the node's last heartbeat`;
+function describeFailoverDelay(view: ClusterView, nodeId: NodeId, afterMs: number): string {
+  const delay = formatSpan(Math.ceil(afterMs / 1_000) * 1_000);
+  return `${view.nodeName(nodeId)} is lost; the task is replaced ${delay} after the node's last heartbeat`;
 }
 
 /** Fills an empty slot, with a growing delay after failures. */
@@ -136,28 +145,28 @@ function refill(
 ): void {
   const { view } = builder;
   const last = ended.at(-1);
-  const before = lost ?? last;
-  const version = versionFor(snapshot, before);
+  const predecessor = lost ?? last;
+  const version = versionFor(snapshot, predecessor);
   const failures = recentFailures(ended, version);
   if (lost === undefined && last !== undefined && failures.length > 0) {
     const { endedAtMs, createdAtMs } = last.record;
-    const firstMs = Math.max(last.template?.restart.delayMs ?? 0, REFILL_DELAY_MS);
-    if (!view.isDue((endedAtMs ?? createdAtMs) + backoffMs(firstMs, failures.length))) return;
+    const initialDelayMs = Math.max(last.template?.restart.delayMs ?? 0, REFILL_DELAY_MS);
+    if (!view.isDue((endedAtMs ?? createdAtMs) + backoffMs(initialDelayMs, failures.length))) return;
   }
   builder.create(snapshot, {
     slot,
     version,
-    why: whyRefilled(view, snapshot, lost, last),
+    reason: refillReason(view, snapshot, lost, last),
     avoid: nodesOf(failures),
-    replaces: before?.record.id,
+    replaces: predecessor?.record.id,
     onlyNode,
-    hold:
+    waitReason:
       reasonToWait(view, terminating, snapshot.versionOf(version)?.spec.template) ??
       (version === snapshot.service.version ? view.waitForDependency(snapshot) : undefined),
   });
 }
 
-function whyRefilled(
+function refillReason(
   view: ClusterView,
   { taskSet }: ServiceSnapshot,
   lost: EvaluatedTask | undefined,
@@ -187,23 +196,24 @@ export function reasonToWait(
  * Returns the version for a new task that is not created by a rollout. A slot that the rollout has not reached keeps
  * its version, and a failed version gets no new tasks.
  */
-function versionFor(snapshot: ServiceSnapshot, before: EvaluatedTask | undefined): number {
+function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | undefined): number {
   const { service, rollout, taskSet, versionOf } = snapshot;
   if (rollout === undefined || rollout.toVersion !== service.version || taskSet?.isNew === true) return service.version;
-  const had = before?.record.specVersion;
-  const isKept = (version: number | undefined): version is number =>
+  const previousVersion = predecessor?.record.specVersion;
+  const isStored = (version: number | undefined): version is number =>
     version !== undefined && versionOf(version) !== undefined;
   if (taskSet !== undefined) {
     // A task may already have the new template from before an earlier change. It then does not count as an old task.
-    if (isKept(had) && versionOf(had)?.templateHash !== snapshot.version.templateHash) return had;
-    return isKept(rollout.fromVersion) ? rollout.fromVersion : service.version;
+    if (isStored(previousVersion) && versionOf(previousVersion)?.templateHash !== snapshot.version.templateHash)
+      return previousVersion;
+    return isStored(rollout.fromVersion) ? rollout.fromVersion : service.version;
   }
-  if (isHalted(rollout) && rollout.state === "paused") {
-    const isFailed = had === undefined || had === rollout.toVersion;
-    const version = isFailed ? lastGoodVersion(versionOf, rollout)?.version : had;
-    return isKept(version) ? version : service.version;
+  if (isPausedByFailure(rollout) && rollout.state === "paused") {
+    const isFailed = previousVersion === undefined || previousVersion === rollout.toVersion;
+    const version = isFailed ? lastGoodVersion(versionOf, rollout)?.version : previousVersion;
+    return isStored(version) ? version : service.version;
   }
-  return phaseOf(rollout) === "updating" && isKept(had) ? had : service.version;
+  return phaseOf(rollout) === "updating" && isStored(previousVersion) ? previousVersion : service.version;
 }
 
 /** Returns the most recent consecutive failed tasks of this version. */
@@ -213,8 +223,8 @@ function recentFailures(ended: readonly EvaluatedTask[], version: number): reado
     // A task that exited successfully until it had no attempts left counts as failed.
     return status?.state === "failed" || status?.state === "rejected" || status?.state === "complete";
   };
-  const before = ended.findLastIndex((task) => !isFailure(task));
-  return ended.slice(before + 1);
+  const lastNonFailureIndex = ended.findLastIndex((task) => !isFailure(task));
+  return ended.slice(lastNonFailureIndex + 1);
 }
 
 function nodesOf(tasks: readonly EvaluatedTask[]): ReadonlySet<NodeId> {
@@ -222,15 +232,15 @@ function nodesOf(tasks: readonly EvaluatedTask[]): ReadonlySet<NodeId> {
 }
 
 /** Places a waiting task, unless it must wait for another task or a dependency. */
-function placeOrHold(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, task: EvaluatedTask): void {
+function placeOrWait(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, task: EvaluatedTask): void {
   const { view } = builder;
   const { record, template } = task;
-  const before = slot.terminating.find((other) => other.record.id === record.replaces);
-  const behind =
-    before === undefined ? reasonToWait(view, slot.terminating, template) : view.waitForStop(before.record);
-  const hold = behind ?? (task.isCurrent ? view.waitForDependency(snapshot) : undefined);
-  if (hold !== undefined) return builder.wait(task, hold);
-  const other = writerBeside(slot, task) ?? olderBeside(view, snapshot, slot, task);
+  const predecessor = slot.terminating.find((other) => other.record.id === record.replaces);
+  const predecessorWait =
+    predecessor === undefined ? reasonToWait(view, slot.terminating, template) : view.waitForStop(predecessor.record);
+  const waitReason = predecessorWait ?? (task.isCurrent ? view.waitForDependency(snapshot) : undefined);
+  if (waitReason !== undefined) return builder.wait(task, waitReason);
+  const other = findConflictingWriter(slot, task) ?? findOutdatedBlocker(view, snapshot, slot, task);
   if (other !== undefined) builder.wait(task, view.waitForOther(snapshot.service, record, other.record));
   else builder.placeWaiting(snapshot, task, nodesOf(recentFailures(slot.ended, record.specVersion)));
 }
@@ -239,7 +249,7 @@ function placeOrHold(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot
  * Returns another task of the slot that writes to the same volume and is not terminating yet. The rollout resolves such
  * a pair.
  */
-function writerBeside(slot: Slot, task: EvaluatedTask): EvaluatedTask | undefined {
+function findConflictingWriter(slot: Slot, task: EvaluatedTask): EvaluatedTask | undefined {
   if (task.template === undefined || !needsStopFirst(task.template)) return undefined;
   return slot.active.find((other) => other !== task && other.record.nodeId !== undefined && !other.isOnLostNode);
 }
@@ -248,13 +258,14 @@ function writerBeside(slot: Slot, task: EvaluatedTask): EvaluatedTask | undefine
  * Returns an outdated task that a stop-first update has not stopped yet because the new task did not fit. The rollout
  * stops it once there is room. A task that must move anyway does not count.
  */
-function olderBeside(
+function findOutdatedBlocker(
   view: ClusterView,
   { rollout, version }: ServiceSnapshot,
   slot: Slot,
   task: EvaluatedTask,
 ): EvaluatedTask | undefined {
-  if (rollout === undefined || isHalted(rollout) || isBeside(rollout) || !task.isCurrent) return undefined;
+  if (rollout === undefined || isPausedByFailure(rollout) || runsBothVersions(rollout) || !task.isCurrent)
+    return undefined;
   if (policyOf(version.spec, rollout).order === "start-first") return undefined;
   return slot.active.find(
     (other) =>
@@ -269,7 +280,7 @@ function olderBeside(
  * Starts moving a task that must leave its node or that a user asked to move. Returns the reason why it cannot move
  * yet, or an empty string.
  */
-function moveAway(
+function planMove(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   slot: Slot,
@@ -279,13 +290,13 @@ function moveAway(
   const { view } = builder;
   // A completed task is not run again elsewhere.
   if (task.isCompleted) return "";
-  const why = reasonToMove(view, task);
-  if (why === undefined) {
+  const reason = reasonToMove(view, task);
+  if (reason === undefined) {
     moveOnRequest(builder, snapshot, slot, task, budget);
     return "";
   }
-  if (view.reasonToYield(task.record) !== undefined) {
-    builder.end(task, why);
+  if (view.volumeLockReason(task.record) !== undefined) {
+    builder.stopGracefully(task, reason);
     return "";
   }
   const version = versionFor(snapshot, task);
@@ -293,17 +304,17 @@ function moveAway(
   if (task.isOnLeavingNode) {
     // The host waits only briefly. Tasks that can run elsewhere move immediately; the others stop and start again with
     // the host.
-    if (slot.onlyNode === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, why);
+    if (slot.onlyNode === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, reason);
     return "";
   }
-  if (slot.onlyNode !== undefined || isDrainOver(view, task)) {
-    builder.end(task, why);
+  if (slot.onlyNode !== undefined || isDrainDeadlinePassed(view, task)) {
+    builder.stopGracefully(task, reason);
     return "";
   }
   if (isStopFirst(snapshot, version) && drainUntilMs(view, task) !== undefined && !wouldFit())
-    return `${why}; no other node takes it, and it stays until the deadline`;
-  if (!budget.take(task)) return `${why}; it ${budget.reason}`;
-  replace(builder, snapshot, slot, task, version, why);
+    return `${reason}; no other node takes it, and it stays until the deadline`;
+  if (!budget.tryConsume(task)) return `${reason}; it ${budget.reason}`;
+  replace(builder, snapshot, slot, task, version, reason);
   return "";
 }
 
@@ -322,26 +333,28 @@ function replace(
   { slot }: Slot,
   task: EvaluatedTask,
   version: number,
-  why: string,
+  reason: string,
 ): void {
   const { view } = builder;
-  const input = { slot, version, why, replaces: task.record.id };
+  const input = { slot, version, reason, replaces: task.record.id };
   if (!isStopFirst(snapshot, version)) return builder.create(snapshot, input);
-  const placed = isWanted(snapshot, version)
+  const placed = mayPrepareVersion(snapshot, version)
     ? view.placeFor(snapshot.service, version, { slot, insteadOf: task })
     : undefined;
   if (placed !== undefined && mayBePrepared(view, snapshot.versionOf(version)?.spec.template, placed, task))
     return builder.prepare(snapshot, input, placed, task.record);
-  builder.create(snapshot, { ...input, hold: view.waitForStop(task.record) });
-  builder.end(task, why);
+  builder.create(snapshot, { ...input, waitReason: view.waitForStop(task.record) });
+  builder.stopGracefully(task, reason);
 }
 
 /**
  * Whether tasks of this version may be prepared. Prepared tasks of an outdated or failed version would be stopped
  * before they start.
  */
-function isWanted({ rollout, version: wanted, versionOf }: ServiceSnapshot, version: number): boolean {
-  return versionOf(version)?.templateHash === wanted.templateHash && !(rollout !== undefined && isHalted(rollout));
+function mayPrepareVersion({ rollout, version: wanted, versionOf }: ServiceSnapshot, version: number): boolean {
+  return (
+    versionOf(version)?.templateHash === wanted.templateHash && !(rollout !== undefined && isPausedByFailure(rollout))
+  );
 }
 
 /**
@@ -360,7 +373,7 @@ function moveOnRequest(
   const move = requestedMove(service, id);
   if (move === undefined || !budget.allows(move) || !task.isHealthy) return;
   // Another move may still make room.
-  if (!builder.view.wouldFit(service, specVersion, { slot, onlyNode: move.nodeId }) || !budget.take(task)) return;
-  const why = `rebalanced from ${builder.view.nodeName(nodeId)}`;
-  builder.create(snapshot, { slot, version: specVersion, why, replaces: id, targetNode: move.nodeId });
+  if (!builder.view.wouldFit(service, specVersion, { slot, onlyNode: move.nodeId }) || !budget.tryConsume(task)) return;
+  const reason = `rebalanced from ${builder.view.nodeName(nodeId)}`;
+  builder.create(snapshot, { slot, version: specVersion, reason, replaces: id, targetNode: move.nodeId });
 }

@@ -1,20 +1,29 @@
 // Defines the steps of a plan as plain data, and converts them to record changes, log messages and events. A step
 // carries its reason, and converting it requires no further decisions. Pure.
 
-import { outcomesOf } from "../facts/rollouts.ts";
+import { versionOutcomes } from "../facts/rollouts.ts";
 import { taskName } from "../facts/tasks.ts";
 import type { NodeId, TaskId, VolumeId } from "../model/ids.ts";
 import { assertNever } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Move } from "../model/move.ts";
-import type { Change, EventDraft, HeldIds, HostPort, RecordKind, Service, Task, Volume } from "../model/records.ts";
+import type {
+  Change,
+  EventDraft,
+  GenericResourceIds,
+  HostPort,
+  RecordKind,
+  Service,
+  Task,
+  Volume,
+} from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { notWaiting, type Wait, waitingFor } from "./wait.ts";
+import { withoutWaitFields, type Wait, waitFields } from "./wait.ts";
 
 export type Step =
   /** Creates a task, placed or waiting. `volumes` are the per-replica volumes that are created with it. */
-  | { readonly kind: "create"; readonly task: Task; readonly why: string; readonly volumes?: readonly Volume[] }
+  | { readonly kind: "create"; readonly task: Task; readonly reason: string; readonly volumes?: readonly Volume[] }
   /** Assigns a waiting task to a node. */
   | {
       readonly kind: "place";
@@ -22,7 +31,7 @@ export type Step =
       readonly nodeId: NodeId;
       readonly address: string;
       readonly hostPorts: readonly HostPort[];
-      readonly generic?: HeldIds;
+      readonly generic?: GenericResourceIds;
       /** If set, the task is only prepared until the task with this ID has stopped. */
       readonly preparedFor?: TaskId;
       readonly atMs: number;
@@ -48,14 +57,14 @@ export type Step =
       readonly taskId: TaskId;
       readonly routesGeneration: number;
       readonly atMs: number;
-      readonly why: string;
+      readonly reason: string;
     }
   /** Second phase of a stop: has the agent shut the task down. */
   | {
       readonly kind: "stop";
       readonly taskId: TaskId;
       readonly atMs: number;
-      readonly why: string;
+      readonly reason: string;
       readonly isLastServing?: true;
       /** Only for a task that must never run twice: the first generation of assignments without it. */
       readonly endsFrom?: number;
@@ -65,7 +74,7 @@ export type Step =
    * to wait for and the record is deleted immediately.
    */
   | { readonly kind: "forget"; readonly taskId: TaskId; readonly now: boolean }
-  | { readonly kind: "rollout"; readonly rollout: Rollout; readonly atMs: number; readonly why: string }
+  | { readonly kind: "rollout"; readonly rollout: Rollout; readonly atMs: number; readonly reason: string }
   /** Saves the number of slots that a rollout has finished. */
   | { readonly kind: "progress"; readonly rollout: Rollout }
   /** Sets the load-balancing weight of tasks, from 0 to 100. */
@@ -76,11 +85,11 @@ export type Step =
       readonly service: Service;
       readonly toVersion: number;
       readonly atMs: number;
-      readonly why: string;
+      readonly reason: string;
     }
   | { readonly kind: "stable"; readonly service: Service; readonly version: number }
   /** Saves the moves of a rebalance that are still pending. */
-  | { readonly kind: "moved"; readonly service: Service; readonly moves: readonly Move[]; readonly why: string }
+  | { readonly kind: "moved"; readonly service: Service; readonly moves: readonly Move[]; readonly reason: string }
   /** Deletes the remaining records of a removed service. */
   | {
       readonly kind: "clear";
@@ -91,7 +100,7 @@ export type Step =
   /** Saves the state of a job. */
   | { readonly kind: "job"; readonly job: JobState }
   /** Saves a job run that starts or ends. */
-  | { readonly kind: "run"; readonly run: JobRun; readonly why: string }
+  | { readonly kind: "run"; readonly run: JobRun; readonly reason: string }
   | { readonly kind: "forgetRun"; readonly run: JobRun }
   /**
    * Quarantines addresses that the routes omit from this generation on: those of the ended tasks in `taskIds`, and
@@ -100,7 +109,7 @@ export type Step =
   | {
       readonly kind: "release";
       readonly taskIds: readonly TaskId[];
-      readonly noted: readonly string[];
+      readonly pendingAddresses: readonly string[];
       readonly generation: number;
     }
   /** Frees addresses that no node routes to any more, so that they can be reused. */
@@ -111,31 +120,31 @@ export type Step =
   | { readonly kind: "dropSecrets"; readonly ids: readonly string[] };
 
 /** Converts a step to record changes. */
-export function changesOf(step: Step, state: State): readonly Change[] {
+export function stepToChanges(step: Step, state: State): readonly Change[] {
   switch (step.kind) {
     case "create":
-      return create(step);
+      return createTaskChanges(step);
     case "place":
     case "start":
     case "wait":
     case "withdraw":
     case "stop":
     case "resize":
-      return editTask(state, step.taskId, editOf(step));
+      return editTask(state, step.taskId, taskEditOf(step));
     case "pin": {
       const pin = state.volumePin.get(step.volumeId) ?? { id: step.volumeId, nodeIds: [] };
       return [{ op: "put", kind: "volumePin", record: { ...pin, nodeIds: [...pin.nodeIds, step.nodeId] } }];
     }
     case "forget":
-      return forget(step.taskId, step.now, state);
+      return removeTask(step.taskId, step.now, state);
     case "rollout":
-      return [{ op: "put", kind: "rollout", record: step.rollout }, ...outcomesOf(step.rollout, step.atMs, state)];
+      return [{ op: "put", kind: "rollout", record: step.rollout }, ...versionOutcomes(step.rollout, step.atMs, state)];
     case "progress":
       return [{ op: "put", kind: "rollout", record: step.rollout }];
     case "weigh":
       return step.taskIds.flatMap((id) => editTask(state, id, (task) => ({ ...task, weight: step.weight })));
     case "rollback":
-      return [{ op: "put", kind: "service", record: rolledBack(step) }];
+      return [{ op: "put", kind: "service", record: rolledBackService(step) }];
     case "stable": {
       const version = state.serviceVersion.get(versionKey(step.service.id, step.version));
       return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, stable: true } }];
@@ -159,7 +168,7 @@ export function changesOf(step: Step, state: State): readonly Change[] {
     case "forgetRun":
       return [{ op: "delete", kind: "run", id: step.run.id }];
     case "release":
-      return releaseAll(step, state);
+      return releaseAddresses(step, state);
     case "free":
       return deleteAll("freedAddress", step.addresses);
     case "dropConfigs":
@@ -171,16 +180,16 @@ export function changesOf(step: Step, state: State): readonly Change[] {
   }
 }
 
-function create({ task, volumes = [] }: Extract<Step, { kind: "create" }>): readonly Change[] {
-  const made = volumes.map((record) => ({ op: "put", kind: "volume", record }) as const);
-  return [...made, { op: "put", kind: "task", record: task }];
+function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create" }>): readonly Change[] {
+  const volumeChanges = volumes.map((record) => ({ op: "put", kind: "volume", record }) as const);
+  return [...volumeChanges, { op: "put", kind: "task", record: task }];
 }
 
-type Edit = Extract<Step, { kind: "place" | "start" | "wait" | "withdraw" | "stop" | "resize" }>;
-type Release = Extract<Step, { kind: "release" }>;
+type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "withdraw" | "stop" | "resize" }>;
+type ReleaseStep = Extract<Step, { kind: "release" }>;
 
 /** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
-function rolledBack({ service, toVersion, atMs, why }: Extract<Step, { kind: "rollback" }>): Service {
+function rolledBackService({ service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>): Service {
   const { asked: _asked, ...rest } = service;
   return {
     ...rest,
@@ -189,7 +198,7 @@ function rolledBack({ service, toVersion, atMs, why }: Extract<Step, { kind: "ro
     previousVersion: service.version,
     isRollback: true,
     isAutoRollback: true,
-    changeReason: why,
+    changeReason: reason,
     updatedAtMs: atMs,
   };
 }
@@ -199,30 +208,37 @@ function deleteAll(kind: RecordKind, ids: readonly string[]): readonly Change[] 
 }
 
 /** Returns the function that applies a step to a task's record. */
-function editOf(step: Edit): (task: Task) => Task {
+function taskEditOf(step: TaskEditStep): (task: Task) => Task {
   switch (step.kind) {
     case "place": {
       const { nodeId, address, hostPorts, generic, preparedFor, atMs } = step;
       const preparation = preparedFor && { onlyPrepare: true as const, replaces: preparedFor };
-      const more = { ...(generic && { generic }), ...preparation };
-      return (task) => ({ ...notWaiting(task), nodeId, address, hostPorts, ...more, assignedAtMs: atMs });
+      const optionalFields = { ...(generic && { generic }), ...preparation };
+      return (task) => ({
+        ...withoutWaitFields(task),
+        nodeId,
+        address,
+        hostPorts,
+        ...optionalFields,
+        assignedAtMs: atMs,
+      });
     }
     case "start":
       if (step.after !== undefined) return (task) => ({ ...task, startsAfter: step.after ?? [] });
-      return ({ onlyPrepare: _mark, startsAfter: _others, ...task }) => notWaiting(task);
+      return ({ onlyPrepare: _onlyPrepare, startsAfter: _startsAfter, ...task }) => withoutWaitFields(task);
     case "wait":
-      return (task) => ({ ...notWaiting(task), ...(step.reason === "" ? {} : waitingFor(step)) });
+      return (task) => ({ ...withoutWaitFields(task), ...(step.reason === "" ? {} : waitFields(step)) });
     case "resize":
       return (task) => ({ ...task, specVersion: step.version, resize: step.resize });
     case "withdraw": {
       const withdrawal = { startedAtMs: step.atMs, routesGeneration: step.routesGeneration };
-      return (task) => ({ ...task, desiredReason: step.why, withdrawal });
+      return (task) => ({ ...task, desiredReason: step.reason, withdrawal });
     }
     case "stop":
       return (task) => ({
-        ...notWaiting(task),
+        ...withoutWaitFields(task),
         desired: "shutdown",
-        desiredReason: step.why,
+        desiredReason: step.reason,
         endedAtMs: step.atMs,
         ...(step.isLastServing === undefined ? {} : { isLastServing: step.isLastServing }),
         ...(step.endsFrom === undefined ? {} : { endsFrom: step.endsFrom }),
@@ -230,36 +246,36 @@ function editOf(step: Edit): (task: Task) => Task {
   }
 }
 
-function forget(taskId: TaskId, now: boolean, state: State): readonly Change[] {
-  return now ? forgetTask(state, taskId) : editTask(state, taskId, (task) => ({ ...task, desired: "remove" }));
+function removeTask(taskId: TaskId, now: boolean, state: State): readonly Change[] {
+  return now ? deleteTaskRecords(state, taskId) : editTask(state, taskId, (task) => ({ ...task, desired: "remove" }));
 }
 
 /** Deletes a task. Its address stays reserved until no node routes to it. */
-export function forgetTask(state: State, taskId: TaskId): readonly Change[] {
+export function deleteTaskRecords(state: State, taskId: TaskId): readonly Change[] {
   const task = state.task.get(taskId);
-  const left = task?.released === true ? undefined : task?.address;
+  const addressToQuarantine = task?.released === true ? undefined : task?.address;
   return [
     { op: "delete", kind: "task", id: taskId },
     { op: "delete", kind: "taskStatus", id: taskId },
-    ...(left === undefined ? [] : [freed(left)]),
+    ...(addressToQuarantine === undefined ? [] : [quarantineAddress(addressToQuarantine)]),
   ];
 }
 
-function freed(address: string, generation?: number): Change {
+function quarantineAddress(address: string, generation?: number): Change {
   const record = { id: address, ...(generation === undefined ? {} : { generation }) };
   return { op: "put", kind: "freedAddress", record };
 }
 
-function release(taskId: TaskId, generation: number, state: State): readonly Change[] {
+function releaseTaskAddress(taskId: TaskId, generation: number, state: State): readonly Change[] {
   const address = state.task.get(taskId)?.address;
   if (address === undefined) return [];
-  return [...editTask(state, taskId, (task) => ({ ...task, released: true })), freed(address, generation)];
+  return [...editTask(state, taskId, (task) => ({ ...task, released: true })), quarantineAddress(address, generation)];
 }
 
-function releaseAll({ taskIds, noted, generation }: Release, state: State): readonly Change[] {
+function releaseAddresses({ taskIds, pendingAddresses, generation }: ReleaseStep, state: State): readonly Change[] {
   return [
-    ...taskIds.flatMap((id) => release(id, generation, state)),
-    ...noted.map((address) => freed(address, generation)),
+    ...taskIds.flatMap((id) => releaseTaskAddress(id, generation, state)),
+    ...pendingAddresses.map((address) => quarantineAddress(address, generation)),
   ];
 }
 
@@ -273,9 +289,9 @@ export function describeStep(step: Step, state: State): string {
   switch (step.kind) {
     case "create": {
       const { task } = step;
-      const where = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
-      const wait = task.nodeId === undefined ? `; it waits: ${task.waiting ?? "no node yet"}` : "";
-      return `${task.onlyPrepare === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${where}: ${step.why}${wait}`;
+      const nodeSuffix = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
+      const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waiting ?? "no node yet"}` : "";
+      return `${task.onlyPrepare === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
     }
     case "place":
       return `${step.preparedFor === undefined ? "place" : "prepare"} ${nameOf(step.taskId, state)} on ${nodeName(state, step.nodeId)}`;
@@ -290,13 +306,13 @@ export function describeStep(step: Step, state: State): string {
     case "pin":
       return `volume ${state.volume.get(step.volumeId)?.name ?? step.volumeId} has its data on ${nodeName(state, step.nodeId)} from now on`;
     case "withdraw":
-      return `remove ${nameOf(step.taskId, state)} from all routes: ${step.why}`;
+      return `remove ${nameOf(step.taskId, state)} from all routes: ${step.reason}`;
     case "stop":
-      return `stop ${nameOf(step.taskId, state)}: ${step.why}`;
+      return `stop ${nameOf(step.taskId, state)}: ${step.reason}`;
     case "forget":
       return `delete ended task ${nameOf(step.taskId, state)}`;
     case "rollout":
-      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${step.rollout.state}: ${step.why}`;
+      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${step.rollout.state}: ${step.reason}`;
     case "progress": {
       const { done = 0, of = 0 } = step.rollout.progress ?? {};
       return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${done} of ${of} slots are done`;
@@ -304,23 +320,23 @@ export function describeStep(step: Step, state: State): string {
     case "weigh":
       return `weight of ${step.taskIds.map((id) => nameOf(id, state)).join(", ")}: ${step.weight} from now on`;
     case "rollback":
-      return `roll ${step.service.name} back to version ${step.toVersion}: ${step.why}`;
+      return `roll ${step.service.name} back to version ${step.toVersion}: ${step.reason}`;
     case "stable":
       return `version ${step.version} of ${step.service.name} is stable`;
     case "moved":
-      return `${step.service.name} has ${step.moves.length === 1 ? "1 task" : `${step.moves.length} tasks`} left to move: ${step.why}`;
+      return `${step.service.name} has ${step.moves.length === 1 ? "1 task" : `${step.moves.length} tasks`} left to move: ${step.reason}`;
     case "clear":
       return `clear the records of removed service ${step.serviceId}`;
     case "job":
       return `the job ${state.service.get(step.job.id)?.name ?? step.job.id} is looked after`;
     case "run":
-      return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.why === "" ? "" : `: ${step.why}`}`;
+      return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.reason === "" ? "" : `: ${step.reason}`}`;
     case "forgetRun":
       return `forget run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
     case "release":
-      return `routes ${step.generation} no longer contain ${count(step.taskIds.length + step.noted.length, "address")}`;
+      return `routes ${step.generation} no longer contain ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
     case "free":
-      return `${count(step.addresses.length, "address")} can be reused: no node routes to it any more`;
+      return `${pluralize(step.addresses.length, "address")} can be reused: no node routes to it any more`;
     case "dropConfigs":
       return `drop ${step.ids.length === 1 ? "a config" : `${step.ids.length} configs`} that no kept version mounts`;
     case "dropSecrets":
@@ -330,7 +346,7 @@ export function describeStep(step: Step, state: State): string {
   }
 }
 
-function count(number: number, noun: string): string {
+function pluralize(number: number, noun: string): string {
   return number === 1 ? `1 ${noun}` : `${number} ${noun}es`;
 }
 
@@ -352,7 +368,7 @@ const TASK_EVENTS = {
 } as const;
 
 /** Returns the event for a step, or undefined for minor steps, which are only logged. */
-export function eventOf(step: Step, state: State): EventDraft | undefined {
+export function stepToEvent(step: Step, state: State): EventDraft | undefined {
   switch (step.kind) {
     case "create":
     case "place":

@@ -6,11 +6,11 @@ import type { Task } from "../model/records.ts";
 export type Wait = { readonly reason: string; readonly waitsFor?: NonNullable<Task["waitsFor"]> };
 
 /** Returns the record fields of a waiting task. */
-export function waitingFor({ reason, waitsFor }: Wait): Pick<Task, "waiting" | "waitsFor"> {
+export function waitFields({ reason, waitsFor }: Wait): Pick<Task, "waiting" | "waitsFor"> {
   return { waiting: reason, ...(waitsFor === undefined ? {} : { waitsFor }) };
 }
 
 /** Returns the task without its wait fields. */
-export function notWaiting({ waiting: _reason, waitsFor: _what, ...task }: Task): Task {
+export function withoutWaitFields({ waiting: _reason, waitsFor: _waitsFor, ...task }: Task): Task {
   return task;
 }

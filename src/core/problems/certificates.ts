@@ -7,33 +7,33 @@ import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 export type CertificateWithExpiry = CertificateView & { readonly notAfterMs?: number | undefined };
 
-const EXPIRES_SOON_MS = 14 * 86_400_000;
+const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
 export function certificateProblems(certificate: CertificateWithExpiry, nowMs: number): readonly ClusterProblem[] {
   const { name, source } = certificate;
-  const details = source === "own" ? expiryProblem(certificate, nowMs) : issueProblem(certificate);
+  const details = source === "own" ? expiryProblem(certificate, nowMs) : issuanceProblem(certificate);
   return details === undefined ? [] : [problemOf(subjectOf("certificate", { id: name, name }), details)];
 }
 
-function issueProblem({ name, state, trouble }: CertificateView): ProblemDetails | undefined {
-  if (trouble === undefined) return undefined;
+function issuanceProblem({ name, state, trouble: issuanceError }: CertificateView): ProblemDetails | undefined {
+  if (issuanceError === undefined) return undefined;
   return {
     kind: "certificate_not_issued",
     severity: state === "valid" ? "warning" : "error",
     summary: "gets no new certificate",
-    reason: trouble,
+    reason: issuanceError,
     remedy: `Check that the host name leads to the nodes and that port 80 is open. Then run davit certificate renew ${name}.`,
   };
 }
 
 function expiryProblem({ notAfter, notAfterMs }: CertificateWithExpiry, nowMs: number): ProblemDetails | undefined {
   if (notAfter === undefined || notAfterMs === undefined) return undefined;
-  const leftMs = notAfterMs - nowMs;
-  if (leftMs > EXPIRES_SOON_MS) return undefined;
+  const remainingMs = notAfterMs - nowMs;
+  if (remainingMs > EXPIRY_WARNING_MS) return undefined;
   return {
     kind: "certificate_expiring",
-    severity: leftMs < 0 ? "error" : "warning",
-    summary: leftMs < 0 ? "has expired" : "expires soon",
+    severity: remainingMs < 0 ? "error" : "warning",
+    summary: remainingMs < 0 ? "has expired" : "expires soon",
     reason: `its last day is ${notAfter.slice(0, 10)}`,
     remedy: "Replace it with davit certificate add.",
   };

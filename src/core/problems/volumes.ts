@@ -8,7 +8,7 @@ const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "r
 
 export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
-  return [removedNodeProblem(volume), moveProblem(volume), copyProblem(volume), ...backupProblems(volume)]
+  return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
 }
@@ -29,29 +29,29 @@ function removedNodeProblem({ name, removedNodes: nodes = [] }: VolumeView): Pro
 function moveProblem({ name, transfer }: VolumeView): ProblemDetails | undefined {
   if (transfer?.message === undefined) return undefined;
   const { from, to, message } = transfer;
-  const cancel = from === undefined ? "" : ` To cancel the move, run davit volume move ${name} ${from}.`;
+  const cancelHint = from === undefined ? "" : ` To cancel the move, run davit volume move ${name} ${from}.`;
   return {
     kind: "volume_move_failed",
     severity: "warning",
     summary: from === undefined ? `cannot take its new data on ${to}` : `cannot move from ${from} to ${to}`,
     reason: message,
-    remedy: `Remove the cause; davit tries again by itself.${cancel}`,
+    remedy: `Remove the cause; davit tries again by itself.${cancelHint}`,
   };
 }
 
-function copyProblem({ copy }: VolumeView): ProblemDetails | undefined {
-  if (copy?.message === undefined) return undefined;
+function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefined {
+  if (replica?.message === undefined) return undefined;
   return {
     kind: "volume_copy_failed",
     severity: "warning",
-    summary: `cannot ${copy.at === undefined ? "create" : "update"} its second copy on ${copy.node}`,
-    reason: copy.message,
+    summary: `cannot ${replica.at === undefined ? "create" : "update"} its second copy on ${replica.node}`,
+    reason: replica.message,
     remedy: "Remove the cause; davit tries again by itself.",
   };
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const failed = (backup?.failures ?? []).map(({ kind: operation, message }): ProblemDetails => ({
+  const failureProblems = (backup?.failures ?? []).map(({ kind: operation, message }): ProblemDetails => ({
     kind: "volume_backup_failed",
     severity: "warning",
     summary: `has a failed ${OPERATION_NOUNS[operation]}`,
@@ -62,10 +62,10 @@ function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[]
         : `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`,
     operation,
   }));
-  if (backup?.run?.isOverdue !== true) return failed;
+  if (backup?.run?.isOverdue !== true) return failureProblems;
   const { kind: operation, message = "it has not ended" } = backup.run;
   return [
-    ...failed,
+    ...failureProblems,
     {
       kind: "volume_backup_overdue",
       severity: "warning",

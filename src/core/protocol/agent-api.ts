@@ -3,9 +3,9 @@
 // optional fields, and never change existing ones.
 
 import type { PeerMeasurement } from "../mesh/judge-peer.ts";
-import type { NodeIngressFigures } from "../model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../model/ingress-figures.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
-import type { ImageOffer, KeptAnswer, KeptImages, OfferAnswer } from "./image-calls.ts";
+import type { ImageOffer, KeepImagesResponse, KeepImagesRequest, ImageOfferResponse } from "./image-calls.ts";
 
 /** A request's token is valid for one of these scopes. */
 export type AgentScope = "agent:logs" | "agent:exec" | "agent:observe" | "agent:host";
@@ -36,7 +36,7 @@ export type ExecQuery = {
 };
 
 /** The first line of the request body of `hostCommand`, as JSON. The rest of the body is the command's standard input. */
-export type HostCommandHead = { readonly argv: readonly string[]; readonly timeoutMs: number };
+export type HostCommandHeader = { readonly argv: readonly string[]; readonly timeoutMs: number };
 export type HostCommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 
 /** The payload of the exit frame of `hostStream`, as JSON. `said` is the end of the program's standard error. */
@@ -55,14 +55,14 @@ type Messages = {
   /** The state is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
-  ingressFigures: { request: object; json: NodeIngressFigures };
+  ingressFigures: { request: object; json: NodeTrafficStats };
   usage: { request: object; json: UsageReading };
   hostCommand: { request: { bytes: ByteStream }; json: HostCommandResult };
   hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
-  offerImage: { request: { json: ImageOffer }; json: OfferAnswer };
+  offerImage: { request: { json: ImageOffer }; json: ImageOfferResponse };
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
-  keepImages: { request: { json: KeptImages }; json: KeptAnswer };
+  keepImages: { request: { json: KeepImagesRequest }; json: KeepImagesResponse };
 };
 
 export type AgentEndpoint = keyof Messages;

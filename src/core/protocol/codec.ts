@@ -16,24 +16,24 @@ const encodedSections = new WeakMap<RoutesSection, Uint8Array>();
 
 /** Encodes one frame for the wire. */
 export function encodeFrame(frame: Frame): Uint8Array {
-  if (frame.type === "routes") return once(encodedRoutes, frame, encodeRoutes);
+  if (frame.type === "routes") return encodeCached(encodedRoutes, frame, encodeRoutes);
   return encoder.encode(`${JSON.stringify(frame)}\n`);
 }
 
 /** Encodes a routes section for the wire, and caches the result. */
 export function encodeSection(section: RoutesSection): Uint8Array {
-  return once(encodedSections, section, (one) => encoder.encode(JSON.stringify(one)));
+  return encodeCached(encodedSections, section, (uncached) => encoder.encode(JSON.stringify(uncached)));
 }
 
-function once<Thing extends object>(
-  made: WeakMap<Thing, Uint8Array>,
-  thing: Thing,
-  encode: (thing: Thing) => Uint8Array,
+function encodeCached<Thing extends object>(
+  cache: WeakMap<Thing, Uint8Array>,
+  value: Thing,
+  encode: (value: Thing) => Uint8Array,
 ): Uint8Array {
-  const known = made.get(thing);
-  if (known !== undefined) return known;
-  const bytes = encode(thing);
-  made.set(thing, bytes);
+  const cached = cache.get(value);
+  if (cached !== undefined) return cached;
+  const bytes = encode(value);
+  cache.set(value, bytes);
   return bytes;
 }
 
@@ -43,18 +43,18 @@ function encodeRoutes({ delta: { put, ...delta }, ...frame }: RoutesFrame): Uint
   for (const [key, section] of Object.entries(put)) {
     parts.push(encoder.encode(`${parts.length === 0 ? "" : ","}${JSON.stringify(key)}:`), encodeSection(section));
   }
-  const [before, after] = [JSON.stringify(frame).slice(0, -1), JSON.stringify(delta).slice(1)];
-  return joined([encoder.encode(`${before},"delta":{"put":{`), ...parts, encoder.encode(`},${after}}\n`)]);
+  const [frameStart, deltaEnd] = [JSON.stringify(frame).slice(0, -1), JSON.stringify(delta).slice(1)];
+  return concatBytes([encoder.encode(`${frameStart},"delta":{"put":{`), ...parts, encoder.encode(`},${deltaEnd}}\n`)]);
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(parts.reduce((bytes, part) => bytes + part.length, 0));
-  let at = 0;
+function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
+  const result = new Uint8Array(parts.reduce((bytes, part) => bytes + part.length, 0));
+  let offset = 0;
   for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
+    result.set(part, offset);
+    offset += part.length;
   }
-  return whole;
+  return result;
 }
 
 /**
@@ -73,17 +73,17 @@ export class FrameDecoder {
 
   push(chunk: Uint8Array): Frame[] {
     const frames: Frame[] = [];
-    let from = 0;
-    for (let end = chunk.indexOf(10); end !== -1; end = chunk.indexOf(10, from)) {
-      this.#keep(chunk.subarray(from, end));
-      frames.push(this.#take());
-      from = end + 1;
+    let start = 0;
+    for (let end = chunk.indexOf(10); end !== -1; end = chunk.indexOf(10, start)) {
+      this.#buffer(chunk.subarray(start, end));
+      frames.push(this.#parseLine());
+      start = end + 1;
     }
-    this.#keep(chunk.slice(from));
+    this.#buffer(chunk.slice(start));
     return frames;
   }
 
-  #keep(part: Uint8Array): void {
+  #buffer(part: Uint8Array): void {
     this.#pendingBytes += part.length;
     if (this.#pendingBytes > this.#maxBytes) {
       throw new DavitError("too_large", `cannot read control stream: a frame is larger than ${this.#maxBytes} bytes`);
@@ -91,8 +91,8 @@ export class FrameDecoder {
     if (part.length > 0) this.#pending.push(part);
   }
 
-  #take(): Frame {
-    const line = joined(this.#pending);
+  #parseLine(): Frame {
+    const line = concatBytes(this.#pending);
     this.#pending = [];
     this.#pendingBytes = 0;
     try {

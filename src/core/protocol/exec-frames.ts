@@ -29,20 +29,20 @@ export class ExecFrameDecoder {
     bytes.set(chunk, this.#pending.length);
     const view = new DataView(bytes.buffer);
     const frames: ExecFrame[] = [];
-    let at = 0;
-    while (bytes.length - at >= HEADER_BYTES) {
-      const length = view.getUint32(at + 1);
+    let offset = 0;
+    while (bytes.length - offset >= HEADER_BYTES) {
+      const length = view.getUint32(offset + 1);
       if (length > MAX_PAYLOAD_BYTES)
         throw new DavitError(
           "too_large",
           `read exec stream: a frame of ${length} bytes is larger than ${MAX_PAYLOAD_BYTES}`,
         );
-      const end = at + HEADER_BYTES + length;
+      const end = offset + HEADER_BYTES + length;
       if (end > bytes.length) break;
-      frames.push({ type: bytes[at] ?? 0, payload: bytes.subarray(at + HEADER_BYTES, end) });
-      at = end;
+      frames.push({ type: bytes[offset] ?? 0, payload: bytes.subarray(offset + HEADER_BYTES, end) });
+      offset = end;
     }
-    this.#pending = bytes.slice(at);
+    this.#pending = bytes.slice(offset);
     return frames;
   }
 }

@@ -7,8 +7,8 @@ import type { EpochChain } from "../model/lease.ts";
 import type { ConditionName } from "../model/node-conditions.ts";
 import type { NodeStatus, TaskStatus } from "../model/records.ts";
 import type { RoutesDelta } from "../model/routes.ts";
-import type { WorkDelta, WorkPosition } from "../model/work.ts";
-import type { Measured } from "../model/world.ts";
+import type { AssignmentsDelta, DocumentVersion } from "../model/work.ts";
+import type { NodeMetrics } from "../model/world.ts";
 
 /**
  * The protocol version of this build. It increases with each feature that older agents would misread (see
@@ -19,7 +19,7 @@ export const PROTOCOL_VERSION = 4;
  * The version of the handshake. Both sides refuse any other. It changes only if sessions with older versions become
  * impossible.
  */
-export const OPENING_VERSION = 1;
+export const HANDSHAKE_VERSION = 1;
 /** The longest line that either side accepts. It fits the full assignments of a few hundred tasks. */
 export const MAX_FRAME_BYTES = 8 * 1024 * 1024;
 /**
@@ -30,9 +30,9 @@ export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
  * The size of one part of a node's assignments. Parts are large, because the agent rewrites all assignments to disk for
  * each part.
  */
-export const WORK_PART_BYTES = 1024 * 1024;
+export const ASSIGNMENTS_PART_BYTES = 1024 * 1024;
 /** Further assignments wait while more than this many bytes are unconfirmed. Half of MAX_QUEUED_BYTES. */
-export const UNCONFIRMED_WORK_BYTES = 32 * 1024;
+export const MAX_UNCONFIRMED_ASSIGNMENT_BYTES = 32 * 1024;
 /**
  * The number of Base64 characters in one part of a config, a multiple of four. Half of MAX_QUEUED_BYTES, so that
  * heartbeats and lease renewals fit between the parts.
@@ -47,7 +47,7 @@ export const ROUTES_PART_BYTES = 24 * 1024;
  * The number of characters in one part of an agent's stored-state report. Parts can be large, because that stream
  * carries nothing else.
  */
-export const HELD_PART_CHARS = 1024 * 1024;
+export const STORED_STATE_PART_CHARS = 1024 * 1024;
 /** If more bytes than this wait to be written to a control stream, the session is closed as stuck. */
 export const MAX_QUEUED_BYTES = 64 * 1024;
 
@@ -72,12 +72,12 @@ export type Challenge = {
  * instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and the claim challenge. `offset` is the
  * start of the next part.
  */
-export type AskHeld = { readonly type: "askHeld"; readonly token: string; readonly offset: number };
+export type StoredStateRequest = { readonly type: "askHeld"; readonly token: string; readonly offset: number };
 /**
  * One part of the agent's stored-state report, which is JSON text. `length` is the number of characters in the whole
  * text.
  */
-export type HeldPart = {
+export type StoredStatePart = {
   readonly type: "held";
   readonly offset: number;
   readonly length: number;
@@ -88,7 +88,7 @@ export type HeldPart = {
  * The coordinator's reply to `challenge`. `token` is a JWT with aud = node ID, scope agent:work, and the claims epoch,
  * epochNonce and challenge.
  */
-export type Open = {
+export type OpenFrame = {
   readonly type: "open";
   /** The sender's HANDSHAKE_VERSION. */
   readonly protocol: number;
@@ -107,10 +107,10 @@ export type Welcome = {
    * The next two fields give the version and section hashes of the agent's stored assignments.
    */
   readonly token: string;
-  readonly held?: WorkPosition;
+  readonly held?: DocumentVersion;
   readonly heldHashes: Readonly<Record<string, string>>;
   /** The version and section hashes of the agent's stored routes. Absent if it has none. */
-  readonly routes?: { readonly held: WorkPosition; readonly hashes: Readonly<Record<string, string>> };
+  readonly routes?: { readonly held: DocumentVersion; readonly hashes: Readonly<Record<string, string>> };
   readonly node: Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs"> & {
     /** Conditions that the agent has not checked since it started. The coordinator keeps their stored values. */
     readonly uncheckedConditions?: readonly ConditionName[];
@@ -119,7 +119,7 @@ export type Welcome = {
   readonly tasks: readonly TaskStatus[];
 };
 
-export type Refuse = {
+export type RefuseFrame = {
   readonly type: "refuse";
   readonly code: "forked_history" | "unauthenticated" | "protocol" | "superseded";
   readonly message: string;
@@ -130,7 +130,7 @@ export type Refuse = {
  * lease.
  */
 export type Heartbeat = { readonly type: "beat"; readonly seq: number };
-export type Grant = {
+export type LeaseRenewal = {
   readonly type: "grant";
   readonly seq: number;
   readonly epoch: number;
@@ -141,46 +141,46 @@ export type Grant = {
    * The version of the newest assignments sent so far, if any. An agent renews task leases only if it has this version,
    * because only then can it be sure which tasks are still assigned to it.
    */
-  readonly work?: WorkPosition;
+  readonly work?: DocumentVersion;
 };
 
-export type WorkFrame = { readonly type: "work"; readonly delta: WorkDelta };
+export type AssignmentsFrame = { readonly type: "work"; readonly delta: AssignmentsDelta };
 /**
  * One part of a routes update, at most ROUTES_PART_BYTES unless a single section is larger. With `more`, further parts
  * follow, one for each `moreRoutes` request, and the agent applies them together. The next update is sent once this one
  * was received.
  */
 export type RoutesFrame = { readonly type: "routes"; readonly delta: RoutesDelta; readonly more?: true };
-export type MoreRoutes = { readonly type: "moreRoutes" };
+export type MoreRoutesRequest = { readonly type: "moreRoutes" };
 /**
  * Reports the agent's progress. `received` means that the version is stored on the node's disk. `applied` means that
  * the agent has reconciled the engine with it once, or a task's status gives the reason why not. For routes, `applied`
  * means that mesh, firewall rules, DNS and ingress are active. It is absent until that has happened once.
  */
-export type Applied = {
+export type AppliedFrame = {
   readonly type: "applied";
-  readonly received: WorkPosition;
-  readonly applied: WorkPosition;
-  readonly routes?: { readonly received: WorkPosition; readonly applied?: WorkPosition };
+  readonly received: DocumentVersion;
+  readonly applied: DocumentVersion;
+  readonly routes?: { readonly received: DocumentVersion; readonly applied?: DocumentVersion };
 };
 /**
  * Requests a full resend, because a delta's base differs from the agent's stored version. Without `of`, it refers to
  * the assignments.
  */
-export type Resync = { readonly type: "resync"; readonly of?: "routes" };
+export type ResyncRequest = { readonly type: "resync"; readonly of?: "routes" };
 
-export type Observe = {
+export type TaskStatusFrame = {
   readonly type: "observe";
   readonly tasks: readonly TaskStatus[];
   /** The IDs of the tasks that the agent has removed completely. */ readonly gone: readonly string[];
 };
-export type NodeFacts = { readonly type: "node"; readonly node: Welcome["node"] };
+export type NodeFactsFrame = { readonly type: "node"; readonly node: Welcome["node"] };
 /**
  * Reports traffic to services that can scale to zero. `waiting` lists the services for which connections are waiting on
  * this node. It is sent immediately and then every second. `active` lists the services that receive connections here,
  * and is sent every few seconds.
  */
-export type Called = {
+export type ActivityFrame = {
   readonly type: "called";
   readonly waiting: readonly ServiceId[];
   readonly active: readonly ServiceId[];
@@ -192,13 +192,13 @@ export type LeavingFrame = { readonly type: "leaving" };
  * it reaches 0.
  */
 export type MovingFrame = { readonly type: "moving"; readonly tasks: number };
-export type MeasuredFrame = { readonly type: "measured"; readonly measured: Measured };
+export type NodeMetricsFrame = { readonly type: "measured"; readonly measured: NodeMetrics };
 
 /**
  * Requests the part of a config that starts at `offset`. The agent sends this if its assignments mount a config that it
  * lacks.
  */
-export type WantConfig = { readonly type: "wantConfig"; readonly config: string; readonly offset: number };
+export type ConfigRequest = { readonly type: "wantConfig"; readonly config: string; readonly offset: number };
 /**
  * The part of a config's Base64 text that starts at `offset`. `length` is the number of characters in the whole text.
  */
@@ -210,35 +210,35 @@ export type ConfigPart = {
   readonly data: string;
 };
 /** The node may not read this config, or the config no longer exists. */
-export type NoConfig = { readonly type: "noConfig"; readonly config: string };
+export type ConfigUnavailable = { readonly type: "noConfig"; readonly config: string };
 
 /** Announces a graceful close, for example because the coordinator is stopping. */
-export type Bye = { readonly type: "bye"; readonly message: string };
+export type ByeFrame = { readonly type: "bye"; readonly message: string };
 
 export type AgentFrame =
   | Challenge
   | Welcome
-  | Refuse
+  | RefuseFrame
   | Heartbeat
-  | Applied
-  | MoreRoutes
-  | Resync
-  | Observe
-  | NodeFacts
-  | MeasuredFrame
-  | Called
+  | AppliedFrame
+  | MoreRoutesRequest
+  | ResyncRequest
+  | TaskStatusFrame
+  | NodeFactsFrame
+  | NodeMetricsFrame
+  | ActivityFrame
   | LeavingFrame
-  | WantConfig
-  | HeldPart;
+  | ConfigRequest
+  | StoredStatePart;
 export type CoordinatorFrame =
-  | Open
-  | AskHeld
-  | Refuse
-  | Grant
-  | WorkFrame
+  | OpenFrame
+  | StoredStateRequest
+  | RefuseFrame
+  | LeaseRenewal
+  | AssignmentsFrame
   | RoutesFrame
   | ConfigPart
-  | NoConfig
+  | ConfigUnavailable
   | MovingFrame
-  | Bye;
+  | ByeFrame;
 export type Frame = AgentFrame | CoordinatorFrame;

@@ -2,17 +2,17 @@
 // layers it has, and the coordinator sends the rest. Without the coordinator, an agent fetches images from its peers.
 
 /** The lowest PROTOCOL_VERSION whose agents support stored images. */
-export const STORED_IMAGES = 4;
+export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
 
 /** `layers` are the layer digests, base layer first. Absent if the coordinator does not have the image. */
 export type ImageOffer = { readonly reference: string; readonly layers?: readonly string[] };
 /** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
-export type OfferAnswer = { readonly hasImage: boolean; readonly knownLayers: number };
+export type ImageOfferResponse = { readonly hasImage: boolean; readonly knownLayers: number };
 
 /** The stored images that the node must keep. It removes all others. */
-export type KeptImages = { readonly references: readonly string[] };
+export type KeepImagesRequest = { readonly references: readonly string[] };
 /** `isDone` is false while a container or task still uses an image that should be removed. */
-export type KeptAnswer = { readonly isDone: boolean };
+export type KeepImagesResponse = { readonly isDone: boolean };
 
 /** The TCP port on which a node serves stored images to its peers, on its mesh address. */
 export const PEER_IMAGE_PORT = 7_376;

@@ -18,12 +18,12 @@ export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string
  * `token` is a JWT signed with the publisher's own key: iss = its node ID, aud = the receiver's node ID, scope
  * PEER_SCOPE, claim challenge.
  */
-export type PeerSpeak = { readonly type: "speak"; readonly token: string };
+export type PeerAuth = { readonly type: "speak"; readonly token: string };
 /** The IDs of all of the publisher's ready tasks. Its other tasks are not ready. */
 export type PeerReady = { readonly type: "ready"; readonly tasks: readonly string[] };
-export type PeerHeard = { readonly type: "heard" };
+export type PeerAck = { readonly type: "heard" };
 
-export type PeerFrame = PeerChallenge | PeerSpeak | PeerReady | PeerHeard;
+export type PeerFrame = PeerChallenge | PeerAuth | PeerReady | PeerAck;
 
 const TASK_ID = /^[0-9a-z]{25}$/;
 
@@ -31,7 +31,7 @@ const TASK_ID = /^[0-9a-z]{25}$/;
  * Parses the task IDs of a received `ready` frame. Returns undefined if the frame is of another type, invalid or too
  * large.
  */
-export function readyTasks(frame: { readonly type: string }): ReadonlySet<string> | undefined {
+export function parseReadyTasks(frame: { readonly type: string }): ReadonlySet<string> | undefined {
   if (frame.type !== "ready") return undefined;
   const { tasks } = frame as { readonly tasks?: unknown };
   if (!Array.isArray(tasks) || tasks.length > MAX_PEER_TASKS) return undefined;
@@ -39,7 +39,7 @@ export function readyTasks(frame: { readonly type: string }): ReadonlySet<string
 }
 
 /** Returns a text field of a frame, or undefined if it is missing or too long. */
-export function textIn(frame: object, field: "nonce" | "token"): string | undefined {
+export function readTextField(frame: object, field: "nonce" | "token"): string | undefined {
   const text = (frame as Readonly<Record<string, unknown>>)[field];
   return typeof text === "string" && text.length <= MAX_PEER_TOKEN_CHARS ? text : undefined;
 }

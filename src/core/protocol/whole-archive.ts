@@ -34,33 +34,33 @@ export type ArchiveContents = {
  * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
  * on, and may throw to reject the archive.
  */
-export async function* wholeArchive(
-  what: string,
-  pieces: AsyncIterable<Uint8Array>,
+export async function* validateTarStream(
+  action: string,
+  chunks: AsyncIterable<Uint8Array>,
   onEnd: (contents: ArchiveContents) => void = () => undefined,
 ): AsyncGenerator<Uint8Array> {
-  const reader = readEntries(what);
+  const reader = readEntries(action);
   let step = reader.next();
-  let kept: Uint8Array[] = [];
+  let buffered: Uint8Array[] = [];
   let readBytes = 0;
   let isFirstBlock = true;
-  for await (const piece of pieces) {
-    for (let at = 0; step.done !== true && at < piece.length;) {
-      const part = piece.subarray(at, at + step.value.bytes - readBytes);
-      if (step.value.isKept) kept.push(Uint8Array.from(part));
-      at += part.length;
+  for await (const chunk of chunks) {
+    for (let offset = 0; step.done !== true && offset < chunk.length;) {
+      const part = chunk.subarray(offset, offset + step.value.bytes - readBytes);
+      if (step.value.isKept) buffered.push(Uint8Array.from(part));
+      offset += part.length;
       readBytes += part.length;
       if (readBytes < step.value.bytes) break;
-      step = reader.next(Buffer.concat(kept));
-      [kept, readBytes, isFirstBlock] = [[], 0, false];
+      step = reader.next(Buffer.concat(buffered));
+      [buffered, readBytes, isFirstBlock] = [[], 0, false];
       if (step.done === true) onEnd(step.value);
     }
-    yield piece;
+    yield chunk;
   }
   if (step.done === true) return;
-  if (isFirstBlock && readBytes > 0) throw noArchive(what, Buffer.concat(kept));
-  const why = isFirstBlock ? "the input is empty" : "the tar archive is cut off: its end is missing";
-  throw new DavitError("invalid_input", `${what}: ${why}`, {
+  if (isFirstBlock && readBytes > 0) throw notTarError(action, Buffer.concat(buffered));
+  const reason = isFirstBlock ? "the input is empty" : "the tar archive is cut off: its end is missing";
+  throw new DavitError("invalid_input", `${action}: ${reason}`, {
     wayOut: "see why the program that writes the archive ended, then run the command again",
   });
 }
@@ -68,13 +68,13 @@ export async function* wholeArchive(
 /**
  * A parser that yields how many bytes it needs next. If `isKept` is set, it receives them as the result of the `yield`.
  */
-type Reader<Result> = Generator<{ readonly bytes: number; readonly isKept: boolean }, Result, Buffer>;
+type TarParser<Result> = Generator<{ readonly bytes: number; readonly isKept: boolean }, Result, Buffer>;
 const NEXT_BLOCK = { bytes: BLOCK_BYTES, isKept: true };
 
 /** The values that metadata entries override for the next entry. */
 type Overrides = { readonly path?: string; readonly size?: number };
 
-function* readEntries(what: string): Reader<ArchiveContents> {
+function* readEntries(action: string): TarParser<ArchiveContents> {
   let files = 0;
   /**
    * The first segment of each entry's path, or "" for top-level files. Two different values are enough to rule out a
@@ -83,20 +83,20 @@ function* readEntries(what: string): Reader<ArchiveContents> {
   const folders = new Set<string>();
   let overrides: Overrides = {};
   let header = yield NEXT_BLOCK;
-  if (!isZeros(header) && !hasChecksum(header)) throw noArchive(what, header);
-  for (; !isZeros(header); header = yield NEXT_BLOCK) {
+  if (!isZeroBlock(header) && !hasValidChecksum(header)) throw notTarError(action, header);
+  for (; !isZeroBlock(header); header = yield NEXT_BLOCK) {
     const type = header.toString("latin1", 156, 157);
     const isMetadata = METADATA_TYPES.includes(type);
-    const size = (isMetadata ? undefined : overrides.size) ?? numberOf(header.subarray(124, 136));
-    if (!hasChecksum(header) || !Number.isSafeInteger(size) || size < 0) throw damaged(what);
+    const size = (isMetadata ? undefined : overrides.size) ?? parseNumber(header.subarray(124, 136));
+    if (!hasValidChecksum(header) || !Number.isSafeInteger(size) || size < 0) throw corruptArchiveError(action);
     const bytes = Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
     if (isMetadata) {
-      if (bytes > MAX_METADATA_BYTES) throw damaged(what);
+      if (bytes > MAX_METADATA_BYTES) throw corruptArchiveError(action);
       const data = yield { bytes, isKept: true };
-      overrides = { ...overrides, ...overridesOf(type, data.subarray(0, size)) };
+      overrides = { ...overrides, ...parseOverrides(type, data.subarray(0, size)) };
       continue;
     }
-    const path = overrides.path ?? pathOf(header);
+    const path = overrides.path ?? parsePath(header);
     const isFolder = type === "5" || type === "D" || path.endsWith("/");
     if (!isFolder) files++;
     const [first = "", ...rest] = path.split("/").filter((part) => part !== "" && part !== ".");
@@ -107,89 +107,89 @@ function* readEntries(what: string): Reader<ArchiveContents> {
     // Hard links and folders have no data, whatever size their header states.
     if (type !== "1" && type !== "5") yield { bytes, isKept: false };
   }
-  if (!isZeros(yield NEXT_BLOCK)) throw damaged(what);
+  if (!isZeroBlock(yield NEXT_BLOCK)) throw corruptArchiveError(action);
   const [leadingFolder = ""] = folders;
   return folders.size === 1 && leadingFolder !== "" ? { files, leadingFolder } : { files };
 }
 
-function overridesOf(type: string, data: Buffer): Overrides {
-  if (type === "L") return { path: textOf(data) };
+function parseOverrides(type: string, data: Buffer): Overrides {
+  if (type === "L") return { path: parseText(data) };
   if (type !== "x" && type !== "X") return {};
   // Each record has the form "LENGTH key=value\n".
   const records = new Map<string, string>();
-  for (let at = 0; at < data.length;) {
-    const length = Number.parseInt(data.toString("latin1", at, at + 20), 10);
+  for (let offset = 0; offset < data.length;) {
+    const length = Number.parseInt(data.toString("latin1", offset, offset + 20), 10);
     if (!(length > 0)) break;
-    const [, key = "", value = ""] = /^\d+ ([^=]*)=(.*)\n$/s.exec(data.toString("utf8", at, at + length)) ?? [];
+    const [, key = "", value = ""] = /^\d+ ([^=]*)=(.*)\n$/s.exec(data.toString("utf8", offset, offset + length)) ?? [];
     records.set(key, value);
-    at += length;
+    offset += length;
   }
   const path = records.get("GNU.sparse.name") ?? records.get("path");
   const size = records.get("size");
   return { ...(path === undefined ? {} : { path }), ...(size === undefined ? {} : { size: Number(size) }) };
 }
 
-function pathOf(header: Buffer): string {
-  const name = textOf(header.subarray(0, 100));
+function parsePath(header: Buffer): string {
+  const name = parseText(header.subarray(0, 100));
   const hasPrefix = header.toString("latin1", 257, 263) === "ustar\0";
-  return hasPrefix ? `${textOf(header.subarray(345, 500))}/${name}` : name;
+  return hasPrefix ? `${parseText(header.subarray(345, 500))}/${name}` : name;
 }
 
-function textOf(field: Buffer): string {
+function parseText(field: Buffer): string {
   const end = field.indexOf(0);
   return field.toString("utf8", 0, end === -1 ? field.length : end);
 }
 
 /** Parses octal digits, or a binary number for sizes of 8 GiB and more. */
-function numberOf(field: Buffer): number {
+function parseNumber(field: Buffer): number {
   if (field[0] === 0x80) return field.subarray(1).reduce((sum, byte) => sum * 256 + byte, 0);
-  return Number(`0o0${textOf(field).trim()}`);
+  return Number(`0o0${parseText(field).trim()}`);
 }
 
 /** The checksum treats its own field as spaces. Some old programs sum the bytes as signed numbers. */
-function hasChecksum(header: Buffer): boolean {
+function hasValidChecksum(header: Buffer): boolean {
   let [unsigned, signed] = [0, 0];
-  for (let at = 0; at < BLOCK_BYTES; at++) {
-    const byte = at >= 148 && at < 156 ? 32 : (header[at] ?? 0);
+  for (let offset = 0; offset < BLOCK_BYTES; offset++) {
+    const byte = offset >= 148 && offset < 156 ? 32 : (header[offset] ?? 0);
     unsigned += byte;
     signed += byte > 127 ? byte - 256 : byte;
   }
-  return [unsigned, signed].includes(numberOf(header.subarray(148, 156)));
+  return [unsigned, signed].includes(parseNumber(header.subarray(148, 156)));
 }
 
-function isZeros(block: Buffer): boolean {
+function isZeroBlock(block: Buffer): boolean {
   return block.every((byte) => byte === 0);
 }
 
-function noArchive(what: string, start: Buffer): DavitError {
+function notTarError(action: string, start: Buffer): DavitError {
   const format = OTHER_FORMATS.find((other) => start.toString("latin1").startsWith(other.start));
-  const why = `the input is not a tar archive${format === undefined ? "" : `: it is ${format.name}`}`;
-  return new DavitError("invalid_input", `${what}: ${why}`, {
+  const reason = `the input is not a tar archive${format === undefined ? "" : `: it is ${format.name}`}`;
+  return new DavitError("invalid_input", `${action}: ${reason}`, {
     wayOut:
       format?.wayOut ??
       "for the files of a folder, send the output of: tar -c -C FOLDER . Load a database dump with davit service exec",
   });
 }
 
-function damaged(what: string): DavitError {
-  return new DavitError("invalid_input", `${what}: the tar archive is damaged: a header in it is invalid`, {
+function corruptArchiveError(action: string): DavitError {
+  return new DavitError("invalid_input", `${action}: the tar archive is damaged: a header in it is invalid`, {
     wayOut: "make the archive again, then run the command again",
   });
 }
 
 /** GNU tar ends an archive with two zero blocks, and pads its last record to 20 blocks. */
-const END_BYTES = 22 * BLOCK_BYTES + 1;
+const TRAILER_BYTES = 22 * BLOCK_BYTES + 1;
 
 /**
  * Withholds the end of an archive until its producer has succeeded, because tar writes a valid end even after a read
  * error.
  */
-export async function* withEndOnSuccess(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
-  let held: Uint8Array = new Uint8Array();
-  for await (const piece of pieces) {
-    const all = Buffer.concat([held, piece]);
-    held = all.subarray(-END_BYTES);
-    if (all.length > END_BYTES) yield all.subarray(0, -END_BYTES);
+export async function* withholdEndUntilSuccess(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+  let withheld: Uint8Array = new Uint8Array();
+  for await (const chunk of chunks) {
+    const combined = Buffer.concat([withheld, chunk]);
+    withheld = combined.subarray(-TRAILER_BYTES);
+    if (combined.length > TRAILER_BYTES) yield combined.subarray(0, -TRAILER_BYTES);
   }
-  yield held;
+  yield withheld;
 }

@@ -1,8 +1,8 @@
 // Adopts the running tasks of one service that are missing from the backup, with their version, replica count and
 // volumes. A service that is not in the backup is recreated from the assignments on its nodes. Pure.
 
-import { madeFor } from "../facts/jobs.ts";
-import { hasAddress, serviceAddresses } from "../commands/service-address.ts";
+import { deploymentKey } from "../facts/jobs.ts";
+import { needsVirtualAddress, createAddressAllocator } from "../commands/service-address.ts";
 import { versionsOf } from "../commands/versions.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import { type JobRun, type JobState, runKey } from "../model/job.ts";
@@ -10,16 +10,16 @@ import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { isJobMode, type ServiceMode } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
-import type { TaskWork } from "../model/work.ts";
+import type { TaskAssignment } from "../model/work.ts";
 import { versionKey } from "../model/world.ts";
 import { templateValues } from "../work/work-of.ts";
 import { adoptNetworks, adoptVolumes } from "./adopt-volumes.ts";
 import type { AdoptionDraft } from "./draft.ts";
-import type { ToldTask } from "./found-container.ts";
-import { foundSpec, heldIdsOf } from "./found-spec.ts";
+import type { AssignedTask } from "./found-container.ts";
+import { reconstructSpec, genericIdsOf } from "./found-spec.ts";
 import type { FoundTask } from "./reports.ts";
 
-const REASON = "found on the nodes when the coordinator was restored";
+const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
   /** Tasks that are missing from the backup, or have another template there. */
@@ -33,19 +33,19 @@ export function adoptService(
   { newer, all }: ServiceTasks,
   routes: readonly RoutesSection[],
 ): void {
-  const before = draft.state.service.get(id);
-  const service = before ?? newService(draft, id, all, serviceRoutesOf(routes, id));
+  const existing = draft.state.service.get(id);
+  const service = existing ?? newService(draft, id, all, serviceRoutesOf(routes, id));
   if (service === undefined) return;
   const versions = new Map<string, ServiceVersion>();
   for (const [templateHash, tasks] of Map.groupBy(newer, ({ work }) => work.templateHash))
-    versions.set(templateHash, versionOf(draft, service, tasks, routes));
+    versions.set(templateHash, adoptVersion(draft, service, tasks, routes));
   const run = isJobMode(service.mode) ? adoptRun(draft, service, newer, versions) : undefined;
   for (const found of newer) adoptTask(draft, service, found, versions.get(found.work.templateHash), run);
   for (const { work } of newer) adoptNetworks(draft, work, routes);
   adoptVolumes(draft, service, all);
-  const next = isJobMode(service.mode) ? service : withNewest(draft, service, all, versions);
-  if (next !== before) draft.change({ op: "put", kind: "service", record: { ...next, index: service.index + 1 } });
-  draft.note(describe(before, next, newer));
+  const next = isJobMode(service.mode) ? service : withNewestVersion(draft, service, all, versions);
+  if (next !== existing) draft.apply({ op: "put", kind: "service", record: { ...next, index: service.index + 1 } });
+  draft.addNote(describeAdoption(existing, next, newer));
 }
 
 /** Builds the record of a service that is not in the backup. Returns undefined if it has no tasks. */
@@ -74,7 +74,7 @@ function newService(
     version: specVersion,
     force: 0,
     isRollback: false,
-    changeReason: REASON,
+    changeReason: ADOPTION_REASON,
     ...(isJobMode(mode) ? { job: { suspended: false, requested: 0 } } : {}),
     ...(address === undefined ? {} : { address }),
     ...(routes === undefined || routes.ports.length === 0 ? {} : { ports: routes.ports }),
@@ -82,43 +82,45 @@ function newService(
 }
 
 function modeOf(all: readonly FoundTask[]): ServiceMode {
-  const slots = Math.max(...all.map(({ work }) => work.slot));
+  const highestSlot = Math.max(...all.map(({ work }) => work.slot));
   const isJob = all.some(({ work }) => work.isJob);
-  if (slots === 0) return isJob ? { kind: "global-job" } : { kind: "global" };
+  if (highestSlot === 0) return isJob ? { kind: "global-job" } : { kind: "global" };
   return isJob
-    ? { kind: "replicated-job", completions: slots, concurrency: 0 }
-    : { kind: "replicated", replicas: slots };
+    ? { kind: "replicated-job", completions: highestSlot, concurrency: 0 }
+    : { kind: "replicated", replicas: highestSlot };
 }
 
 /**
  * Returns the stored version that has the template of these tasks. If there is none, creates one from their
  * assignments.
  */
-function versionOf(
+function adoptVersion(
   draft: AdoptionDraft,
   { id, mode, version }: Service,
   tasks: readonly FoundTask[],
   routes: readonly RoutesSection[],
 ): ServiceVersion {
-  const kept = versionsOf(draft.state, id);
-  const told = tasks.map(({ node, work }): ToldTask => {
+  const stored = versionsOf(draft.state, id);
+  const assignedTasks = tasks.map(({ node, work }): AssignedTask => {
     const task = { id: work.taskId, serviceId: id, nodeId: node.id, slot: work.slot };
     return { work, values: templateValues(draft.state, task, work.serviceName) };
   });
-  const [first, ...others] = told;
+  const [first, ...others] = assignedTasks;
   if (first === undefined) throw new RangeError("a version is adopted for its tasks");
   const { work } = first;
-  const same = kept.findLast(({ templateHash }) => templateHash === work.templateHash);
-  if (same !== undefined) return same;
-  const isTaken = kept.some((one) => one.version === work.specVersion);
-  const number = isTaken ? (kept.at(-1)?.version ?? 0) + 1 : work.specVersion;
-  const spec = foundSpec({
+  const matching = stored.findLast(({ templateHash }) => templateHash === work.templateHash);
+  if (matching !== undefined) return matching;
+  const isTaken = stored.some((candidate) => candidate.version === work.specVersion);
+  const number = isTaken ? (stored.at(-1)?.version ?? 0) + 1 : work.specVersion;
+  const spec = reconstructSpec({
     tasks: [first, ...others],
     mode,
     nodeIds: nodesOf(tasks),
-    base: (kept.find((one) => one.version === version) ?? kept.at(-1))?.spec,
+    base: (stored.find((candidate) => candidate.version === version) ?? stored.at(-1))?.spec,
     routes: serviceRoutesOf(routes, id),
-    ingress: routes.find((one): one is IngressRoutes => one.kind === "ingress" && one.serviceId === id),
+    ingress: routes.find(
+      (candidate): candidate is IngressRoutes => candidate.kind === "ingress" && candidate.serviceId === id,
+    ),
   });
   const record: ServiceVersion = {
     id: versionKey(id, number),
@@ -130,9 +132,9 @@ function versionOf(
     templateHash: work.templateHash,
     createdAtMs: draft.context.nowMs,
     stable: true,
-    reason: REASON,
+    reason: ADOPTION_REASON,
   };
-  draft.change({ op: "put", kind: "serviceVersion", record });
+  draft.apply({ op: "put", kind: "serviceVersion", record });
   return record;
 }
 
@@ -145,10 +147,16 @@ function adoptTask(
 ): void {
   const { nowMs } = draft.context;
   const { taskId: id, slot, address, hostPorts } = work;
-  const generic = heldIdsOf(work);
-  const known = draft.state.task.get(id);
+  const generic = genericIdsOf(work);
+  const existing = draft.state.task.get(id);
   const record: Task = {
-    ...(known ?? { createdAtMs: nowMs, assignedAtMs: nowMs, desired: "running", desiredReason: REASON, weight: 100 }),
+    ...(existing ?? {
+      createdAtMs: nowMs,
+      assignedAtMs: nowMs,
+      desired: "running",
+      desiredReason: ADOPTION_REASON,
+      weight: 100,
+    }),
     id,
     serviceId: service.id,
     slot,
@@ -162,11 +170,11 @@ function adoptTask(
     ...(Object.keys(generic).length === 0 ? {} : { generic }),
     volumes: mountedVolumes(work),
   };
-  draft.change({ op: "put", kind: "task", record });
-  if (status !== undefined) draft.change({ op: "put", kind: "taskStatus", record: status });
+  draft.apply({ op: "put", kind: "task", record });
+  if (status !== undefined) draft.apply({ op: "put", kind: "taskStatus", record: status });
 }
 
-function mountedVolumes({ container }: TaskWork): readonly string[] {
+function mountedVolumes({ container }: TaskAssignment): readonly string[] {
   return [...new Set(container.mounts.flatMap((mount) => (mount.kind === "volume" ? [mount.volume] : [])))];
 }
 
@@ -177,16 +185,16 @@ function adoptRun(
   tasks: readonly FoundTask[],
   versions: ReadonlyMap<string, ServiceVersion>,
 ): JobRun | undefined {
-  const version = versions.get(newestWork(tasks).templateHash);
+  const version = versions.get(newestAssignment(tasks).templateHash);
   if (version === undefined) return undefined;
   const { id, mode } = service;
-  const known = draft.state.job.get(id);
-  const job: JobState = known ?? {
+  const existing = draft.state.job.get(id);
+  const job: JobState = existing ?? {
     id,
     runs: 0,
     succeeded: 0,
     requested: 0,
-    made: madeFor(service, version),
+    made: deploymentKey(service, version),
     scheduleKey: "after",
     followed: {},
   };
@@ -202,25 +210,25 @@ function adoptRun(
     ...(mode.kind === "global-job" ? { nodeIds: nodesOf(tasks) } : {}),
     message: "",
   };
-  draft.change({ op: "put", kind: "job", record: { ...job, runs: number } }, { op: "put", kind: "run", record: run });
+  draft.apply({ op: "put", kind: "job", record: { ...job, runs: number } }, { op: "put", kind: "run", record: run });
   return run;
 }
 
 /** Returns the service with the newest version that its tasks run and enough replicas for all of them. */
-function withNewest(
+function withNewestVersion(
   draft: AdoptionDraft,
-  before: Service,
+  existing: Service,
   all: readonly FoundTask[],
   versions: ReadonlyMap<string, ServiceVersion>,
 ): Service {
   const { nowMs } = draft.context;
-  const service = withReplicas(draft, before, all);
-  const { templateHash } = newestWork(all);
+  const service = withReplicas(draft, existing, all);
+  const { templateHash } = newestAssignment(all);
   const newest = versions.get(templateHash);
   const current = draft.state.serviceVersion.get(versionKey(service.id, service.version));
   if (newest === undefined || newest.templateHash === current?.templateHash) return service;
   const isMixed = all.some(({ work }) => work.templateHash !== templateHash);
-  draft.change({
+  draft.apply({
     op: "put",
     kind: "rollout",
     record: {
@@ -234,7 +242,9 @@ function withNewest(
       ...(isMixed
         ? { state: "paused", paused: { from: "updating", atMs: nowMs, byHand: true } }
         : { state: "completed", convergedAtMs: nowMs, completedAtMs: nowMs }),
-      message: isMixed ? `${REASON} in the middle of an update: deploy the service again to finish it` : REASON,
+      message: isMixed
+        ? `${ADOPTION_REASON} in the middle of an update: deploy the service again to finish it`
+        : ADOPTION_REASON,
     },
   });
   const { asked: _, ...rest } = service;
@@ -244,40 +254,41 @@ function withNewest(
     version: newest.version,
     ...(current === undefined ? {} : { previousVersion: current.version }),
     isRollback: false,
-    changeReason: REASON,
+    changeReason: ADOPTION_REASON,
     updatedAtMs: nowMs,
   };
 }
 
 function withReplicas(draft: AdoptionDraft, service: Service, all: readonly FoundTask[]): Service {
   const { mode, asleep, ...rest } = service;
-  const slots = Math.max(...all.map(({ work }) => work.slot));
-  const wanted = mode.kind === "replicated" && mode.replicas < slots ? { ...mode, replicas: slots } : mode;
-  const isAsleep = asleep !== undefined && asleep >= slots;
+  const highestSlot = Math.max(...all.map(({ work }) => work.slot));
+  const adoptedMode =
+    mode.kind === "replicated" && mode.replicas < highestSlot ? { ...mode, replicas: highestSlot } : mode;
+  const isAsleep = asleep !== undefined && asleep >= highestSlot;
   const version = draft.state.serviceVersion.get(versionKey(service.id, service.version));
-  const needsAddress = service.address === undefined && version !== undefined && hasAddress(version.spec);
-  if (wanted === mode && isAsleep === (asleep !== undefined) && !needsAddress) return service;
+  const needsAddress = service.address === undefined && version !== undefined && needsVirtualAddress(version.spec);
+  if (adoptedMode === mode && isAsleep === (asleep !== undefined) && !needsAddress) return service;
   return {
     ...rest,
-    mode: wanted,
+    mode: adoptedMode,
     ...(isAsleep ? { asleep } : {}),
-    ...(needsAddress ? { address: serviceAddresses(draft.state)() } : {}),
+    ...(needsAddress ? { address: createAddressAllocator(draft.state)() } : {}),
   };
 }
 
-function describe(before: Service | undefined, { name, mode }: Service, newer: readonly FoundTask[]): string {
+function describeAdoption(existing: Service | undefined, { name, mode }: Service, newer: readonly FoundTask[]): string {
   const count = newer.length === 1 ? "1 task" : `${newer.length} tasks`;
-  const where = [...new Set(newer.map(({ node }) => node.name))].sort().join(", ");
-  if (before === undefined)
-    return `${name} is not in the backup. Its ${count} on ${where} go${newer.length === 1 ? "es" : ""} on. Deploy its stack again, or remove it: davit service rm ${name}`;
+  const nodeNames = [...new Set(newer.map(({ node }) => node.name))].sort().join(", ");
+  if (existing === undefined)
+    return `${name} is not in the backup. Its ${count} on ${nodeNames} go${newer.length === 1 ? "es" : ""} on. Deploy its stack again, or remove it: davit service rm ${name}`;
   const replicas =
-    mode.kind === "replicated" && before.mode.kind === "replicated" && mode.replicas !== before.mode.replicas
-      ? `; it has ${mode.replicas} replicas, as on the nodes, and not ${before.mode.replicas}`
+    mode.kind === "replicated" && existing.mode.kind === "replicated" && mode.replicas !== existing.mode.replicas
+      ? `; it has ${mode.replicas} replicas, as on the nodes, and not ${existing.mode.replicas}`
       : "";
-  return `${name}: ${count} on ${where} started after the backup was made, and go${newer.length === 1 ? "es" : ""} on${replicas}`;
+  return `${name}: ${count} on ${nodeNames} started after the backup was made, and go${newer.length === 1 ? "es" : ""} on${replicas}`;
 }
 
-function newestWork(tasks: readonly FoundTask[]): TaskWork {
+function newestAssignment(tasks: readonly FoundTask[]): TaskAssignment {
   const [first, ...rest] = tasks.map(({ work }) => work);
   if (first === undefined) throw new RangeError("a service is adopted for its tasks");
   return rest.reduce((newest, work) => (work.specVersion > newest.specVersion ? work : newest), first);

@@ -6,24 +6,27 @@ import type { NodeId } from "../model/ids.ts";
 import type { Network, Service, Volume } from "../model/records.ts";
 import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
 import { isPinnedVolume } from "../model/service-spec.ts";
-import type { TaskWork, VolumeWork } from "../model/work.ts";
+import type { TaskAssignment, VolumeAssignment } from "../model/work.ts";
 import type { AdoptionDraft } from "./draft.ts";
-import { declaredFor } from "./found-container.ts";
+import { declaredVolumeName } from "./found-container.ts";
 import type { FoundTask } from "./reports.ts";
 
 /** `tasks` are all running tasks of the service. */
 export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: readonly FoundTask[]): void {
-  const users = new Map<string, { readonly work: VolumeWork; readonly slot: number; readonly nodeIds: Set<NodeId> }>();
+  const usageByVolume = new Map<
+    string,
+    { readonly work: VolumeAssignment; readonly slot: number; readonly nodeIds: Set<NodeId> }
+  >();
   for (const { node, work } of tasks)
     for (const volume of work.volumes) {
-      const known = users.get(volume.name) ?? { work: volume, slot: work.slot, nodeIds: new Set<NodeId>() };
-      users.set(volume.name, known);
-      known.nodeIds.add(node.id);
+      const usage = usageByVolume.get(volume.name) ?? { work: volume, slot: work.slot, nodeIds: new Set<NodeId>() };
+      usageByVolume.set(volume.name, usage);
+      usage.nodeIds.add(node.id);
     }
-  for (const { work, slot, nodeIds } of users.values()) {
+  for (const { work, slot, nodeIds } of usageByVolume.values()) {
     const volume = volumeNamed(draft, work.name);
     const record = volume ?? newVolume(draft, service, work, service.mode.kind === "replicated" ? slot : 0);
-    if (isPinnedVolume(record)) pin(draft, record, nodeIds, service.mode.kind === "global");
+    if (isPinnedVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
   }
 }
 
@@ -32,13 +35,14 @@ function volumeNamed(draft: AdoptionDraft, name: string): Volume | undefined {
 }
 
 /** Creates a volume record. For a per-replica volume, it also creates the declared volume if that is missing. */
-function newVolume(draft: AdoptionDraft, service: Service, work: VolumeWork, slot: number): Volume {
+function newVolume(draft: AdoptionDraft, service: Service, work: VolumeAssignment, slot: number): Volume {
   const { name, driver, driverOpts, labels, external } = work;
   const { stack } = service;
-  const declared = declaredFor(name, slot);
+  const declared = declaredVolumeName(name, slot);
   if (declared !== undefined) {
-    const one = volumeNamed(draft, declared) ?? newVolume(draft, service, { ...work, name: declared }, 0);
-    if (one.perReplica !== true) draft.change({ op: "put", kind: "volume", record: { ...one, perReplica: true } });
+    const declaredVolume = volumeNamed(draft, declared) ?? newVolume(draft, service, { ...work, name: declared }, 0);
+    if (declaredVolume.perReplica !== true)
+      draft.apply({ op: "put", kind: "volume", record: { ...declaredVolume, perReplica: true } });
   }
   const record: Volume = {
     id: draft.context.newId<"volume">(),
@@ -52,32 +56,35 @@ function newVolume(draft: AdoptionDraft, service: Service, work: VolumeWork, slo
     external,
     ...(declared === undefined ? {} : { replica: { of: declared, slot } }),
   };
-  draft.change({ op: "put", kind: "volume", record });
+  draft.apply({ op: "put", kind: "volume", record });
   return record;
 }
 
 /**
  * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. `isPerNode` means that each node has its own data.
  */
-function pin(draft: AdoptionDraft, volume: Volume, users: ReadonlySet<NodeId>, isEverywhere: boolean): void {
-  const known = draft.state.volumePin.get(volume.id);
-  const before = known?.nodeIds ?? [];
-  if ([...users].every((id) => before.includes(id))) return;
-  const left = isEverywhere ? [] : before.filter((id) => !users.has(id));
-  const nodeIds = [...before.filter((id) => !left.includes(id)), ...[...users].filter((id) => !before.includes(id))];
-  const madeOn = [...new Set([...(known?.madeOn ?? []), ...users])].filter((id) => nodeIds.includes(id));
-  const old = [...new Set([...(known?.old ?? []), ...left])].filter((id) => !nodeIds.includes(id));
-  draft.change(putPin({ ...known, id: volume.id, nodeIds, madeOn, old }));
+function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet<NodeId>, isPerNode: boolean): void {
+  const existing = draft.state.volumePin.get(volume.id);
+  const previousNodeIds = existing?.nodeIds ?? [];
+  if ([...nodesInUse].every((id) => previousNodeIds.includes(id))) return;
+  const staleNodeIds = isPerNode ? [] : previousNodeIds.filter((id) => !nodesInUse.has(id));
+  const nodeIds = [
+    ...previousNodeIds.filter((id) => !staleNodeIds.includes(id)),
+    ...[...nodesInUse].filter((id) => !previousNodeIds.includes(id)),
+  ];
+  const madeOn = [...new Set([...(existing?.madeOn ?? []), ...nodesInUse])].filter((id) => nodeIds.includes(id));
+  const old = [...new Set([...(existing?.old ?? []), ...staleNodeIds])].filter((id) => !nodeIds.includes(id));
+  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, madeOn, old }));
 }
 
 /** Creates the networks of a service that are missing from the backup. */
-export function adoptNetworks(draft: AdoptionDraft, work: TaskWork, routes: readonly RoutesSection[]): void {
+export function adoptNetworks(draft: AdoptionDraft, work: TaskAssignment, routes: readonly RoutesSection[]): void {
   const service = routes.find((section) => section.kind === "service" && section.serviceId === work.serviceId);
   if (service?.kind !== "service") return;
-  const known = new Set([...draft.state.network.values()].map(({ name }) => name));
+  const existingNames = new Set([...draft.state.network.values()].map(({ name }) => name));
   for (const { network: name } of service.networks) {
-    if (known.has(name)) continue;
-    const told = routes.find(
+    if (existingNames.has(name)) continue;
+    const networkSection = routes.find(
       (section): section is NetworkRoutes => section.kind === "network" && section.name === name,
     );
     const record: Network = {
@@ -87,10 +94,10 @@ export function adoptNetworks(draft: AdoptionDraft, work: TaskWork, routes: read
       name,
       ...(work.stack === undefined ? {} : { stack: work.stack }),
       driver: "bridge",
-      internal: told?.internal ?? false,
+      internal: networkSection?.internal ?? false,
       labels: {},
       external: false,
     };
-    draft.change({ op: "put", kind: "network", record });
+    draft.apply({ op: "put", kind: "network", record });
   }
 }

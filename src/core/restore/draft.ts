@@ -19,19 +19,19 @@ export class AdoptionDraft {
   /** Messages that explain the changes to the user. */
   readonly notes: string[] = [];
 
-  constructor(before: State, context: AdoptionContext) {
-    this.state = copyState(before);
+  constructor(backup: State, context: AdoptionContext) {
+    this.state = copyState(backup);
     this.context = context;
   }
 
-  change(...changes: readonly Change[]): void {
-    for (const change of changes) {
-      applyChange(this.state, change);
-      this.changes.push(change);
+  apply(...changes: readonly Change[]): void {
+    for (const apply of changes) {
+      applyChange(this.state, apply);
+      this.changes.push(apply);
     }
   }
 
-  note(text: string): void {
+  addNote(text: string): void {
     this.notes.push(text);
   }
 }

@@ -4,31 +4,31 @@ import { DavitError } from "../model/errors.ts";
 import type { EpochChain } from "../model/lease.ts";
 import type { State } from "../model/world.ts";
 
-export type Judged = { readonly state: State; readonly chain: EpochChain; readonly revision: number };
+export type ClusterData = { readonly state: State; readonly chain: EpochChain; readonly revision: number };
 
-const REPLACE = "to replace it, use --force: davit keeps the old files beside the new ones";
+const FORCE_HINT = "to replace it, use --force: davit keeps the old files beside the new ones";
 
 /**
  * Returns the error that refuses the restore, or undefined if nothing would be lost: the existing data is an empty
  * cluster, or the same cluster and not newer than the backup.
  */
-export function refusalToReplace(dataDir: string, present: Judged, backup: Judged): DavitError | undefined {
-  if (isEmptyCluster(present.state)) return undefined;
-  const [ownId] = present.state.cluster.keys();
+export function overwriteError(dataDir: string, existing: ClusterData, backup: ClusterData): DavitError | undefined {
+  if (isEmptyCluster(existing.state)) return undefined;
+  const [existingId] = existing.state.cluster.keys();
   const [backupId] = backup.state.cluster.keys();
-  if (ownId !== backupId)
+  if (existingId !== backupId)
     return new DavitError(
       "conflict",
-      `cannot restore: ${dataDir} has the data of another cluster, with ${nodes(present)}`,
+      `cannot restore: ${dataDir} has the data of another cluster, with ${formatNodeCount(existing)}`,
       {
-        wayOut: `choose an empty --data-dir, or ${REPLACE}`,
+        wayOut: `choose an empty --data-dir, or ${FORCE_HINT}`,
       },
     );
   const isNewer =
-    (present.chain.at(-1)?.epoch ?? 0) > (backup.chain.at(-1)?.epoch ?? 0) || present.revision > backup.revision;
+    (existing.chain.at(-1)?.epoch ?? 0) > (backup.chain.at(-1)?.epoch ?? 0) || existing.revision > backup.revision;
   if (!isNewer) return undefined;
   return new DavitError("out_of_sequence", `cannot restore: the data in ${dataDir} is newer than the backup`, {
-    wayOut: `start the coordinator with it, or ${REPLACE}`,
+    wayOut: `start the coordinator with it, or ${FORCE_HINT}`,
   });
 }
 
@@ -36,6 +36,6 @@ function isEmptyCluster({ cluster, node, service, volume }: State): boolean {
   return cluster.size === 0 || (node.size === 0 && service.size === 0 && volume.size === 0);
 }
 
-function nodes({ state }: Judged): string {
+function formatNodeCount({ state }: ClusterData): string {
   return state.node.size === 1 ? "1 node" : `${state.node.size} nodes`;
 }

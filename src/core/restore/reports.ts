@@ -2,40 +2,40 @@
 // tasks. Information about other nodes counts only if a majority agrees, so that one broken or hostile node cannot
 // change services elsewhere. Pure.
 
-import type { HeldReport } from "../model/held-report.ts";
+import type { NodeStateReport } from "../model/held-report.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, TaskStatus } from "../model/records.ts";
 import type { RoutesSection } from "../model/routes.ts";
-import type { TaskWork } from "../model/work.ts";
+import type { TaskAssignment } from "../model/work.ts";
 import type { State } from "../model/world.ts";
 
 /** The reports of the nodes that responded. */
-export type Reports = ReadonlyMap<NodeId, HeldReport>;
+export type NodeReports = ReadonlyMap<NodeId, NodeStateReport>;
 
 /** A task that a node reported as assigned to it. */
-export type FoundTask = { readonly node: Node; readonly work: TaskWork; readonly status: TaskStatus | undefined };
+export type FoundTask = { readonly node: Node; readonly work: TaskAssignment; readonly status: TaskStatus | undefined };
 
 /** Returns every task that a node is assigned to run. Tasks that are only prepared are left out. */
-export function foundTasks({ node: nodes }: State, reports: Reports): readonly FoundTask[] {
+export function foundTasks({ node: nodes }: State, reports: NodeReports): readonly FoundTask[] {
   return [...reports].flatMap(([id, { tasks, statuses }]) => {
     const node = nodes.get(id);
     if (node === undefined) return [];
-    const statusOf = new Map(statuses.map((status) => [status.id, status]));
+    const statusById = new Map(statuses.map((status) => [status.id, status]));
     return tasks
       .filter(({ desired, onlyPrepare }) => desired === "running" && onlyPrepare !== true)
-      .map((work) => ({ node, work, status: statusOf.get(work.taskId) }));
+      .map((work) => ({ node, work, status: statusById.get(work.taskId) }));
   });
 }
 
 /** Returns the routes sections that are identical on more than half of the reporting nodes. */
-export function agreedRoutes(reports: Reports): readonly RoutesSection[] {
-  const counted = new Map<string, { readonly section: RoutesSection; count: number }>();
+export function agreedRoutes(reports: NodeReports): readonly RoutesSection[] {
+  const votes = new Map<string, { readonly section: RoutesSection; count: number }>();
   for (const { routes } of reports.values())
     for (const section of routes) {
       const text = JSON.stringify(section);
-      const known = counted.get(text);
-      if (known === undefined) counted.set(text, { section, count: 1 });
-      else known.count += 1;
+      const entry = votes.get(text);
+      if (entry === undefined) votes.set(text, { section, count: 1 });
+      else entry.count += 1;
     }
-  return [...counted.values()].filter(({ count }) => count * 2 > reports.size).map(({ section }) => section);
+  return [...votes.values()].filter(({ count }) => count * 2 > reports.size).map(({ section }) => section);
 }

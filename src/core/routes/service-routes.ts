@@ -4,7 +4,7 @@
 
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
-import { bindablePorts, isPort, publishedOf } from "../model/published-port.ts";
+import { bindablePorts, isPort, publishedPortsOf } from "../model/published-port.ts";
 import type { Endpoint, PolicyRule, ServiceRoutes } from "../model/routes.ts";
 import {
   type AllowedCaller,
@@ -14,7 +14,7 @@ import {
   type ServiceSpec,
 } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { isListed, standingsOf } from "./standing.ts";
+import { isEndpoint, endpointStatesOf } from "./standing.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 
@@ -29,12 +29,12 @@ export function serviceSection(serviceId: string): string {
  */
 export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterable<Task>): ServiceRoutes | undefined {
   const service = state.service.get(serviceId);
-  const listed = [...tasks].filter((task) => isListed(state, task)).sort(bySlot);
+  const listed = [...tasks].filter((task) => isEndpoint(state, task)).sort(bySlot);
   const versions = versionsOf(state, serviceId, service?.version, listed);
   const [current] = versions;
   if (current === undefined || current.spec.template.container.networkMode !== undefined) return undefined;
   const { spec } = current;
-  const standings = standingsOf(state, listed, isJobMode(spec.mode));
+  const endpointStates = endpointStatesOf(state, listed, isJobMode(spec.mode));
   return {
     kind: "service",
     serviceId,
@@ -44,13 +44,13 @@ export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterabl
     ...(service?.address === undefined ? {} : { address: service.address }),
     balance: spec.reach?.balance ?? "random",
     networks: networksOf(versions),
-    ...moreNames(spec),
+    ...additionalNames(spec),
     ...(spec.links === undefined ? {} : { links: spec.links }),
-    ports: service === undefined ? [] : bindablePorts(publishedOf(spec.template.ports, service.ports ?? [])),
+    ports: service === undefined ? [] : bindablePorts(publishedPortsOf(spec.template.ports, service.ports ?? [])),
     namedPorts: namedPortsOf(spec.template.ports),
     ...(spec.scale === undefined || service === undefined ? {} : { waking: spec.scale.ports.filter(isPort) }),
-    ...(spec.reach?.policy === undefined ? {} : { policy: rulesOf(state, spec.reach.policy) }),
-    endpoints: listed.map((task, at) => endpointOf(task, standings[at] ?? "waiting")),
+    ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
+    endpoints: listed.map((task, index) => endpointOf(task, endpointStates[index] ?? "waiting")),
   };
 }
 
@@ -58,11 +58,11 @@ export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterabl
 function versionsOf(
   state: State,
   serviceId: ServiceId,
-  wanted: number | undefined,
+  currentVersion: number | undefined,
   tasks: readonly Task[],
 ): readonly ServiceVersion[] {
-  const made = tasks.map((task) => task.specVersion).sort((a, b) => b - a);
-  const numbers = new Set([...(wanted === undefined ? [] : [wanted]), ...made]);
+  const taskVersions = tasks.map((task) => task.specVersion).sort((a, b) => b - a);
+  const numbers = new Set([...(currentVersion === undefined ? [] : [currentVersion]), ...taskVersions]);
   return [...numbers].flatMap((version) => state.serviceVersion.get(versionKey(serviceId, version)) ?? []);
 }
 
@@ -85,10 +85,10 @@ function networksOf(versions: readonly ServiceVersion[]): readonly NetworkAttach
  * service too. Host names with a dot are left out, because they are usually public names and callers expect the public
  * address.
  */
-function moreNames({ reach, template }: ServiceSpec): Pick<ServiceRoutes, "names"> {
+function additionalNames({ reach, template }: ServiceSpec): Pick<ServiceRoutes, "names"> {
   const { hostname = "" } = template.container;
-  const own = HOST_LABEL.test(hostname) ? [hostname] : [];
-  const names = [...new Set([...(reach?.names ?? []), ...own])];
+  const hostnames = HOST_LABEL.test(hostname) ? [hostname] : [];
+  const names = [...new Set([...(reach?.names ?? []), ...hostnames])];
   return names.length === 0 ? {} : { names };
 }
 
@@ -104,7 +104,7 @@ function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
 }
 
 /** Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. */
-function rulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
+function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
   const byName = new Map([...state.service.values()].map((service) => [service.name, service.id]));
   return policy.flatMap(({ from, ports }) => {
     const id = byName.get(from);

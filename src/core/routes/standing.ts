@@ -1,10 +1,10 @@
 // Decides which tasks are endpoints of their service, and the state of each: "in" (gets new connections), "waiting"
 // (not ready) or "out" (draining). It uses committed records only. Pure.
 
-import { isOver } from "../facts/tasks.ts";
+import { hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Task } from "../model/records.ts";
-import type { Standing } from "../model/routes.ts";
+import type { EndpointState } from "../model/routes.ts";
 import type { State } from "../model/world.ts";
 
 /** Whether a node was removed, confirmed dead, or is lost, according to committed records. */
@@ -15,12 +15,12 @@ export function isNodeLost(state: State, nodeId: NodeId): boolean {
 }
 
 /** Whether the routes must list the task: it has an address, its node was not removed, and its container may exist. */
-export function isListed(
+export function isEndpoint(
   state: State,
   task: Task,
 ): task is Task & { readonly nodeId: NodeId; readonly address: string } {
   const { nodeId, address } = task;
-  return nodeId !== undefined && address !== undefined && state.node.has(nodeId) && !isOver(state, task);
+  return nodeId !== undefined && address !== undefined && state.node.has(nodeId) && !hasReleasedResources(state, task);
 }
 
 /**
@@ -28,17 +28,17 @@ export function isListed(
  * report stay in use, because the node may only be disconnected while its containers work. Nodes skip endpoints that
  * they detect as dead.
  */
-export function standingsOf(state: State, tasks: readonly Task[], isJob: boolean): readonly Standing[] {
-  const standings = tasks.map((task) => standingOf(state, task, isJob));
-  if (tasks.some(({ weight }, at) => standings[at] === "in" && weight > 0)) return standings;
-  return standings.map((standing, at) => {
-    const task = tasks[at];
-    return standing === "waiting" && task !== undefined && wasReady(state, task) ? "in" : standing;
+export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: boolean): readonly EndpointState[] {
+  const endpointStates = tasks.map((task) => endpointStateOf(state, task, isJob));
+  if (tasks.some(({ weight }, index) => endpointStates[index] === "in" && weight > 0)) return endpointStates;
+  return endpointStates.map((endpointState, index) => {
+    const task = tasks[index];
+    return endpointState === "waiting" && task !== undefined && wasReady(state, task) ? "in" : endpointState;
   });
 }
 
 /** Returns the state of one endpoint. Tasks of jobs are members of their networks but get no connections. */
-function standingOf(state: State, task: Task, isJob: boolean): Standing {
+function endpointStateOf(state: State, task: Task, isJob: boolean): EndpointState {
   const isStopping = task.desired !== "running" && task.isLastServing !== true;
   if (isJob || isStopping || task.withdrawal !== undefined) return "out";
   if (task.nodeId === undefined || isNodeLost(state, task.nodeId)) return "waiting";

@@ -7,28 +7,28 @@ import type { Task } from "../model/records.ts";
 import type { Counters, TaskCounters, UsageReading } from "../model/usage-counters.ts";
 import type { State } from "../model/world.ts";
 
-const RESOURCES = ["cpuSeconds", "memoryBytes", "receivedBytes", "sentBytes"] as const;
+const RESOURCE_COUNTERS = ["cpuSeconds", "memoryBytes", "receivedBytes", "sentBytes"] as const;
 /** The kernel's counters have 64 bits. */
-const MAX_AMOUNT = 2 ** 64;
+const MAX_COUNTER_VALUE = 2 ** 64;
 
 /** Drops counters that are not valid numbers. Throws `unavailable` if the response is not a reading at all. */
-export function checkedReading(answer: unknown): UsageReading {
-  const { bootId, bootMs, node, tasks, services } = fieldsOf(answer);
-  if (typeof bootId !== "string" || !isAmount(bootMs))
+export function parseReading(response: unknown): UsageReading {
+  const { bootId, bootMs, node, tasks, services } = fieldsOf(response);
+  if (typeof bootId !== "string" || !isCounterValue(bootMs))
     throw new DavitError("unavailable", "its agent sent figures that davit cannot read");
   return {
     bootId,
     bootMs: Math.round(bootMs),
-    node: countersOf(node, RESOURCES),
-    tasks: eachOf(tasks, (task) => {
+    node: countersOf(node, RESOURCE_COUNTERS),
+    tasks: parseEntries(tasks, (task) => {
       const { containerId, ageMs } = fieldsOf(task);
       return {
-        ...countersOf(task, RESOURCES),
+        ...countersOf(task, RESOURCE_COUNTERS),
         containerId: typeof containerId === "string" ? containerId : "",
-        ageMs: isAmount(ageMs) ? ageMs : bootMs,
+        ageMs: isCounterValue(ageMs) ? ageMs : bootMs,
       };
     }),
-    services: eachOf(services, (service) => countersOf(service, ["requests", "errors"])),
+    services: parseEntries(services, (service) => countersOf(service, ["requests", "errors"])),
   };
 }
 
@@ -46,10 +46,10 @@ export function tasksIn(
 
 function countersOf(value: unknown, names: readonly (keyof Counters)[]): Counters {
   const fields = fieldsOf(value);
-  return Object.fromEntries(names.filter((name) => isAmount(fields[name])).map((name) => [name, fields[name]]));
+  return Object.fromEntries(names.filter((name) => isCounterValue(fields[name])).map((name) => [name, fields[name]]));
 }
 
-function eachOf<Item>(value: unknown, check: (item: unknown) => Item): Readonly<Record<string, Item>> {
+function parseEntries<Item>(value: unknown, check: (item: unknown) => Item): Readonly<Record<string, Item>> {
   return Object.fromEntries(Object.entries(fieldsOf(value)).map(([id, item]) => [id, check(item)]));
 }
 
@@ -57,6 +57,6 @@ function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null ? (value as Record<string, unknown>) : {};
 }
 
-function isAmount(value: unknown): value is number {
-  return typeof value === "number" && value >= 0 && value <= MAX_AMOUNT;
+function isCounterValue(value: unknown): value is number {
+  return typeof value === "number" && value >= 0 && value <= MAX_COUNTER_VALUE;
 }

@@ -1,6 +1,6 @@
 // Determines the TCP ports on which a task without a health check must listen before it receives connections. Pure.
 
-import type { AwaitedPorts } from "../model/work.ts";
+import type { ReadinessPorts } from "../model/work.ts";
 import { FUNCTION_PORT, isFunction } from "../model/function.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 
@@ -14,31 +14,31 @@ export function awaitedPorts({
   ingress = [],
   scale,
   exposed = [],
-}: ServiceSpec): AwaitedPorts | undefined {
+}: ServiceSpec): ReadinessPorts | undefined {
   const { health, settleMs, container, ports } = template;
-  const isChecked = health.probe.kind !== "image" && health.probe.kind !== "none";
+  const hasHealthCheck = health.probe.kind !== "image" && health.probe.kind !== "none";
   // davit routes nothing into the host's network, and another program there may listen on the same port.
-  if (isChecked || settleMs !== DEFAULT_SETTLE_MS || isJobMode(mode) || container.networkMode !== undefined)
+  if (hasHealthCheck || settleMs !== DEFAULT_SETTLE_MS || isJobMode(mode) || container.networkMode !== undefined)
     return undefined;
   const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
-  const own = isFunction(container) ? [FUNCTION_PORT] : [];
-  const called = ascending([...own, ...published, ...ingress.map(({ port }) => port)]);
-  return { called, declared: ascending(scale?.ports ?? exposed).filter((port) => !called.includes(port)) };
+  const functionPorts = isFunction(container) ? [FUNCTION_PORT] : [];
+  const routed = sortedUnique([...functionPorts, ...published, ...ingress.map(({ port }) => port)]);
+  return { called: routed, declared: sortedUnique(scale?.ports ?? exposed).filter((port) => !routed.includes(port)) };
 }
 
 /**
  * A range in `expose` may have thousands of ports. No program listens on all of them, so the first hundred make a task
  * wait just as long.
  */
-const MAX_EXPOSED = 100;
+const MAX_EXPOSED_PORTS = 100;
 
 /** Adds the `expose` ports only if they decide readiness, so that they create no new version of other services. */
 export function withExposed(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
   const awaited = awaitedPorts(spec);
   if (ports.length === 0 || awaited === undefined || awaited.called.length + awaited.declared.length > 0) return spec;
-  return { ...spec, exposed: ascending(ports).slice(0, MAX_EXPOSED) };
+  return { ...spec, exposed: sortedUnique(ports).slice(0, MAX_EXPOSED_PORTS) };
 }
 
-function ascending(ports: readonly number[]): readonly number[] {
+function sortedUnique(ports: readonly number[]): readonly number[] {
   return [...new Set(ports)].toSorted((a, b) => a - b);
 }

@@ -8,14 +8,14 @@ import type { Welcome } from "../protocol/frames.ts";
 type Facts = Welcome["node"];
 
 /** A field that the agent omits is removed, because the problem is resolved or an older agent is running now. */
-export function mergeFacts(id: NodeId, known: NodeStatus | undefined, told: Facts, nowMs: number): NodeStatus {
-  const { conditions: _, uncheckedConditions: __, ...facts } = told;
-  const conditions = mergeConditions(known?.conditions ?? {}, told, nowMs);
-  const unseenSinceMs = known?.unseenSinceMs;
+export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported: Facts, nowMs: number): NodeStatus {
+  const { conditions: _, uncheckedConditions: __, ...facts } = reported;
+  const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);
+  const unseenSinceMs = stored?.unseenSinceMs;
   return {
-    lostAtMs: known?.lostAtMs ?? [],
+    lostAtMs: stored?.lostAtMs ?? [],
     ...facts,
-    ...(told.engineVersion === "" && known !== undefined ? engineFactsOf(known) : {}),
+    ...(reported.engineVersion === "" && stored !== undefined ? engineFactsOf(stored) : {}),
     id,
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
     ...(unseenSinceMs === undefined ? {} : { unseenSinceMs }),
@@ -31,10 +31,12 @@ function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resource
 }
 
 /** A condition keeps its start time for as long as it lasts, even across agent restarts. */
-function mergeConditions(known: NodeConditions, told: Facts, nowMs: number): NodeConditions {
-  const unchecked = Object.entries(known).filter(([name]) => told.uncheckedConditions?.some((one) => one === name));
-  return mapConditions({ ...Object.fromEntries(unchecked), ...told.conditions }, ({ reason }, name) => ({
+function mergeConditions(stored: NodeConditions, reported: Facts, nowMs: number): NodeConditions {
+  const unchecked = Object.entries(stored).filter(([name]) =>
+    reported.uncheckedConditions?.some((uncheckedName) => uncheckedName === name),
+  );
+  return mapConditions({ ...Object.fromEntries(unchecked), ...reported.conditions }, ({ reason }, name) => ({
     reason,
-    sinceMs: known[name]?.sinceMs ?? nowMs,
+    sinceMs: stored[name]?.sinceMs ?? nowMs,
   }));
 }

@@ -9,28 +9,28 @@ export function stateRank(state: TaskState): number {
 }
 
 /** Returns the newer status: the later attempt, then the later state, then the later report. Undefined if the report is not newer. */
-export function mergeStatus(known: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
-  if (known === undefined) return reported;
+export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus): TaskStatus | undefined {
+  if (stored === undefined) return reported;
   // An agent that lost its data may report fewer attempts or no result, but its final status still counts as final.
-  if (reported.attempt <= known.attempt && isOver(reported) && !isOver(known))
-    return stateRank(reported.state) >= stateRank(known.state)
-      ? { ...reported, attempt: known.attempt }
-      : { ...known, exhausted: true };
-  if (reported.attempt !== known.attempt) return reported.attempt > known.attempt ? reported : undefined;
-  const rank = stateRank(reported.state) - stateRank(known.state);
-  if (rank > 0) return reported;
+  if (reported.attempt <= stored.attempt && isFinal(reported) && !isFinal(stored))
+    return stateRank(reported.state) >= stateRank(stored.state)
+      ? { ...reported, attempt: stored.attempt }
+      : { ...stored, exhausted: true };
+  if (reported.attempt !== stored.attempt) return reported.attempt > stored.attempt ? reported : undefined;
+  const rankDifference = stateRank(reported.state) - stateRank(stored.state);
+  if (rankDifference > 0) return reported;
   // An agent that lost its data may report a different result. Keep the stored one, but record that the task will not
   // restart.
-  if (rank < 0) return reported.exhausted && !known.exhausted ? { ...known, exhausted: true } : undefined;
-  if (known.exhausted && !reported.exhausted) return undefined;
-  return isSame(known, reported) ? undefined : reported;
+  if (rankDifference < 0) return reported.exhausted && !stored.exhausted ? { ...stored, exhausted: true } : undefined;
+  if (stored.exhausted && !reported.exhausted) return undefined;
+  return hasSameDetails(stored, reported) ? undefined : reported;
 }
 
-function isOver({ state, exhausted }: TaskStatus): boolean {
+function isFinal({ state, exhausted }: TaskStatus): boolean {
   return state === "shutdown" || exhausted;
 }
 
-function isSame(a: TaskStatus, b: TaskStatus): boolean {
+function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
   return (
     a.reason === b.reason &&
     a.exitCode === b.exitCode &&

@@ -13,7 +13,7 @@ export type TemplateValues = {
   readonly slot: number;
 };
 
-const VALUES: ReadonlyMap<string, (values: TemplateValues) => string> = new Map(
+const PLACEHOLDER_VALUES: ReadonlyMap<string, (values: TemplateValues) => string> = new Map(
   Object.entries<(values: TemplateValues) => string>({
     "Service.ID": ({ serviceId }) => serviceId,
     "Service.Name": ({ serviceName }) => serviceName,
@@ -30,5 +30,8 @@ const PLACEHOLDER = /\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
 
 /** Replaces all known placeholders. */
 export function fillTemplate(text: string, values: TemplateValues): string {
-  return text.replace(PLACEHOLDER, (whole, name: string) => VALUES.get(name)?.(values) ?? whole);
+  return text.replace(
+    PLACEHOLDER,
+    (placeholder, name: string) => PLACEHOLDER_VALUES.get(name)?.(values) ?? placeholder,
+  );
 }

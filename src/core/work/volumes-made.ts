@@ -6,32 +6,32 @@ import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /** Returns changes to the pins of volumes with which a task has started on a node that is not recorded yet. */
-export function volumesMade(state: State): readonly Change[] {
+export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.
   if (state.volumePin.size === 0) return [];
-  const madeOn = new Map<string, Set<NodeId>>();
-  const live = new Map<string, Set<NodeId>>();
+  const startedOn = new Map<string, Set<NodeId>>();
+  const runningOn = new Map<string, Set<NodeId>>();
   for (const task of state.task.values()) {
     if (task.nodeId === undefined || task.volumes.length === 0) continue;
     if (state.taskStatus.get(task.id)?.startedAtMs === undefined) continue;
     for (const name of task.volumes) {
-      note(madeOn, name, task.nodeId);
-      if (task.desired === "running") note(live, name, task.nodeId);
+      addNode(startedOn, name, task.nodeId);
+      if (task.desired === "running") addNode(runningOn, name, task.nodeId);
     }
   }
   const changes: Change[] = [];
   for (const volume of state.volume.values()) {
     const pin = state.volumePin.get(volume.id);
-    const nodes = (pin?.isRenewed === true ? live : madeOn).get(volume.name);
+    const nodes = (pin?.isRenewed === true ? runningOn : startedOn).get(volume.name);
     if (pin === undefined || nodes === undefined) continue;
-    const known = pin.madeOn ?? [];
-    const added = [...nodes].filter((id) => pin.nodeIds.includes(id) && !known.includes(id)).sort();
+    const recorded = pin.madeOn ?? [];
+    const added = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recorded.includes(id)).sort();
     if (added.length > 0)
-      changes.push({ op: "put", kind: "volumePin", record: { ...pin, madeOn: [...known, ...added] } });
+      changes.push({ op: "put", kind: "volumePin", record: { ...pin, madeOn: [...recorded, ...added] } });
   }
   return changes;
 }
 
-function note(nodes: Map<string, Set<NodeId>>, name: string, id: NodeId): void {
+function addNode(nodes: Map<string, Set<NodeId>>, name: string, id: NodeId): void {
   nodes.set(name, (nodes.get(name) ?? new Set<NodeId>()).add(id));
 }

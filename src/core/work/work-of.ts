@@ -2,13 +2,13 @@
 // records and are not stored. Pure.
 
 import { mountedName } from "../facts/replica-volumes.ts";
-import { ownLeaseMs } from "../facts/tasks.ts";
+import { taskLeaseMs } from "../facts/tasks.ts";
 import { isFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import type { NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import { runKey } from "../model/job.ts";
 import { LEASE_MS } from "../model/lease.ts";
-import type { HeldIds, Node, Task } from "../model/records.ts";
+import type { GenericResourceIds, Node, Task } from "../model/records.ts";
 import {
   type ContainerSpec,
   DEFAULT_DRAIN_MS,
@@ -17,19 +17,19 @@ import {
   type ServiceSpec,
   type TaskTemplate,
 } from "../model/service-spec.ts";
-import type { NodeWork, TaskWork, VolumeWork } from "../model/work.ts";
+import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/work.ts";
 import { bindablePorts } from "../model/published-port.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { awaitedPorts } from "./awaited-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 
 /** Returns the key of a task's section. */
-export function taskSection(taskId: string): string {
+export function taskSectionKey(taskId: string): string {
   return `task/${taskId}`;
 }
 
 /** Builds the section with the node's own settings. */
-export function nodeWork(state: State, node: Node): NodeWork {
+export function nodeAssignment(state: State, node: Node): NodeAssignment {
   const [cluster] = state.cluster.values();
   invariant(cluster !== undefined, "a node without a cluster");
   return {
@@ -43,7 +43,7 @@ export function nodeWork(state: State, node: Node): NodeWork {
 }
 
 /** Builds a task's section, with everything that the agent needs to run it without the coordinator. */
-export function taskWork(state: State, task: Task): TaskWork {
+export function taskAssignment(state: State, task: Task): TaskAssignment {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
   invariant(
@@ -52,7 +52,7 @@ export function taskWork(state: State, task: Task): TaskWork {
   );
   const { spec } = version;
   const { template } = spec;
-  const container = withDueTime(state, task, spec, withResources(template, task.generic ?? {}));
+  const container = withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {}));
   const awaits = awaitedPorts(spec);
   return {
     kind: "task",
@@ -66,7 +66,7 @@ export function taskWork(state: State, task: Task): TaskWork {
     desired: task.desired,
     ...(task.onlyPrepare === true ? { onlyPrepare: true } : {}),
     ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
-    container: withOwnVolumes(filled(state, task, spec.name, container), task.slot),
+    container: withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),
     resources: template.resources,
     health: template.health,
     ...(spec.imageCheck === undefined ? {} : { imageCheck: spec.imageCheck }),
@@ -75,7 +75,9 @@ export function taskWork(state: State, task: Task): TaskWork {
     settleMs: template.settleMs,
     ...(awaits === undefined ? {} : { awaits }),
     ...leaseOf(template),
-    ...(isReached(spec) && task.isLastServing !== true ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS } : {}),
+    ...(acceptsConnections(spec) && task.isLastServing !== true
+      ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }
+      : {}),
     address: task.address,
     hostPorts: bindablePorts(task.hostPorts),
     volumes: volumesOf(state, task.nodeId, task.slot, template),
@@ -86,23 +88,26 @@ export function taskWork(state: State, task: Task): TaskWork {
 function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
   if (job === undefined || !isFunction(container)) return container;
   const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.tickAtMs ?? task.createdAtMs;
-  const told = { [RUNTIME_VARIABLES.dueAtMs]: String(dueAtMs), [RUNTIME_VARIABLES.cron]: job.schedule?.cron ?? "" };
-  return { ...container, env: { ...container.env, ...told } };
+  const variables = {
+    [RUNTIME_VARIABLES.dueAtMs]: String(dueAtMs),
+    [RUNTIME_VARIABLES.cron]: job.schedule?.cron ?? "",
+  };
+  return { ...container, env: { ...container.env, ...variables } };
 }
 
 /** Resolves per-replica volumes to their actual names, so that agents need no support for them. */
-function withOwnVolumes(container: ContainerSpec, slot: number): ContainerSpec {
+function withPerReplicaVolumes(container: ContainerSpec, slot: number): ContainerSpec {
   if (!container.mounts.some((mount) => mount.kind === "volume" && mount.perReplica === true)) return container;
   const mounts = container.mounts.map((mount) => {
     if (mount.kind !== "volume") return mount;
-    const { perReplica: _each, ...rest } = mount;
+    const { perReplica: _perReplica, ...rest } = mount;
     return { ...rest, volume: mountedName(mount, slot) };
   });
   return { ...container, mounts };
 }
 
 function leaseOf(template: TaskTemplate): { readonly leaseMs?: number } {
-  const leaseMs = ownLeaseMs(template);
+  const leaseMs = taskLeaseMs(template);
   return leaseMs === undefined ? {} : { leaseMs };
 }
 
@@ -111,22 +116,22 @@ function leaseOf(template: TaskTemplate): { readonly leaseMs?: number } {
  * The user's own variables take precedence. IDs that are device paths or Container Device Interface names also become
  * devices.
  */
-function withResources({ container, resources }: TaskTemplate, held: HeldIds): ContainerSpec {
+function withGenericResources({ container, resources }: TaskTemplate, assignedIds: GenericResourceIds): ContainerSpec {
   const entries = Object.entries(resources.reservations.generic);
   if (entries.length === 0) return container;
-  const told = entries.map(([kind, amount]): [string, string] => [
+  const variables = entries.map(([kind, amount]): [string, string] => [
     `DOCKER_RESOURCE_${kind.toUpperCase().replaceAll(/[^A-Z0-9]/g, "_")}`,
-    held[kind]?.join(",") ?? String(amount),
+    assignedIds[kind]?.join(",") ?? String(amount),
   ]);
   return {
     ...container,
-    env: { ...Object.fromEntries(told), ...container.env },
-    runtime: withDevices(container, held),
+    env: { ...Object.fromEntries(variables), ...container.env },
+    runtime: withDevices(container, assignedIds),
   };
 }
 
-function withDevices({ runtime }: ContainerSpec, held: HeldIds): RuntimeOptions {
-  const ids = Object.values(held).flat();
+function withDevices({ runtime }: ContainerSpec, assignedIds: GenericResourceIds): RuntimeOptions {
+  const ids = Object.values(assignedIds).flat();
   const paths = ids.filter((id) => id.startsWith("/dev/"));
   const names = ids.filter((id) => CDI_NAME.test(id));
   const devices = paths.map((path) => ({ source: path, target: path, permissions: "rwm" }));
@@ -148,12 +153,12 @@ function withDevices({ runtime }: ContainerSpec, held: HeldIds): RuntimeOptions 
 const CDI_NAME = /^[A-Za-z0-9.-]+\/[A-Za-z0-9_-]+=[^,\s]+$/;
 
 /** True if the service's tasks can receive connections by address, name or published port. */
-function isReached({ mode, template }: ServiceSpec): boolean {
+function acceptsConnections({ mode, template }: ServiceSpec): boolean {
   return !isJobMode(mode) && template.container.networkMode === undefined;
 }
 
 /** Expands placeholders in the values that can differ between tasks: environment, host name and bind mount sources. */
-function filled(state: State, task: Task, serviceName: string, container: ContainerSpec): ContainerSpec {
+function expandPlaceholders(state: State, task: Task, serviceName: string, container: ContainerSpec): ContainerSpec {
   const { env, hostname, mounts } = container;
   const texts = [
     ...Object.values(env),
@@ -196,7 +201,7 @@ export function templateValues(
 export function mountedConfigs(
   tasks: Iterable<{
     readonly container: Pick<ContainerSpec, "mounts">;
-    readonly volumes?: readonly Pick<VolumeWork, "parts">[];
+    readonly volumes?: readonly Pick<VolumeAssignment, "parts">[];
   }>,
 ): ReadonlySet<string> {
   const ids = new Set<string>();
@@ -210,15 +215,15 @@ export function mountedConfigs(
   return ids;
 }
 
-function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeWork[] {
+function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeAssignment[] {
   const names = new Set<string>();
   for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedName(mount, slot));
-  const found: VolumeWork[] = [];
+  const volumes: VolumeAssignment[] = [];
   for (const volume of state.volume.values()) {
     if (!names.has(volume.name)) continue;
     const mustExist = volume.external || (state.volumePin.get(volume.id)?.madeOn ?? []).includes(nodeId);
     const parts = volume.folder?.parts;
-    found.push({
+    volumes.push({
       name: volume.name,
       driver: volume.driver,
       driverOpts: volume.driverOpts,
@@ -228,5 +233,5 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
       ...(mustExist || parts === undefined ? {} : { parts }),
     });
   }
-  return found.sort((a, b) => (a.name < b.name ? -1 : 1));
+  return volumes.sort((a, b) => (a.name < b.name ? -1 : 1));
 }

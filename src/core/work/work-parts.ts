@@ -3,15 +3,19 @@
 
 import type { TaskId } from "../model/ids.ts";
 import type { TaskStatus } from "../model/records.ts";
-import type { Work, WorkSection } from "../model/work.ts";
-import { MAX_SECTION_BYTES, WORK_PART_BYTES } from "../protocol/frames.ts";
+import type { Assignments, AssignmentSection } from "../model/work.ts";
+import { MAX_SECTION_BYTES, ASSIGNMENTS_PART_BYTES } from "../protocol/frames.ts";
 import { jsonBytes } from "../protocol/sizes.ts";
 import { stateRank } from "./merge-status.ts";
 
-export type SizedSection = { readonly key: string; readonly section: Work["sections"][string]; readonly bytes: number };
+export type SizedSection = {
+  readonly key: string;
+  readonly section: Assignments["sections"][string];
+  readonly bytes: number;
+};
 
-export type WorkPart = {
-  readonly put: Work["sections"];
+export type AssignmentsPart = {
+  readonly put: Assignments["sections"];
   /** The last reported status of the tasks in `put`; empty unless `statusOf` was given. */
   readonly known: Readonly<Record<string, TaskStatus>>;
   readonly bytes: number;
@@ -22,17 +26,17 @@ export type WorkPart = {
  * Takes as many of the missing sections as fit, and at least one. Pass `statusOf` if the agent has no assignments yet.
  * Such an agent accepts statuses only in the first part, so that part is as large as a frame allows.
  */
-export function nextWorkPart(
+export function nextAssignmentsPart(
   missing: readonly SizedSection[],
   statusOf?: (taskId: TaskId) => TaskStatus | undefined,
-): WorkPart {
-  const maxBytes = statusOf === undefined ? WORK_PART_BYTES : MAX_SECTION_BYTES;
-  const ranked = missing.map((one) => {
-    const { content } = one.section;
+): AssignmentsPart {
+  const maxBytes = statusOf === undefined ? ASSIGNMENTS_PART_BYTES : MAX_SECTION_BYTES;
+  const ranked = missing.map((sized) => {
+    const { content } = sized.section;
     const status = content.kind === "task" ? statusOf?.(content.taskId) : undefined;
-    return { ...one, status, rank: rankOf(content, status) };
+    return { ...sized, status, rank: rankOf(content, status) };
   });
-  const put: Record<string, Work["sections"][string]> = {};
+  const put: Record<string, Assignments["sections"][string]> = {};
   const known: Record<string, TaskStatus> = {};
   let bytes = 0;
   for (const { key, section, status, bytes: sectionBytes } of ranked.toSorted((a, b) => a.rank - b.rank)) {
@@ -46,7 +50,7 @@ export function nextWorkPart(
 }
 
 /** Lower ranks are sent first. */
-function rankOf(content: WorkSection, status: TaskStatus | undefined): number {
+function rankOf(content: AssignmentSection, status: TaskStatus | undefined): number {
   // Send this last. An agent touches no container until it has this section, so it cannot remove the containers of
   // later parts.
   if (content.kind === "node") return 3;

@@ -16,7 +16,7 @@ export type Cluster = {
   readonly services: ReadonlyMap<string, ServiceView>;
   readonly tasks: ReadonlyMap<string, TaskView>;
   /** Keyed by service id, like `rollouts`. */
-  readonly tasksOf: ReadonlyMap<string, readonly TaskView[]>;
+  readonly tasksByService: ReadonlyMap<string, readonly TaskView[]>;
   readonly rollouts: ReadonlyMap<string, RolloutView>;
   readonly jobs: ReadonlyMap<string, JobView>;
   readonly volumes: ReadonlyMap<string, VolumeView>;
@@ -26,19 +26,19 @@ export type Cluster = {
 };
 
 /** Returns the model after a `state` event. `before` is undefined for the first event of a stream. */
-export function applied(before: Cluster | undefined, state: WatchState): Cluster {
-  const set = state.tasks?.set.map((task) => withLastFailure(task, before?.tasks.get(task.id))) ?? [];
-  const tasks = merged(before?.tasks, state.tasks && { ...state.tasks, set }, "id");
+export function applyWatchState(before: Cluster | undefined, state: WatchState): Cluster {
+  const changedTasks = state.tasks?.set.map((task) => withLastFailure(task, before?.tasks.get(task.id))) ?? [];
+  const tasks = mergeChanges(before?.tasks, state.tasks && { ...state.tasks, set: changedTasks }, "id");
   return {
-    nodes: merged(before?.nodes, state.nodes, "id"),
-    services: merged(before?.services, state.services, "id"),
+    nodes: mergeChanges(before?.nodes, state.nodes, "id"),
+    services: mergeChanges(before?.services, state.services, "id"),
     tasks,
-    tasksOf: Map.groupBy(tasks.values(), ({ serviceId }) => serviceId),
-    rollouts: merged(before?.rollouts, state.rollouts, "serviceId"),
-    jobs: merged(before?.jobs, state.jobs, "id"),
-    volumes: merged(before?.volumes, state.volumes, "id"),
-    certificates: merged(before?.certificates, state.certificates, "name"),
-    problems: state.problems === undefined ? before?.problems : merged(before?.problems, state.problems, "id"),
+    tasksByService: Map.groupBy(tasks.values(), ({ serviceId }) => serviceId),
+    rollouts: mergeChanges(before?.rollouts, state.rollouts, "serviceId"),
+    jobs: mergeChanges(before?.jobs, state.jobs, "id"),
+    volumes: mergeChanges(before?.volumes, state.volumes, "id"),
+    certificates: mergeChanges(before?.certificates, state.certificates, "name"),
+    problems: state.problems === undefined ? before?.problems : mergeChanges(before?.problems, state.problems, "id"),
   };
 }
 
@@ -46,7 +46,7 @@ export function problemsOf({ problems }: Cluster): readonly ClusterProblem[] {
   return [...(problems?.values() ?? [])].sort(compareProblems);
 }
 
-function merged<Key extends string, View extends Readonly<Record<Key, string>>>(
+function mergeChanges<Key extends string, View extends Readonly<Record<Key, string>>>(
   before: ReadonlyMap<string, View> | undefined,
   change: { readonly set: readonly View[]; readonly removed: readonly string[] } | undefined,
   key: Key,
@@ -63,16 +63,17 @@ function merged<Key extends string, View extends Readonly<Record<Key, string>>>(
  * otherwise clear it.
  */
 function withLastFailure(task: TaskView, before: TaskView | undefined): TaskView {
-  const isTrying = task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
-  const hasNews = task.reason !== "" && !task.reason.startsWith("waits until it listens");
-  if (before === undefined || before.reason === "" || !isTrying || hasNews) return task;
+  const isRetrying =
+    task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
+  const hasNewFailure = task.reason !== "" && !task.reason.startsWith("waits until it listens");
+  if (before === undefined || before.reason === "" || !isRetrying || hasNewFailure) return task;
   const { reason, lastOutput } = before;
   return { ...task, reason, ...(lastOutput === undefined ? {} : { lastOutput }) };
 }
 
-const ORDER = new Intl.Collator("en", { numeric: true });
+const NAME_COLLATOR = new Intl.Collator("en", { numeric: true });
 
 /** Sorts by name in natural order: web.2 comes before web.10. */
-export function byName<View extends { readonly name: string }>(views: Iterable<View>): readonly View[] {
-  return [...views].sort((a, b) => ORDER.compare(a.name, b.name));
+export function sortedByName<View extends { readonly name: string }>(views: Iterable<View>): readonly View[] {
+  return [...views].sort((a, b) => NAME_COLLATOR.compare(a.name, b.name));
 }

@@ -39,7 +39,7 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   if (service.maintenance === true) return ["warn", "maintenance"];
   if (desired === 0) return ["quiet", service.asleep === true ? "asleep" : "stopped"];
   if (healthy >= desired) return ["good", "healthy"];
-  const tasks = cluster.tasksOf.get(id);
+  const tasks = cluster.tasksByService.get(id);
   if (tasks === undefined || tasks.every(({ state }) => state === "pending")) return ["warn", "waiting"];
   return tasks.every(({ state }) => state === "complete") ? ["quiet", "finished"] : ["busy", "starting"];
 }

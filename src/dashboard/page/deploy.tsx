@@ -3,23 +3,23 @@
 
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { bytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../cli/render/units.ts";
 import { textOfFile } from "../../compose/tree/disk.ts";
 import type { DeployView } from "../../contract/stacks.ts";
 import { MAX_UPLOAD_BYTES, type Upload } from "../protocol.ts";
 import { toastStore, useSubmission } from "./dialog.tsx";
-import { Badge, count, Failed, Heading } from "./parts.tsx";
+import { Badge, pluralize, FailureNotice, Heading } from "./parts.tsx";
 import { call } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";
 
-const TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
+const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "quiet" } as const;
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';
 
 /** Keeps the draft while the user visits other pages. It stays in memory only, because it may contain passwords. */
 const draftStore = new Store<Upload>({ name: "", compose: "", variables: "", files: [] });
 
-function edit(change: Partial<Upload>): void {
+function editDraft(change: Partial<Upload>): void {
   draftStore.set({ ...draftStore.value, ...change });
 }
 
@@ -27,17 +27,17 @@ export function Deploy(): VNode {
   const draft = useStore(draftStore);
   const [planned, setPlanned] = useState<{ readonly of: Upload; readonly plan: DeployView }>();
   const { isBusy, failure, submit } = useSubmission();
-  const result = useRef<HTMLDivElement>(null);
+  const resultPanel = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    if ((planned ?? failure) !== undefined) result.current?.focus();
+    if ((planned ?? failure) !== undefined) resultPanel.current?.focus();
   }, [planned, failure]);
   const showPlan = async (): Promise<void> => {
     setPlanned(undefined);
-    setPlanned({ of: draft, plan: await send(draft) });
+    setPlanned({ of: draft, plan: await sendUpload(draft) });
   };
   const confirm = async ({ index, stack }: DeployView): Promise<void> => {
     setPlanned(undefined);
-    await send({ ...draft, confirmed: { index } });
+    await sendUpload({ ...draft, confirmed: { index } });
     toastStore.set(`Deploy: accepted for ${stack}`);
     location.hash = "#/";
   };
@@ -51,15 +51,15 @@ export function Deploy(): VNode {
             submit(showPlan);
           }}
         >
-          <Fields draft={draft} submit={submit} />
+          <DraftFields draft={draft} submit={submit} />
           <div>
             <button class="main">Show the plan</button>
           </div>
         </form>
-        <div ref={result} tabIndex={-1}>
-          <Failed failure={failure} />
+        <div ref={resultPanel} tabIndex={-1}>
+          <FailureNotice failure={failure} />
           {planned?.of === draft ? (
-            <Plan plan={planned.plan} onConfirm={() => submit(() => confirm(planned.plan))} />
+            <DeployPlan plan={planned.plan} onConfirm={() => submit(() => confirm(planned.plan))} />
           ) : (
             failure === undefined && (
               <p class="empty">
@@ -75,53 +75,56 @@ export function Deploy(): VNode {
   );
 }
 
-function Fields({
+function DraftFields({
   draft,
   submit,
 }: {
   readonly draft: Upload;
-  readonly submit: (work: () => Promise<void>) => void;
+  readonly submit: (action: () => Promise<void>) => void;
 }): VNode {
-  const text = (key: "name" | "compose" | "variables") => ({
+  const textFieldProps = (key: "name" | "compose" | "variables") => ({
     value: draft[key],
     spellcheck: false,
-    onInput: (event: Event) => edit({ [key]: (event.currentTarget as HTMLInputElement).value }),
+    onInput: (event: Event) => editDraft({ [key]: (event.currentTarget as HTMLInputElement).value }),
   });
-  const chosen = (take: (file: File) => Promise<void>) => (event: Event) => {
+  const onFilesSelected = (handleFile: (file: File) => Promise<void>) => (event: Event) => {
     const input = event.currentTarget as HTMLInputElement;
     const files = [...(input.files ?? [])];
     // reset the input, so that the same file can be selected again after an edit
     input.value = "";
     submit(async () => {
       checkSize(files.reduce((sum, { size }) => sum + size, 0));
-      for (const file of files) await take(file);
+      for (const file of files) await handleFile(file);
     });
   };
   return (
     <>
       <label>
         Stack name
-        <input {...text("name")} placeholder="default: the name in the file" />
+        <input {...textFieldProps("name")} placeholder="default: the name in the file" />
       </label>
       <label>
         Compose file
-        <textarea {...text("compose")} rows={15} wrap="off" required placeholder={EXAMPLE} />
+        <textarea {...textFieldProps("compose")} rows={15} wrap="off" required placeholder={EXAMPLE} />
       </label>
       <label>
         Or upload it
-        <input type="file" onChange={chosen(async (file) => edit({ compose: await textOf(file) }))} />
+        <input
+          type="file"
+          onChange={onFilesSelected(async (file) => editDraft({ compose: await readFileText(file) }))}
+        />
       </label>
       <label>
         Variables
-        <textarea {...text("variables")} rows={2} placeholder="NAME=value on each line, as in .env" />
+        <textarea {...textFieldProps("variables")} rows={2} placeholder="NAME=value on each line, as in .env" />
       </label>
       <label>
         More files that it names, such as configs
-        <input type="file" multiple onChange={chosen(addFile)} />
+        <input type="file" multiple onChange={onFilesSelected(addFile)} />
       </label>
       {draft.files.map((file) => (
         <div>
-          <button type="button" onClick={() => edit({ files: draft.files.filter((each) => each !== file) })}>
+          <button type="button" onClick={() => editDraft({ files: draft.files.filter((other) => other !== file) })}>
             Remove ./{file.name}
           </button>
         </div>
@@ -130,7 +133,7 @@ function Fields({
   );
 }
 
-function Plan({
+function DeployPlan({
   plan: { stack, steps, warnings },
   onConfirm,
 }: {
@@ -142,14 +145,14 @@ function Plan({
   return (
     <section class="panel">
       <h2>
-        Plan for {stack}: {changes.length === 0 ? "nothing to change" : count(changes.length, "change")}
+        Plan for {stack}: {changes.length === 0 ? "nothing to change" : pluralize(changes.length, "change")}
       </h2>
       <Table
         of="steps"
         rows={[...new Set([...changes, ...steps])]}
         keyOf={({ subject }) => `${subject.kind} ${subject.name}`}
         columns={{
-          Step: ({ kind }) => <Badge status={[TONES[kind], kind]} />,
+          Step: ({ kind }) => <Badge status={[STEP_TONES[kind], kind]} />,
           Subject: ({ subject }) => `${subject.kind} ${subject.name}`,
           Change: ({ kind, description, replacesTasks }) =>
             description + (kind === "update" && replacesTasks ? " (replaces its tasks)" : ""),
@@ -172,7 +175,7 @@ function Plan({
   );
 }
 
-async function send(upload: Upload): Promise<DeployView> {
+async function sendUpload(upload: Upload): Promise<DeployView> {
   const { compose, variables, files } = upload;
   checkSize(files.reduce((sum, { data }) => sum + data.length * 0.75, new Blob([compose, variables]).size));
   return (await call({ kind: "deploy", upload: { ...upload, name: upload.name.trim() } }).result) as DeployView;
@@ -181,19 +184,19 @@ async function send(upload: Upload): Promise<DeployView> {
 function checkSize(size: number): void {
   if (size > MAX_UPLOAD_BYTES)
     throw new Error(
-      `the files have ${bytes(size)}, and the limit is ${bytes(MAX_UPLOAD_BYTES)}: put large ones into the image`,
+      `the files have ${formatBytes(size)}, and the limit is ${formatBytes(MAX_UPLOAD_BYTES)}: put large ones into the image`,
     );
 }
 
-async function textOf(file: File): Promise<string> {
-  const found = textOfFile({ kind: "file", bytes: new Uint8Array(await file.arrayBuffer()), isExecutable: false });
-  if ("fault" in found) throw new Error(`${file.name} ${found.fault}: save it as UTF-8`);
-  return found.text;
+async function readFileText(file: File): Promise<string> {
+  const decoded = textOfFile({ kind: "file", bytes: new Uint8Array(await file.arrayBuffer()), isExecutable: false });
+  if ("fault" in decoded) throw new Error(`${file.name} ${decoded.fault}: save it as UTF-8`);
+  return decoded.text;
 }
 
 async function addFile(file: File): Promise<void> {
   const { name } = file;
-  if (name === ".env") return edit({ variables: await textOf(file) });
+  if (name === ".env") return editDraft({ variables: await readFileText(file) });
   const data = btoa(Array.from(new Uint8Array(await file.arrayBuffer()), (byte) => String.fromCharCode(byte)).join(""));
-  edit({ files: [...draftStore.value.files.filter((each) => each.name !== name), { name, data }] });
+  editDraft({ files: [...draftStore.value.files.filter((other) => other.name !== name), { name, data }] });
 }

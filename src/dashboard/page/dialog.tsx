@@ -4,7 +4,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../protocol.ts";
-import { Failed } from "./parts.tsx";
+import { FailureNotice } from "./parts.tsx";
 import { Store, useStore } from "./store.ts";
 
 const TOAST_MS = 5_000;
@@ -49,18 +49,18 @@ export function Dialogs(): VNode {
 type Submission = {
   readonly isBusy: boolean;
   readonly failure: Failure | undefined;
-  readonly submit: (work: () => Promise<void>) => void;
+  readonly submit: (action: () => Promise<void>) => void;
 };
 
 /** Runs one async action at a time, and keeps the error of the last one. */
 export function useSubmission(): Submission {
-  const [{ isBusy, failure }, set] = useState<{ isBusy: boolean; failure?: Failure }>({ isBusy: false });
-  const submit: Submission["submit"] = (work) => {
+  const [{ isBusy, failure }, setState] = useState<{ isBusy: boolean; failure?: Failure }>({ isBusy: false });
+  const submit: Submission["submit"] = (action) => {
     if (isBusy) return;
-    set({ isBusy: true });
-    work().then(
-      () => set({ isBusy: false }),
-      (why: Failure) => set({ isBusy: false, failure: why }),
+    setState({ isBusy: true });
+    action().then(
+      () => setState({ isBusy: false }),
+      (error: Failure) => setState({ isBusy: false, failure: error }),
     );
   };
   return { isBusy, failure, submit };
@@ -71,11 +71,11 @@ function Dialog({ change }: { readonly change: Change }): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const { isBusy, failure, submit } = useSubmission();
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const send = async (form: FormData): Promise<void> => {
-    await run((name) => (form.get(name) as string | null) ?? "").catch((why: Failure) => {
+  const runChange = async (form: FormData): Promise<void> => {
+    await run((name) => (form.get(name) as string | null) ?? "").catch((error: Failure) => {
       // the user closed the dialog while waiting, so show the error as a toast
-      if (dialog.current === null) toastStore.set(why.message);
-      throw why;
+      if (dialog.current === null) toastStore.set(error.message);
+      throw error;
     });
     toastStore.set(`${verb}: accepted for ${subject}`);
     dialog.current?.close();
@@ -89,7 +89,7 @@ function Dialog({ change }: { readonly change: Change }): VNode {
       <form
         onSubmit={(event) => {
           event.preventDefault();
-          submit(() => send(new FormData(event.currentTarget)));
+          submit(() => runChange(new FormData(event.currentTarget)));
         }}
       >
         <h2 id="change">
@@ -97,7 +97,7 @@ function Dialog({ change }: { readonly change: Change }): VNode {
         </h2>
         <p>{effect}</p>
         {fields}
-        <Failed failure={failure} />
+        <FailureNotice failure={failure} />
         <div class="row end">
           <button type="button" onClick={() => dialog.current?.close()}>
             {isBusy ? "Close" : "Cancel"}

@@ -4,32 +4,32 @@
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import UPlot from "uplot";
-import { bytes } from "../../cli/render/units.ts";
-import { type Figure, pointsOf, type Point, withPoint } from "../model/series.ts";
-import { usageStore, useAnswer } from "./live.ts";
-import { count, percent, Waiting } from "./parts.tsx";
+import { formatBytes } from "../../cli/render/units.ts";
+import { type MetricName, pointsOf, type Point, appendPoint } from "../model/series.ts";
+import { usageStore, useQuery } from "./live.ts";
+import { pluralize, percent, LoadingOrFailure } from "./parts.tsx";
 import { useStore } from "./store.ts";
 
 /** The y-axis reaches at least `minAxisMax`, so that noise looks flat. */
 type Graph = {
   readonly title: string;
-  readonly lines: readonly (readonly [Figure, label: string])[];
+  readonly lines: readonly (readonly [MetricName, label: string])[];
   readonly render: (value: number) => string;
-  readonly least: number;
+  readonly minAxisMax: number;
   readonly isBinary?: true;
 };
 
 function cpuGraph(cores: number): Graph {
   return {
     title: "CPU",
-    lines: [["cpuCores", `of ${count(cores, "core")}`]],
+    lines: [["cpuCores", `of ${pluralize(cores, "core")}`]],
     render: (used) => percent(used / cores),
-    least: 0.02 * cores,
+    minAxisMax: 0.02 * cores,
   };
 }
 
 const GRAPHS: readonly Graph[] = [
-  { title: "Memory", lines: [["memoryBytes", "used"]], render: bytes, least: 1_048_576, isBinary: true },
+  { title: "Memory", lines: [["memoryBytes", "used"]], render: formatBytes, minAxisMax: 1_048_576, isBinary: true },
   {
     title: "Requests",
     lines: [
@@ -37,7 +37,7 @@ const GRAPHS: readonly Graph[] = [
       ["errorsPerSecond", "errors"],
     ],
     render: (value) => `${Number(value.toFixed(1))}/s`,
-    least: 1,
+    minAxisMax: 1,
   },
   {
     title: "Network",
@@ -45,17 +45,17 @@ const GRAPHS: readonly Graph[] = [
       ["receivedBytesPerSecond", "in"],
       ["sentBytesPerSecond", "out"],
     ],
-    render: (value) => `${bytes(value)}/s`,
-    least: 1_024,
+    render: (value) => `${formatBytes(value)}/s`,
+    minAxisMax: 1_024,
     isBinary: true,
   },
 ];
-const RANGES = { "15 min": 900, "1 h": 3_600, "6 h": 21_600, "24 h": 86_400 };
+const RANGE_SECONDS = { "15 min": 900, "1 h": 3_600, "6 h": 21_600, "24 h": 86_400 };
 /** These colours are readable in both the light and the dark theme. */
 const COLORS = { lines: ["#3b82f6", "#dd6b20"], text: "#7b8494", grid: "#7b849430" };
-const HEIGHT = 160;
+const PLOT_HEIGHT = 160;
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
-const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "short", hourCycle: "h23" });
+const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { timeStyle: "short", hourCycle: "h23" });
 
 document.head.append(Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/graphs.css" }));
 
@@ -68,25 +68,25 @@ export function Graphs({
   readonly id: string;
   readonly cores?: number;
 }): VNode {
-  const [seconds, setSeconds] = useState(RANGES["15 min"]);
-  const { value, failure } = useAnswer("GET /v1/usage/history", { [kind]: id, seconds });
+  const [seconds, setSeconds] = useState(RANGE_SECONDS["15 min"]);
+  const { value, failure } = useQuery("GET /v1/usage/history", { [kind]: id, seconds });
   const usage = useStore(usageStore);
   const [points, setPoints] = useState<readonly Point[]>([]);
   useEffect(() => value && setPoints(pointsOf(value)), [value]);
   useEffect(() => {
     if (usage === undefined || value === undefined) return;
-    const point = { ...usage[`${kind}s`].find((each) => each.id === id), atSeconds: Date.parse(usage.at) / 1_000 };
-    setPoints((before) => withPoint(before, point, seconds));
+    const point = { ...usage[`${kind}s`].find((entry) => entry.id === id), atSeconds: Date.parse(usage.at) / 1_000 };
+    setPoints((previous) => appendPoint(previous, point, seconds));
   }, [usage, value]);
-  const measured = [cpuGraph(cores), ...GRAPHS].filter(({ lines }) =>
-    lines.some(([figure]) => points.some((point) => point[figure] !== undefined)),
+  const graphsWithData = [cpuGraph(cores), ...GRAPHS].filter(({ lines }) =>
+    lines.some(([metric]) => points.some((point) => point[metric] !== undefined)),
   );
   return (
     <>
       <div class="row section">
         <h2>Usage</h2>
         <span class="row">
-          {Object.entries(RANGES).map(([label, range]) => (
+          {Object.entries(RANGE_SECONDS).map(([label, range]) => (
             <button aria-pressed={range === seconds} onClick={() => setSeconds(range)}>
               {label}
             </button>
@@ -94,15 +94,15 @@ export function Graphs({
         </span>
       </div>
       {value === undefined ? (
-        <Waiting failure={failure} what="the graphs" />
+        <LoadingOrFailure failure={failure} what="the graphs" />
       ) : (
-        measured.length === 0 && <p class="empty">Nothing was measured in this time.</p>
+        graphsWithData.length === 0 && <p class="empty">Nothing was measured in this time.</p>
       )}
-      {value && measured.length > 0 && (
+      {value && graphsWithData.length > 0 && (
         <p class="dim tools">Averages over {value.stepSeconds / 60} min, continued live while this page is open.</p>
       )}
       <div class="graphs">
-        {measured.map((graph) => (
+        {graphsWithData.map((graph) => (
           <Plot key={graph.title} graph={graph} points={points} seconds={seconds} />
         ))}
       </div>
@@ -119,63 +119,63 @@ function Plot({
   readonly points: readonly Point[];
   readonly seconds: number;
 }): VNode {
-  const box = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot>(null);
   useLayoutEffect(() => {
-    const element = box.current;
+    const element = container.current;
     if (element === null) return undefined;
-    const made = new UPlot(optionsOf(graph, element.clientWidth, seconds), [[]], element);
-    const observer = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT }));
+    const chart = new UPlot(plotOptions(graph, element.clientWidth, seconds), [[]], element);
+    const observer = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: PLOT_HEIGHT }));
     observer.observe(element);
-    plot.current = made;
-    return () => (observer.disconnect(), made.destroy());
+    plot.current = chart;
+    return () => (observer.disconnect(), chart.destroy());
   }, [seconds]);
-  const columns = graph.lines.map(([figure]) => points.map((point) => point[figure] ?? null));
+  const columns = graph.lines.map(([metric]) => points.map((point) => point[metric] ?? null));
   useLayoutEffect(
     () => plot.current?.setData([points.map(({ atSeconds }) => atSeconds), ...columns]),
     [points, seconds],
   );
-  const peak = columns.flat().reduce<number>((most, value) => Math.max(most, value ?? 0), 0);
+  const peak = columns.flat().reduce<number>((max, value) => Math.max(max, value ?? 0), 0);
   return (
     <figure class="panel">
       <figcaption class="row apart">
         <b>{graph.title}</b>
         <span class="dim">peak {graph.render(peak)}</span>
       </figcaption>
-      <div ref={box} />
+      <div ref={container} />
     </figure>
   );
 }
 
-function optionsOf({ lines, render, least, isBinary }: Graph, width: number, seconds: number): UPlot.Options {
+function plotOptions({ lines, render, minAxisMax, isBinary }: Graph, width: number, seconds: number): UPlot.Options {
   const axis = { stroke: COLORS.text, grid: { stroke: COLORS.grid, width: 1 }, ticks: { show: false } };
   // the legend shows the newest values unless the pointer is over the graph
-  const legend =
-    (show: (value: number) => string): UPlot.Series.Value =>
-    (plot, _value, line, at) => {
-      const value = plot.data[line]?.at(at ?? -1);
-      return typeof value === "number" ? show(value) : "–";
+  const legendValue =
+    (format: (value: number) => string): UPlot.Series.Value =>
+    (plot, _value, line, index) => {
+      const value = plot.data[line]?.at(index ?? -1);
+      return typeof value === "number" ? format(value) : "–";
     };
-  const clock = (at: number): string => CLOCK.format(at * 1_000);
+  const formatTime = (atSeconds: number): string => TIME_FORMAT.format(atSeconds * 1_000);
   return {
     width,
-    height: HEIGHT,
+    height: PLOT_HEIGHT,
     cursor: { y: false, drag: { x: false }, sync: { key: "usage" } },
     scales: {
       x: { range: ({ data }) => [(data[0].at(-1) ?? 0) - seconds, data[0].at(-1) ?? 0] },
-      y: { range: (_plot, _min, max) => [0, Math.max(least, max * 1.15)] },
+      y: { range: (_plot, _min, max) => [0, Math.max(minAxisMax, max * 1.15)] },
     },
     axes: [
-      { ...axis, size: 26, space: 70, values: (_plot, ticks) => ticks.map(clock) },
+      { ...axis, size: 26, space: 70, values: (_plot, ticks) => ticks.map(formatTime) },
       { ...axis, size: 66, values: (_plot, ticks) => ticks.map(render), ...(isBinary && { incrs: POWERS_OF_TWO }) },
     ],
     series: [
-      { label: "at", value: legend(clock) },
-      ...lines.map(([, label], at) => ({
+      { label: "at", value: legendValue(formatTime) },
+      ...lines.map(([, label], index) => ({
         label,
-        value: legend(render),
-        stroke: `${COLORS.lines[at]}`,
-        fill: `${COLORS.lines[at]}20`,
+        value: legendValue(render),
+        stroke: `${COLORS.lines[index]}`,
+        fill: `${COLORS.lines[index]}20`,
         width: 1.5,
         points: { size: 3 },
       })),

@@ -1,24 +1,35 @@
 // Renders the list of jobs, and the page of one job with its runs and their logs.
 
 import type { VNode } from "preact";
-import { duration, shortImage } from "../../cli/render/units.ts";
+import { formatDuration, shortImage } from "../../cli/render/units.ts";
 import type { JobView } from "../../contract/jobs.ts";
-import { byName } from "../model/cluster.ts";
+import { sortedByName } from "../model/cluster.ts";
 import { runStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { Logs } from "./lazy-parts.ts";
-import { mayChange, useAnswer } from "./live.ts";
+import { mayChange, useQuery } from "./live.ts";
 import { Notices } from "./notices.tsx";
-import { Badge, Facts, Heading, href, Link, Missing, type PageProps, Waiting, When } from "./parts.tsx";
-import { ask } from "./socket.ts";
+import {
+  Badge,
+  Facts,
+  Heading,
+  href,
+  Link,
+  NotFound,
+  type PageProps,
+  LoadingOrFailure,
+  RelativeTime,
+} from "./parts.tsx";
+import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskTable } from "./tasks.tsx";
 
 export function Jobs(props: PageProps): VNode {
   const { cluster, name } = props;
-  const jobs = byName(cluster.jobs.values());
-  const named = jobs.find((job) => job.name === name);
-  if (name !== "") return named === undefined ? <Missing what={`job ${name}`} /> : <JobPage {...props} job={named} />;
+  const jobs = sortedByName(cluster.jobs.values());
+  const selected = jobs.find((job) => job.name === name);
+  if (name !== "")
+    return selected === undefined ? <NotFound what={`job ${name}`} /> : <JobPage {...props} job={selected} />;
   return (
     <>
       <Heading title="Jobs" />
@@ -32,11 +43,11 @@ export function Jobs(props: PageProps): VNode {
           Job: (job) => <Link page="jobs" name={job.name} />,
           "Last run": ({ lastRun }) => (
             <>
-              <Badge status={runStatus(lastRun)} /> <When at={lastRun?.createdAt} />
+              <Badge status={runStatus(lastRun)} /> <RelativeTime at={lastRun?.createdAt} />
             </>
           ),
-          Starts: startOf,
-          "Next run": nextOf,
+          Starts: describeTrigger,
+          "Next run": renderNextRun,
           Actions: (job) => <JobButtons job={job} />,
         }}
       />
@@ -44,20 +55,24 @@ export function Jobs(props: PageProps): VNode {
   );
 }
 
-function startOf({ schedule, after }: JobView): string {
+function describeTrigger({ schedule, after }: JobView): string {
   if (schedule !== undefined) return `${schedule.cron} (${schedule.timezone})`;
   return after.length > 0 ? `after ${after.join(", ")}` : "when deployed";
 }
 
-function nextOf({ suspended, nextRunAt }: JobView): VNode | false {
-  return suspended ? <Badge status={["warn", "suspended"]} /> : nextRunAt !== undefined && <When at={nextRunAt} />;
+function renderNextRun({ suspended, nextRunAt }: JobView): VNode | false {
+  return suspended ? (
+    <Badge status={["warn", "suspended"]} />
+  ) : (
+    nextRunAt !== undefined && <RelativeTime at={nextRunAt} />
+  );
 }
 
 function JobButtons({ job }: { readonly job: JobView }): VNode | null {
   if (!mayChange(job)) return null;
   const button = (action: "run" | "suspend" | "resume", verb: string, effect: string): VNode => (
     <ChangeButton
-      change={{ verb, subject: job.name, effect, run: () => ask(`POST /v1/jobs/{ref}/${action}`, { ref: job.id }) }}
+      change={{ verb, subject: job.name, effect, run: () => callApi(`POST /v1/jobs/{ref}/${action}`, { ref: job.id }) }}
     />
   );
   return (
@@ -71,7 +86,7 @@ function JobButtons({ job }: { readonly job: JobView }): VNode | null {
 }
 
 function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobView }): VNode {
-  const { value, failure } = useAnswer("GET /v1/jobs/{ref}", { ref: job.id }, job);
+  const { value, failure } = useQuery("GET /v1/jobs/{ref}", { ref: job.id }, job);
   const run = Number(tab) || job.lastRun?.number;
   return (
     <>
@@ -81,12 +96,12 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
           Settings
         </a>
       </Heading>
-      <Facts facts={{ Image: shortImage(job.image), Starts: startOf(job), "Next run": nextOf(job) }} />
+      <Facts facts={{ Image: shortImage(job.image), Starts: describeTrigger(job), "Next run": renderNextRun(job) }} />
       <Notices cluster={cluster} page="jobs" name={name} />
-      {job.active.length > 0 && <TaskTable tasks={cluster.tasksOf.get(job.id) ?? []} />}
+      {job.active.length > 0 && <TaskTable tasks={cluster.tasksByService.get(job.id) ?? []} />}
       <h2>Runs</h2>
       {value === undefined ? (
-        <Waiting failure={failure} what="the runs" />
+        <LoadingOrFailure failure={failure} what="the runs" />
       ) : (
         <Table
           of="runs"
@@ -94,14 +109,14 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
           keyOf={({ number }) => number}
           columns={{
             Run: ({ number }) => number,
-            State: (each) => (
+            State: (jobRun) => (
               <>
-                <Badge status={runStatus(each)} /> {each.message}
+                <Badge status={runStatus(jobRun)} /> {jobRun.message}
               </>
             ),
             Cause: ({ cause }) => cause,
-            Started: ({ createdAt }) => <When at={createdAt} />,
-            Took: ({ createdAt, endedAt }) => endedAt && duration(Date.parse(endedAt) - Date.parse(createdAt)),
+            Started: ({ createdAt }) => <RelativeTime at={createdAt} />,
+            Took: ({ createdAt, endedAt }) => endedAt && formatDuration(Date.parse(endedAt) - Date.parse(createdAt)),
             Actions: ({ number }) => (
               <a class="button" href={href("jobs", name, String(number))} aria-label={`Logs of run ${number}`}>
                 Logs

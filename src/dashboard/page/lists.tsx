@@ -1,20 +1,34 @@
 // Renders the pages that consist of one table: volumes, certificates, events and the audit log.
 
 import type { VNode } from "preact";
-import { bytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../cli/render/units.ts";
 import type { EventView } from "../../contract/system.ts";
-import { byName, type Cluster } from "../model/cluster.ts";
+import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { ChangeButton } from "./dialog.tsx";
-import { isAdmin, useAnswer, useStream } from "./live.ts";
+import { isAdmin, useQuery, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
-import { actorName, Badge, Failed, Heading, Link, Links, type PageProps, Waiting, When } from "./parts.tsx";
-import { ask } from "./socket.ts";
+import {
+  actorName,
+  Badge,
+  FailureNotice,
+  Heading,
+  Link,
+  Links,
+  type PageProps,
+  LoadingOrFailure,
+  RelativeTime,
+} from "./parts.tsx";
+import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskLinks } from "./tasks.tsx";
 
 /** The maximum that the API returns in one request. */
-const ENTRIES = 1_000;
-const MOMENT = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
+const MAX_ENTRIES = 1_000;
+const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
+  dateStyle: "medium",
+  timeStyle: "medium",
+  hourCycle: "h23",
+});
 const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
 
 export function Volumes({ cluster }: PageProps): VNode {
@@ -24,7 +38,7 @@ export function Volumes({ cluster }: PageProps): VNode {
       <Notices cluster={cluster} page="volumes" />
       <Table
         of="volumes"
-        rows={byName(cluster.volumes.values()).filter(({ replicas }) => replicas === undefined)}
+        rows={sortedByName(cluster.volumes.values()).filter(({ replicas }) => replicas === undefined)}
         keyOf={({ name }) => name}
         columns={{
           Volume: ({ name }) => name,
@@ -40,7 +54,7 @@ export function Volumes({ cluster }: PageProps): VNode {
               "none"
             ) : (
               <>
-                on {copy.node}, {copy.at === undefined ? "not complete" : <When at={copy.at} />}
+                on {copy.node}, {copy.at === undefined ? "not complete" : <RelativeTime at={copy.at} />}
               </>
             ),
           "Last backup": ({ backup }) =>
@@ -48,13 +62,13 @@ export function Volumes({ cluster }: PageProps): VNode {
               "none"
             ) : (
               <>
-                <When at={backup.lastAt} />
-                {backup.bytes !== undefined && `, ${bytes(backup.bytes)}`}
+                <RelativeTime at={backup.lastAt} />
+                {backup.bytes !== undefined && `, ${formatBytes(backup.bytes)}`}
               </>
             ),
           "Next backup": ({ backup }) =>
             backup?.run === undefined ? (
-              <When at={backup?.nextAt} />
+              <RelativeTime at={backup?.nextAt} />
             ) : (
               <Badge status={["busy", `${backup.run.kind} runs`]} />
             ),
@@ -73,15 +87,15 @@ export function Certificates({ cluster }: PageProps): VNode {
       <Table
         of="certificates"
         hint="Host names under x-davit.ingress get one."
-        rows={byName(cluster.certificates.values())}
+        rows={sortedByName(cluster.certificates.values())}
         keyOf={({ name }) => name}
         columns={{
           Certificate: ({ name }) => name,
           State: ({ state }) => <Badge status={[CERTIFICATE_TONES[state], state]} />,
           Hosts: ({ hosts }) => hosts.join(", "),
           Issuer: ({ issuer, source }) => issuer ?? source,
-          Expires: ({ notAfter }) => <When at={notAfter} />,
-          Renewal: ({ renewsAt, nextTryAt }) => <When at={nextTryAt ?? renewsAt} />,
+          Expires: ({ notAfter }) => <RelativeTime at={notAfter} />,
+          Renewal: ({ renewsAt, nextTryAt }) => <RelativeTime at={nextTryAt ?? renewsAt} />,
           Actions: ({ name, source }) =>
             source !== "own" &&
             isAdmin() && (
@@ -90,7 +104,7 @@ export function Certificates({ cluster }: PageProps): VNode {
                   verb: "Renew",
                   subject: name,
                   effect,
-                  run: () => ask("POST /v1/certificates/{name}/renew", { name }),
+                  run: () => callApi("POST /v1/certificates/{name}/renew", { name }),
                 }}
               />
             ),
@@ -100,34 +114,37 @@ export function Certificates({ cluster }: PageProps): VNode {
   );
 }
 
-function timeOf({ at }: { readonly at: string }): VNode {
-  return <time dateTime={at}>{MOMENT.format(new Date(at))}</time>;
+function renderTime({ at }: { readonly at: string }): VNode {
+  return <time dateTime={at}>{DATE_TIME_FORMAT.format(new Date(at))}</time>;
 }
 
-function subjectOf(cluster: Cluster, { id, name }: EventView["subject"]): VNode | string {
+function renderSubject(cluster: Cluster, { id, name }: EventView["subject"]): VNode | string {
   const page = (["jobs", "services", "nodes"] as const).find((kind) => cluster[kind].get(id)?.name === name);
   return page === undefined ? name : <Link page={page} name={name} />;
 }
 
 export function Events({ cluster }: PageProps): VNode {
-  const { items, failure } = useStream("GET /v1/events", { last: ENTRIES }, (before: readonly EventView[], events) =>
-    [...events.map(({ data }) => data as EventView).toReversed(), ...before].slice(0, ENTRIES),
+  const { items, failure } = useStream(
+    "GET /v1/events",
+    { last: MAX_ENTRIES },
+    (previous: readonly EventView[], events) =>
+      [...events.map(({ data }) => data as EventView).toReversed(), ...previous].slice(0, MAX_ENTRIES),
   );
   return (
     <>
       <Heading title="Events">
-        <span class="dim">The newest {ENTRIES}, live</span>
+        <span class="dim">The newest {MAX_ENTRIES}, live</span>
       </Heading>
-      <Failed failure={failure} />
+      <FailureNotice failure={failure} />
       <Table
         of="events"
         rows={items}
         keyOf={({ seq }) => seq}
         textOf={({ type, subject, message }) => `${type} ${subject.name} ${message}`}
         columns={{
-          Time: timeOf,
+          Time: renderTime,
           Event: ({ type }) => type,
-          Subject: ({ subject }) => subjectOf(cluster, subject),
+          Subject: ({ subject }) => renderSubject(cluster, subject),
           Message: ({ message }) => message,
           Actions: ({ subject }) => <TaskLinks task={cluster.tasks.get(subject.id)} />,
         }}
@@ -138,15 +155,15 @@ export function Events({ cluster }: PageProps): VNode {
 
 export function Audit(): VNode {
   // the audit log has no stream, but every change also causes an event, so each event triggers a reload
-  const { items } = useStream("GET /v1/events", {}, (_before: readonly unknown[], events) => events.slice(-1));
-  const { value, failure } = useAnswer("GET /v1/audit", { last: ENTRIES }, items[0]);
+  const { items } = useStream("GET /v1/events", {}, (_previous: readonly unknown[], events) => events.slice(-1));
+  const { value, failure } = useQuery("GET /v1/audit", { last: MAX_ENTRIES }, items[0]);
   return (
     <>
       <Heading title="Audit log">
-        <span class="dim">Who changed what, the newest {ENTRIES}</span>
+        <span class="dim">Who changed what, the newest {MAX_ENTRIES}</span>
       </Heading>
       {value === undefined ? (
-        <Waiting failure={failure} what="the audit log" />
+        <LoadingOrFailure failure={failure} what="the audit log" />
       ) : (
         <Table
           of="entries"
@@ -154,7 +171,7 @@ export function Audit(): VNode {
           keyOf={({ seq }) => seq}
           textOf={(entry) => Object.values(entry).join(" ")}
           columns={{
-            Time: timeOf,
+            Time: renderTime,
             Who: ({ actor }) => actorName(actor),
             Action: ({ action }) => action,
             Subject: ({ subject }) => subject,

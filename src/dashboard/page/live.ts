@@ -2,22 +2,22 @@
 // further data with the hooks at the end of this file.
 
 import { useEffect, useState } from "preact/hooks";
-import type { Answer, Input } from "../../contract/api.ts";
+import type { ResponseOf, RouteInput } from "../../contract/api.ts";
 import type { VersionView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import type { WatchState } from "../../contract/watch.ts";
 import { isFunction } from "../../core/model/function.ts";
-import { applied, type Cluster } from "../model/cluster.ts";
-import type { AskedRoute, Failure, FollowedRoute } from "../protocol.ts";
-import { ask, connect, follow, type StreamEvent } from "./socket.ts";
+import { applyWatchState, type Cluster } from "../model/cluster.ts";
+import type { RequestRoute, Failure, StreamRoute } from "../protocol.ts";
+import { callApi, connect, follow, type StreamEvent } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 
-const RETRY_MS = 2_000;
+const RECONNECT_DELAY_MS = 2_000;
 /** Pause between batches of log lines or events, so that the page stays responsive during a flood. */
 const BATCH_PAUSE_MS = 100;
-const CLOSED: Failure = { code: "unavailable", message: "the coordinator closed the connection" };
-const TOO_OLD: Failure = {
+const CONNECTION_CLOSED: Failure = { code: "unavailable", message: "the coordinator closed the connection" };
+const COORDINATOR_TOO_OLD: Failure = {
   code: "not_supported",
   message: "the coordinator is too old for the dashboard",
   wayOut: "run davit upgrade",
@@ -28,7 +28,7 @@ export const usageStore = new Store<UsageView | undefined>(undefined);
 /** Set on each new connection, which makes the hooks below reload their data. */
 export const versionStore = new Store<VersionView | undefined>(undefined);
 /** The connection error while the cluster state is out of date. */
-export const troubleStore = new Store<Failure | undefined>(undefined);
+export const connectionErrorStore = new Store<Failure | undefined>(undefined);
 
 let clockOffsetMs = 0;
 
@@ -54,67 +54,71 @@ export function isAdmin(): boolean {
 /** Watches the cluster and reconnects after errors. Resolves only when a retry cannot help. */
 export async function keepWatching(): Promise<void> {
   for (;;) {
-    const trouble = await watch().then(
-      () => CLOSED,
-      (failure: Failure) => (failure.code === "not_found" ? TOO_OLD : failure),
+    const error = await watch().then(
+      () => CONNECTION_CLOSED,
+      (failure: Failure) => (failure.code === "not_found" ? COORDINATOR_TOO_OLD : failure),
     );
-    troubleStore.set(trouble);
-    if (trouble.code === "unauthenticated") return clusterStore.set(undefined);
-    await pause(RETRY_MS);
+    connectionErrorStore.set(error);
+    if (error.code === "unauthenticated") return clusterStore.set(undefined);
+    await pause(RECONNECT_DELAY_MS);
   }
 }
 
 async function watch(): Promise<void> {
   await connect();
-  versionStore.set(await ask("GET /v1/version", {}));
+  versionStore.set(await callApi("GET /v1/version", {}));
   let cluster: Cluster | undefined;
   await follow("GET /v1/watch", {}, (events, skipped) => {
     if (skipped > 0) throw new Error("this tab has missed changes");
     for (const { event, data } of events) {
-      if (event === "state") cluster = applied(cluster, data as WatchState);
+      if (event === "state") cluster = applyWatchState(cluster, data as WatchState);
       if (event !== "usage") continue;
       clockOffsetMs = Date.parse((data as UsageView).at) - Date.now();
       usageStore.set(data as UsageView);
     }
     if (cluster !== undefined) clusterStore.set(cluster);
-    troubleStore.set(undefined);
+    connectionErrorStore.set(undefined);
   }).result;
 }
 
-function pause(forMs: number): Promise<void> {
-  return new Promise((resolve) => void setTimeout(resolve, forMs));
+function pause(delayMs: number): Promise<void> {
+  return new Promise((resolve) => void setTimeout(resolve, delayMs));
 }
 
-export type Loading<Value> = { readonly value?: Value; readonly failure?: Failure };
+export type QueryState<Value> = { readonly value?: Value; readonly failure?: Failure };
 
 /**
  * Fetches a route, and fetches it again when `refreshKey` changes or after a reconnect. Requests run one at a time, so
  * that a slow connection still shows responses.
  */
-export function useAnswer<R extends AskedRoute>(route: R, input: Input<R>, occasion?: unknown): Loading<Answer<R>> {
-  const [loading, setLoading] = useState<Loading<Answer<R>>>({});
-  const [line] = useState({ last: Promise.resolve() });
+export function useQuery<R extends RequestRoute>(
+  route: R,
+  input: RouteInput<R>,
+  refreshKey?: unknown,
+): QueryState<ResponseOf<R>> {
+  const [state, setState] = useState<QueryState<ResponseOf<R>>>({});
+  const [queue] = useState({ last: Promise.resolve() });
   useEffect(() => {
-    let isWanted = true;
-    line.last = line.last.then(async () => {
-      if (isWanted)
-        setLoading(
-          await ask(route, input).then(
+    let isCurrent = true;
+    queue.last = queue.last.then(async () => {
+      if (isCurrent)
+        setState(
+          await callApi(route, input).then(
             (value) => ({ value }),
             (failure: Failure) => ({ failure }),
           ),
         );
     });
-    return () => void (isWanted = false);
-  }, [route, JSON.stringify(input), occasion, useStore(versionStore)]);
-  return loading;
+    return () => void (isCurrent = false);
+  }, [route, JSON.stringify(input), refreshKey, useStore(versionStore)]);
+  return state;
 }
 
 /** Accumulates the events of a stream with `reduce`. After a reconnect it starts again with an empty list. */
-export function useStream<R extends FollowedRoute, Item>(
+export function useStream<R extends StreamRoute, Item>(
   route: R,
-  input: Input<R>,
-  add: (before: readonly Item[], events: readonly StreamEvent[], skipped: number) => readonly Item[],
+  input: RouteInput<R>,
+  reduce: (previous: readonly Item[], events: readonly StreamEvent[], skipped: number) => readonly Item[],
 ): { readonly items: readonly Item[]; readonly failure: Failure | undefined } {
   const [items, setItems] = useState<readonly Item[]>([]);
   const [failure, setFailure] = useState<Failure>();
@@ -122,7 +126,7 @@ export function useStream<R extends FollowedRoute, Item>(
     setItems([]);
     setFailure(undefined);
     const { result, cancel } = follow(route, input, (events, skipped) => {
-      setItems((before) => add(before, events, skipped));
+      setItems((previous) => reduce(previous, events, skipped));
       return pause(BATCH_PAUSE_MS);
     });
     result.catch(setFailure);

@@ -5,10 +5,10 @@ import { useEffect } from "preact/hooks";
 import { Dialogs } from "./dialog.tsx";
 import { Jobs } from "./jobs.tsx";
 import { Audit, Certificates, Events, Volumes } from "./lists.tsx";
-import { clusterStore, isAdmin, keepWatching, troubleStore, usageStore, versionStore } from "./live.ts";
+import { clusterStore, isAdmin, keepWatching, connectionErrorStore, usageStore, versionStore } from "./live.ts";
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
-import { actorName, Failed, href, lazy, Missing, type PageProps } from "./parts.tsx";
+import { actorName, FailureNotice, href, lazy, NotFound, type PageProps } from "./parts.tsx";
 import { Service } from "./service.tsx";
 import { logIn } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
@@ -38,19 +38,19 @@ const PAGES: readonly Page[] = [
     isListed: () => versionStore.value?.caller?.role !== "viewer",
   },
 ];
-const LOGIN = "#login=";
+const LOGIN_PREFIX = "#login=";
 
 const pathStore = new Store<readonly string[]>([]);
 
 function App(): VNode {
   const [path = "", name = "", tab = ""] = useStore(pathStore);
   const cluster = useStore(clusterStore);
-  const trouble = useStore(troubleStore);
+  const connectionError = useStore(connectionErrorStore);
   const caller = useStore(versionStore)?.caller;
   useStore(usageStore);
-  const page = PAGES.find((each) => each.path === path);
-  const problems = cluster?.problems?.size ?? 0;
-  const title = `${problems > 0 ? `(${problems}) ` : ""}${cluster?.tasks.get(name)?.name ?? (name || (page?.title ?? "Not found"))} · davit`;
+  const page = PAGES.find((entry) => entry.path === path);
+  const problemCount = cluster?.problems?.size ?? 0;
+  const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${cluster?.tasks.get(name)?.name ?? (name || (page?.title ?? "Not found"))} · davit`;
   useEffect(() => void (document.title = title), [title]);
   return (
     <>
@@ -62,10 +62,10 @@ function App(): VNode {
         <nav aria-label="Pages">
           {cluster &&
             PAGES.map(
-              (each) =>
-                each.isListed?.() !== false && (
-                  <a href={href(each.path)} aria-current={each === page && "page"}>
-                    {each.title}
+              (entry) =>
+                entry.isListed?.() !== false && (
+                  <a href={href(entry.path)} aria-current={entry === page && "page"}>
+                    {entry.title}
                   </a>
                 ),
             )}
@@ -73,22 +73,22 @@ function App(): VNode {
         {cluster && (
           <span class="dim end">
             {actorName(caller?.name ?? "")}: {caller?.role}
-            {caller?.stack && ` of ${caller.stack}`} · {trouble === undefined ? "live" : "not connected"}
+            {caller?.stack && ` of ${caller.stack}`} · {connectionError === undefined ? "live" : "not connected"}
           </span>
         )}
       </header>
       <main tabIndex={-1}>
         {cluster === undefined && (
-          <h1 class="heading">{trouble === undefined ? "Connecting to the coordinator…" : "Not connected"}</h1>
+          <h1 class="heading">{connectionError === undefined ? "Connecting to the coordinator…" : "Not connected"}</h1>
         )}
         <div class="trouble">
-          <Failed failure={trouble}>
+          <FailureNotice failure={connectionError}>
             {cluster && <p>This page shows the last known state, and keeps trying to connect.</p>}
-          </Failed>
+          </FailureNotice>
         </div>
         {cluster &&
           (page === undefined ? (
-            <Missing what="such page" />
+            <NotFound what="such page" />
           ) : (
             <page.View key={name} cluster={cluster} name={name} tab={tab} />
           ))}
@@ -98,7 +98,7 @@ function App(): VNode {
   );
 }
 
-function pathNow(): readonly string[] {
+function currentPath(): readonly string[] {
   try {
     return location.hash.slice(2).split("/").map(decodeURIComponent);
   } catch {
@@ -106,28 +106,28 @@ function pathNow(): readonly string[] {
   }
 }
 
-function navigated(): void {
-  if (location.hash.startsWith(LOGIN)) return location.reload();
-  const [before, path] = [pathStore.value, pathNow()];
+function handleHashChange(): void {
+  if (location.hash.startsWith(LOGIN_PREFIX)) return location.reload();
+  const [previousPath, path] = [pathStore.value, currentPath()];
   pathStore.set(path);
-  if (before[0] === path[0] && before[1] === path[1]) return;
+  if (previousPath[0] === path[0] && previousPath[1] === path[1]) return;
   // reset focus and scroll position as a page load would, but skip the menu
   document.querySelector("main")?.focus();
   scrollTo(0, 0);
 }
 
-function goToFilter(event: KeyboardEvent): void {
+function focusFilterOnSlash(event: KeyboardEvent): void {
   if (event.key !== "/" || (event.target as Element).matches("input, textarea")) return;
   event.preventDefault();
   document.querySelector<HTMLElement>("[type=search]")?.focus();
 }
 
-if (location.hash.startsWith(LOGIN)) {
-  await logIn(location.hash.slice(LOGIN.length));
+if (location.hash.startsWith(LOGIN_PREFIX)) {
+  await logIn(location.hash.slice(LOGIN_PREFIX.length));
   history.replaceState(null, "", "#/");
 }
-pathStore.set(pathNow());
-addEventListener("hashchange", navigated);
-addEventListener("keydown", goToFilter);
+pathStore.set(currentPath());
+addEventListener("hashchange", handleHashChange);
+addEventListener("keydown", focusFilterOnSlash);
 render(<App />, document.body);
 void keepWatching();

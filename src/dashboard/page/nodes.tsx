@@ -1,28 +1,28 @@
 // Renders nodes as cards, as a list, and as a page for one node with its graphs and tasks.
 
 import type { VNode } from "preact";
-import { bytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../cli/render/units.ts";
 import type { NodeView } from "../../contract/nodes.ts";
-import { byName, type Cluster } from "../model/cluster.ts";
+import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";
 import { type Change, ChangeButton } from "./dialog.tsx";
 import { Graphs } from "./lazy-parts.ts";
 import { isAdmin, usageStore } from "./live.ts";
 import { Notices } from "./notices.tsx";
-import { changedPairs, Pairs } from "./pairs.tsx";
-import { Badge, Bar, count, Facts, Heading, href, Link, Missing, type PageProps, percent } from "./parts.tsx";
-import { ask } from "./socket.ts";
+import { changedPairs, PairFields } from "./pairs.tsx";
+import { Badge, Bar, pluralize, Facts, Heading, href, Link, NotFound, type PageProps, percent } from "./parts.tsx";
+import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskTable } from "./tasks.tsx";
 
-const ADD_ONE = "Add one with davit node add root@HOST.";
-const NEARLY_FULL = 0.9;
+const ADD_NODE_HINT = "Add one with davit node add root@HOST.";
+const NEARLY_FULL_FRACTION = 0.9;
 
 export function NodeCards({ cluster }: { readonly cluster: Cluster }): VNode {
-  if (cluster.nodes.size === 0) return <p class="empty">There are no nodes. {ADD_ONE}</p>;
+  if (cluster.nodes.size === 0) return <p class="empty">There are no nodes. {ADD_NODE_HINT}</p>;
   return (
     <div class="grid">
-      {byName(cluster.nodes.values()).map((node) => (
+      {sortedByName(cluster.nodes.values()).map((node) => (
         <NodeCard key={node.id} node={node} />
       ))}
     </div>
@@ -31,14 +31,14 @@ export function NodeCards({ cluster }: { readonly cluster: Cluster }): VNode {
 
 function NodeCard({ node }: { readonly node: NodeView }): VNode {
   const status = nodeStatus(node);
-  const used = usageStore.value?.nodes.find(({ id }) => id === node.id);
-  const unmeasured = usageStore.value?.missing.find((each) => each.node === node.name);
-  const gauge = (name: string, fraction: number, of: string): VNode => (
-    <span class={`gauge ${fraction > NEARLY_FULL ? "warn" : "busy"}`}>
+  const usage = usageStore.value?.nodes.find(({ id }) => id === node.id);
+  const unmeasured = usageStore.value?.missing.find((entry) => entry.node === node.name);
+  const gauge = (name: string, fraction: number, total: string): VNode => (
+    <span class={`gauge ${fraction > NEARLY_FULL_FRACTION ? "warn" : "busy"}`}>
       {name}
       <Bar fraction={fraction} />
       <span>
-        {percent(fraction)} <span class="dim">of {of}</span>
+        {percent(fraction)} <span class="dim">of {total}</span>
       </span>
     </span>
   );
@@ -49,21 +49,23 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
         <Badge status={status} />
       </span>
       <span class="dim cut">
-        {count(node.tasks, "task")} · {node.address}
+        {pluralize(node.tasks, "task")} · {node.address}
       </span>
       {node.presence === "ready" && unmeasured && <span class="dim">Not measured: {unmeasured.reason}</span>}
-      {used?.cpuCores !== undefined && gauge("CPU", Math.min(1, used.cpuCores / used.cpus), count(used.cpus, "core"))}
-      {used?.memoryBytes !== undefined &&
-        gauge("Memory", used.memoryBytes / used.memoryTotalBytes, bytes(used.memoryTotalBytes))}
+      {usage?.cpuCores !== undefined &&
+        gauge("CPU", Math.min(1, usage.cpuCores / usage.cpus), pluralize(usage.cpus, "core"))}
+      {usage?.memoryBytes !== undefined &&
+        gauge("Memory", usage.memoryBytes / usage.memoryTotalBytes, formatBytes(usage.memoryTotalBytes))}
     </a>
   );
 }
 
-const FACTS: Readonly<Record<string, (node: NodeView) => string | undefined>> = {
+const NODE_FACTS: Readonly<Record<string, (node: NodeView) => string | undefined>> = {
   Address: ({ address }) => address,
-  Reserved: ({ reservedByTasks: taken, resources: all }) =>
-    `${Number(taken.cpus.toFixed(2))} of ${count(all.cpus, "core")}, ${bytes(taken.memoryBytes)} of ${bytes(all.memoryBytes)}`,
-  "Free disk": ({ measured }) => measured && `${bytes(measured.diskFreeBytes)} of ${bytes(measured.diskTotalBytes)}`,
+  Reserved: ({ reservedByTasks: reserved, resources: total }) =>
+    `${Number(reserved.cpus.toFixed(2))} of ${pluralize(total.cpus, "core")}, ${formatBytes(reserved.memoryBytes)} of ${formatBytes(total.memoryBytes)}`,
+  "Free disk": ({ measured }) =>
+    measured && `${formatBytes(measured.diskFreeBytes)} of ${formatBytes(measured.diskTotalBytes)}`,
   Labels: ({ labels }) =>
     Object.entries(labels)
       .map((pair) => pair.join("="))
@@ -72,24 +74,24 @@ const FACTS: Readonly<Record<string, (node: NodeView) => string | undefined>> = 
 };
 
 export function Nodes({ cluster, name }: PageProps): VNode {
-  const nodes = byName(cluster.nodes.values());
-  const named = nodes.find((node) => node.name === name);
+  const nodes = sortedByName(cluster.nodes.values());
+  const selected = nodes.find((node) => node.name === name);
   if (name !== "")
-    return named === undefined ? <Missing what={`node ${name}`} /> : <NodePage cluster={cluster} node={named} />;
+    return selected === undefined ? <NotFound what={`node ${name}`} /> : <NodePage cluster={cluster} node={selected} />;
   return (
     <>
       <Heading title="Nodes" />
       <Notices cluster={cluster} page="nodes" />
       <Table
         of="nodes"
-        hint={ADD_ONE}
+        hint={ADD_NODE_HINT}
         rows={nodes}
         keyOf={(node) => node.name}
         columns={{
           Node: (node) => <Link page="nodes" name={node.name} />,
           State: (node) => <Badge status={nodeStatus(node)} />,
           Tasks: (node) => node.tasks,
-          ...FACTS,
+          ...NODE_FACTS,
         }}
       />
     </>
@@ -100,9 +102,9 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
   return (
     <>
       <Heading title={node.name} status={nodeStatus(node)}>
-        <NodeButtons node={node} withStops />
+        <NodeButtons node={node} withStopActions />
       </Heading>
-      <Facts facts={Object.fromEntries(Object.entries(FACTS).map(([term, of]) => [term, of(node)]))} />
+      <Facts facts={Object.fromEntries(Object.entries(NODE_FACTS).map(([term, format]) => [term, format(node)]))} />
       <Notices cluster={cluster} page="nodes" name={node.name} />
       <Graphs kind="node" id={node.id} cores={node.resources.cpus} />
       <h2>Tasks</h2>
@@ -117,7 +119,7 @@ function confirmDead({ id: ref, name }: NodeView): Change {
     subject: name,
     effect:
       "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise they run twice.",
-    run: () => ask("POST /v1/nodes/{ref}/confirm-dead", { ref }),
+    run: () => callApi("POST /v1/nodes/{ref}/confirm-dead", { ref }),
   };
 }
 
@@ -127,41 +129,41 @@ function confirmDead({ id: ref, name }: NodeView): Change {
  */
 export function NodeButtons({
   node,
-  withStops = false,
-  lacks,
+  withStopActions = false,
+  proposedLabel,
 }: {
   readonly node: NodeView | undefined;
-  readonly withStops?: boolean;
-  readonly lacks?: readonly [string, string] | undefined;
+  readonly withStopActions?: boolean;
+  readonly proposedLabel?: readonly [string, string] | undefined;
 }): VNode | null {
   if (node === undefined || !isAdmin()) return null;
   const { id: ref, name: subject } = node;
-  const labels: Change = {
-    verb: lacks === undefined ? "Change labels" : `Set label ${lacks.join("=")}`,
+  const labelsChange: Change = {
+    verb: proposedLabel === undefined ? "Change labels" : `Set label ${proposedLabel.join("=")}`,
     confirm: "Save",
     subject,
     effect: "Placement constraints of services choose nodes by these labels.",
-    fields: <Pairs values={node.labels} proposed={lacks} />,
-    run: (field) => ask("PATCH /v1/nodes/{ref}", { ref, body: { labels: changedPairs(field) } }),
+    fields: <PairFields values={node.labels} proposed={proposedLabel} />,
+    run: (field) => callApi("PATCH /v1/nodes/{ref}", { ref, body: { labels: changedPairs(field) } }),
   };
-  const to = (availability: NodeView["availability"], verb: string, effect: string): VNode => (
+  const availabilityButton = (availability: NodeView["availability"], verb: string, effect: string): VNode => (
     <ChangeButton
-      change={{ verb, subject, effect, run: () => ask("PATCH /v1/nodes/{ref}", { ref, body: { availability } }) }}
+      change={{ verb, subject, effect, run: () => callApi("PATCH /v1/nodes/{ref}", { ref, body: { availability } }) }}
     />
   );
   const isActive = node.availability === "active" && node.presence !== "confirmed dead";
   return (
     <span class="row">
-      <ChangeButton change={labels} />
-      {withStops && (node.presence === "lost" || node.presence === "silent") && (
+      <ChangeButton change={labelsChange} />
+      {withStopActions && (node.presence === "lost" || node.presence === "silent") && (
         <ChangeButton change={confirmDead(node)} />
       )}
       {isActive
-        ? withStops && to("pause", "Pause", "The node keeps its tasks and gets no new ones.")
-        : to("active", "Activate", "The node can get tasks again.")}
-      {withStops &&
+        ? withStopActions && availabilityButton("pause", "Pause", "The node keeps its tasks and gets no new ones.")
+        : availabilityButton("active", "Activate", "The node can get tasks again.")}
+      {withStopActions &&
         node.availability !== "drain" &&
-        to(
+        availabilityButton(
           "drain",
           "Drain",
           "Its tasks move to other nodes. Those that fit nowhere else stop, such as tasks with local data.",

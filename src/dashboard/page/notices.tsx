@@ -8,12 +8,12 @@ import { type Cluster, problemsOf } from "../model/cluster.ts";
 import { isPaused, problemTone, taskStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { mayChange } from "./live.ts";
-import { Bar, href, Link, useFirst, When } from "./parts.tsx";
+import { Bar, href, Link, useShowMore, RelativeTime } from "./parts.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
-import { ask } from "./socket.ts";
+import { callApi } from "./socket.ts";
 import { TaskLinks } from "./tasks.tsx";
 
-const FIRST_NOTICES = 8;
+const INITIAL_NOTICE_COUNT = 8;
 const OUTPUT_LINES = 4;
 
 type Remedy = "image" | "command" | "environment" | "rollback" | "placement" | "nodes";
@@ -40,23 +40,23 @@ type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly 
 
 /** Shows all notices, or only those for the given page and name. */
 export function Notices({ cluster, page, name }: NoticesProps): VNode {
-  const isMeant = (itsPage: string, itsName: string): boolean =>
-    (page ?? itsPage) === itsPage && (name ?? itsName) === itsName;
-  const problems = problemsOf(cluster).filter(({ subject }) => isMeant(`${subject.kind}s`, subject.name));
+  const matches = (noticePage: string, noticeName: string): boolean =>
+    (page ?? noticePage) === noticePage && (name ?? noticeName) === noticeName;
+  const problems = problemsOf(cluster).filter(({ subject }) => matches(`${subject.kind}s`, subject.name));
   const rollouts = [...cluster.rollouts.values()].filter(
-    (each) => each.isUnderWay && isMeant("services", each.service),
+    (item) => item.isUnderWay && matches("services", item.service),
   );
-  const [shown, more] = useFirst(
+  const [visibleNotices, showMoreButton] = useShowMore(
     [
       ...problems.map((problem) => <ProblemNotice key={problem.id} cluster={cluster} problem={problem} />),
       ...rollouts.map((rollout) => <RolloutNotice key={rollout.serviceId} cluster={cluster} rollout={rollout} />),
     ],
-    FIRST_NOTICES,
+    INITIAL_NOTICE_COUNT,
   );
   return (
     <>
-      <div class="notices">{shown}</div>
-      {more}
+      <div class="notices">{visibleNotices}</div>
+      {showMoreButton}
     </>
   );
 }
@@ -128,10 +128,10 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
 /**
  * Returns the rollout's progress. If the coordinator has not reported any yet, it counts the healthy new tasks instead.
  */
-function progressOf({ services, tasksOf }: Cluster, rollout: RolloutView): RolloutView["progress"] {
+function progressOf({ services, tasksByService }: Cluster, rollout: RolloutView): RolloutView["progress"] {
   const { serviceId, progress, fromVersion, toVersion } = rollout;
   if (progress !== undefined || fromVersion === toVersion || rollout.phase === "trial") return progress;
-  const done = (tasksOf.get(serviceId) ?? []).filter(
+  const done = (tasksByService.get(serviceId) ?? []).filter(
     (task) => task.specVersion === toVersion && taskStatus(task)[0] === "good",
   );
   return { done: done.length, of: services.get(serviceId)?.desired ?? 0 };
@@ -157,12 +157,12 @@ function RolloutNotice({ cluster, rollout }: { readonly cluster: Cluster; readon
       <p>{message}</p>
       {promotesAt && (
         <p>
-          It goes on by itself <When at={promotesAt} />.
+          It goes on by itself <RelativeTime at={promotesAt} />.
         </p>
       )}
       {keptUntil && (
         <p>
-          The old tasks stop <When at={keptUntil} />.
+          The old tasks stop <RelativeTime at={keptUntil} />.
         </p>
       )}
       {mayChange(rollout) && <RolloutButtons rollout={rollout} />}
@@ -175,7 +175,7 @@ function RolloutButtons({ rollout }: { readonly rollout: RolloutView }): VNode {
   const button = (action: "pause" | "resume" | "promote" | "abort", verb: string, effect: string): VNode => (
     <ChangeButton
       isMain={action === "promote"}
-      change={{ verb, subject, effect, run: () => ask(`POST /v1/rollouts/{ref}/${action}`, { ref }) }}
+      change={{ verb, subject, effect, run: () => callApi(`POST /v1/rollouts/{ref}/${action}`, { ref }) }}
     />
   );
   return (

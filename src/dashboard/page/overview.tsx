@@ -1,9 +1,9 @@
 // Renders the start page: problems, rollouts, and a card for each node and service.
 
 import type { VNode } from "preact";
-import { bytes } from "../../cli/render/units.ts";
+import { formatBytes } from "../../cli/render/units.ts";
 import type { ServiceView } from "../../contract/services.ts";
-import { byName, type Cluster, problemsOf } from "../model/cluster.ts";
+import { sortedByName, type Cluster, problemsOf } from "../model/cluster.ts";
 import { problemTone, serviceStatus, type Status } from "../model/status.ts";
 import { nowMs, usageStore } from "./live.ts";
 import { NodeCards } from "./nodes.tsx";
@@ -11,29 +11,29 @@ import { Notices } from "./notices.tsx";
 import {
   Badge,
   Bar,
-  count,
+  pluralize,
   Heading,
   href,
   ImageName,
   type PageProps,
-  type Parent,
+  type WithChildren,
   percent,
   useFilter,
-  useFirst,
-  When,
+  useShowMore,
+  RelativeTime,
 } from "./parts.tsx";
 
-const FIRST_CARDS = 120;
+const INITIAL_CARD_COUNT = 120;
 /** How long a card mentions the service's last update. */
-const RECENT_MS = 3_600_000;
+const RECENT_UPDATE_MS = 3_600_000;
 
 export function Overview({ cluster }: PageProps): VNode {
   return (
     <>
       <Heading title="Overview" status={clusterStatus(cluster)}>
         <span class="dim">
-          {count(cluster.nodes.size, "node")} · {count(cluster.services.size - cluster.jobs.size, "service")} ·{" "}
-          {count(cluster.tasks.size, "task")}
+          {pluralize(cluster.nodes.size, "node")} · {pluralize(cluster.services.size - cluster.jobs.size, "service")} ·{" "}
+          {pluralize(cluster.tasks.size, "task")}
         </span>
       </Heading>
       <Notices cluster={cluster} />
@@ -49,36 +49,40 @@ export function Overview({ cluster }: PageProps): VNode {
 function clusterStatus(cluster: Cluster): Status {
   if (cluster.problems === undefined) return ["warn", "run davit upgrade to see problems"];
   const [worst] = problemsOf(cluster);
-  return worst === undefined ? ["good", "no problems"] : [problemTone(worst), count(cluster.problems.size, "problem")];
+  return worst === undefined
+    ? ["good", "no problems"]
+    : [problemTone(worst), pluralize(cluster.problems.size, "problem")];
 }
 
 /** `children` is the heading. */
-export function ServiceCards({ cluster, children }: { readonly cluster: Cluster } & Parent): VNode {
-  const [field, fits] = useFilter("Filter services");
-  const services = byName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));
-  const [shown, more] = useFirst(
-    services.filter((each) => fits(`${each.name} ${each.image} ${serviceStatus(cluster, each)[1]}`)),
-    FIRST_CARDS,
+export function ServiceCards({ cluster, children }: { readonly cluster: Cluster } & WithChildren): VNode {
+  const [filterInput, matchesFilter] = useFilter("Filter services");
+  const services = sortedByName(cluster.services.values()).filter(({ id }) => !cluster.jobs.has(id));
+  const [visibleServices, showMoreButton] = useShowMore(
+    services.filter((service) =>
+      matchesFilter(`${service.name} ${service.image} ${serviceStatus(cluster, service)[1]}`),
+    ),
+    INITIAL_CARD_COUNT,
   );
   return (
     <>
       <div class="row section">
         {children}
-        {field}
+        {filterInput}
       </div>
       {services.length === 0 ? (
         <p class="empty">
           There are no services. <a href={href("deploy")}>Deploy a Compose file</a>
         </p>
       ) : (
-        shown.length === 0 && <p class="empty">No service fits the filter.</p>
+        visibleServices.length === 0 && <p class="empty">No service fits the filter.</p>
       )}
       <div class="grid">
-        {shown.map((service) => (
+        {visibleServices.map((service) => (
           <ServiceCard key={service.id} cluster={cluster} service={service} />
         ))}
       </div>
-      {more}
+      {showMoreButton}
     </>
   );
 }
@@ -86,8 +90,10 @@ export function ServiceCards({ cluster, children }: { readonly cluster: Cluster 
 function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly service: ServiceView }): VNode {
   const { id, name, image, healthy, desired } = service;
   const status = serviceStatus(cluster, service);
-  const used = usageStore.value?.services.find((each) => each.id === id);
-  const running = cluster.tasksOf.get(id)?.filter((task) => task.state === "running" && task.unseenSince === undefined);
+  const usage = usageStore.value?.services.find((entry) => entry.id === id);
+  const running = cluster.tasksByService
+    .get(id)
+    ?.filter((task) => task.state === "running" && task.unseenSince === undefined);
   const nodes = [...new Set(running?.flatMap(({ node }) => node ?? []))].sort();
   const { strategy, completedAt } = cluster.rollouts.get(id) ?? {};
   return (
@@ -98,21 +104,21 @@ function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly
       </span>
       <span class="dim cut">
         <ImageName image={image} />
-        {nodes.length > 0 && ` on ${nodes.length > 3 ? count(nodes.length, "node") : nodes.join(", ")}`}
+        {nodes.length > 0 && ` on ${nodes.length > 3 ? pluralize(nodes.length, "node") : nodes.join(", ")}`}
       </span>
       <span class="row">
         <Bar fraction={healthy / desired} />
-        {healthy} of {count(desired, "task")}
+        {healthy} of {pluralize(desired, "task")}
       </span>
       <span class="dim">
-        {used?.cpuCores !== undefined && `CPU ${percent(used.cpuCores)} · `}
-        {used?.memoryBytes !== undefined && bytes(used.memoryBytes)}
-        {used?.requestsPerSecond !== undefined && ` · ${Number(used.requestsPerSecond.toPrecision(2))} requests/s`}
+        {usage?.cpuCores !== undefined && `CPU ${percent(usage.cpuCores)} · `}
+        {usage?.memoryBytes !== undefined && formatBytes(usage.memoryBytes)}
+        {usage?.requestsPerSecond !== undefined && ` · ${Number(usage.requestsPerSecond.toPrecision(2))} requests/s`}
       </span>
       {status[1] === "waiting" && <span>{service.waiting[0]}</span>}
-      {completedAt !== undefined && nowMs() - Date.parse(completedAt) < RECENT_MS && (
+      {completedAt !== undefined && nowMs() - Date.parse(completedAt) < RECENT_UPDATE_MS && (
         <span>
-          {strategy === "rollback" ? "Rolled back" : "Updated"} <When at={completedAt} />
+          {strategy === "rollback" ? "Rolled back" : "Updated"} <RelativeTime at={completedAt} />
         </span>
       )}
     </a>

@@ -6,38 +6,44 @@ import { useState } from "preact/hooks";
 type Values = Readonly<Record<string, string>>;
 type Pair = readonly [name: string, value: string];
 
-export function Pairs({ values, proposed }: { readonly values: Values; readonly proposed?: Pair | undefined }): VNode {
-  const [before] = useState(values);
+export function PairFields({
+  values,
+  proposed,
+}: {
+  readonly values: Values;
+  readonly proposed?: Pair | undefined;
+}): VNode {
+  const [original] = useState(values);
   const [pairs, setPairs] = useState<readonly Pair[]>(
     Object.entries({ ...values, ...(proposed && { [proposed[0]]: proposed[1] }) }),
   );
   // the last row is empty, for adding a pair
   const rows: readonly Pair[] = [...pairs, ["", ""]];
-  const put = (at: number, pair: Pair): void => setPairs(pairs.toSpliced(at, 1, pair));
+  const setPair = (index: number, pair: Pair): void => setPairs(pairs.toSpliced(index, 1, pair));
   return (
     <>
-      <input type="hidden" name="pairs" value={JSON.stringify([before, pairs])} />
-      {rows.map(([name, value], at) => (
+      <input type="hidden" name="pairs" value={JSON.stringify([original, pairs])} />
+      {rows.map(([name, value], index) => (
         <div class="pair">
           <input
-            aria-label={`Name ${at + 1}`}
+            aria-label={`Name ${index + 1}`}
             placeholder="add a name"
             required={value !== ""}
             value={name}
             spellcheck={false}
-            onInput={(event) => put(at, [event.currentTarget.value.trim(), value])}
+            onInput={(event) => setPair(index, [event.currentTarget.value.trim(), value])}
           />
           <textarea
-            aria-label={`Value ${at + 1}`}
+            aria-label={`Value ${index + 1}`}
             placeholder="value"
-            onKeyDown={confirmOnEnter}
+            onKeyDown={submitOnEnter}
             rows={Math.min(4, value.split("\n").length)}
             value={value}
             spellcheck={false}
-            onInput={(event) => put(at, [name, event.currentTarget.value])}
+            onInput={(event) => setPair(index, [name, event.currentTarget.value])}
           />
-          {at < pairs.length && (
-            <button type="button" aria-label={`Remove ${name}`} onClick={() => setPairs(pairs.toSpliced(at, 1))}>
+          {index < pairs.length && (
+            <button type="button" aria-label={`Remove ${name}`} onClick={() => setPairs(pairs.toSpliced(index, 1))}>
               Remove
             </button>
           )}
@@ -54,7 +60,7 @@ export function Pairs({ values, proposed }: { readonly values: Values; readonly 
 }
 
 /** Submits the form on Enter, as a single-line input does. Multi-line values are pasted, or typed with Shift+Enter. */
-function confirmOnEnter(event: KeyboardEvent): void {
+function submitOnEnter(event: KeyboardEvent): void {
   if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
   event.preventDefault();
   (event.currentTarget as HTMLTextAreaElement).form?.requestSubmit();
@@ -65,13 +71,13 @@ function confirmOnEnter(event: KeyboardEvent): void {
  * twice.
  */
 export function changedPairs(field: (name: string) => string): Record<string, string | null> {
-  const [before, rows] = JSON.parse(field("pairs") || "[{},[]]") as [Values, readonly Pair[]];
+  const [original, rows] = JSON.parse(field("pairs") || "[{},[]]") as [Values, readonly Pair[]];
   const pairs = rows.filter(([name]) => name !== "");
   const names = pairs.map(([name]) => name);
-  const twice = names.find((name, at) => names.indexOf(name) < at);
-  if (twice !== undefined) throw new Error(`${twice} is there twice: remove one`);
-  const changed: (readonly [string, string | null])[] = pairs.filter(([name, value]) => before[name] !== value);
-  for (const name of Object.keys(before)) if (!names.includes(name)) changed.push([name, null]);
+  const duplicate = names.find((name, index) => names.indexOf(name) < index);
+  if (duplicate !== undefined) throw new Error(`${duplicate} is there twice: remove one`);
+  const changed: (readonly [string, string | null])[] = pairs.filter(([name, value]) => original[name] !== value);
+  for (const name of Object.keys(original)) if (!names.includes(name)) changed.push([name, null]);
   if (changed.length === 0) throw new Error("nothing was changed: edit a value, or fill in the empty row");
   return Object.fromEntries(changed);
 }

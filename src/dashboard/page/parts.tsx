@@ -2,7 +2,7 @@
 
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { duration, shortImage } from "../../cli/render/units.ts";
+import { formatDuration, shortImage } from "../../cli/render/units.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Status } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
@@ -10,7 +10,7 @@ import { nowMs } from "./live.ts";
 
 /** The URL of a page is #/PAGE/NAME/TAB. */
 export type PageProps = { readonly cluster: Cluster; readonly name: string; readonly tab: string };
-export type Parent = { readonly children?: ComponentChildren };
+export type WithChildren = { readonly children?: ComponentChildren };
 
 export function href(...path: readonly string[]): string {
   return `#/${path.map(encodeURIComponent).join("/")}`;
@@ -35,15 +35,15 @@ export function ImageName({ image }: { readonly image: string }): VNode {
   return <span title={image}>{shortImage(image).split("/").at(-1)}</span>;
 }
 
-export function Badge({ status: [tone, word] }: { readonly status: Status }): VNode {
-  return <span class={`badge ${tone}`}>{word}</span>;
+export function Badge({ status: [tone, label] }: { readonly status: Status }): VNode {
+  return <span class={`badge ${tone}`}>{label}</span>;
 }
 
 export function Heading({
   title,
   status,
   children,
-}: { readonly title: string; readonly status?: Status } & Parent): VNode {
+}: { readonly title: string; readonly status?: Status } & WithChildren): VNode {
   return (
     <div class="row heading">
       <h1>{title}</h1>
@@ -64,20 +64,24 @@ export function Tabs({
 }): VNode {
   return (
     <nav class="tabs" aria-label="Sections">
-      {tabs.map((each) => (
-        <a href={href(...path, each.toLowerCase())} aria-current={each.toLowerCase() === tab}>
-          {each}
+      {tabs.map((title) => (
+        <a href={href(...path, title.toLowerCase())} aria-current={title.toLowerCase() === tab}>
+          {title}
         </a>
       ))}
     </nav>
   );
 }
 
-export function When({ at }: { readonly at: string | undefined }): VNode | null {
+export function RelativeTime({ at }: { readonly at: string | undefined }): VNode | null {
   if (at === undefined) return null;
   const agoMs = nowMs() - Date.parse(at);
   const text =
-    agoMs > -1_000 && agoMs < 10_000 ? "just now" : agoMs > 0 ? `${duration(agoMs)} ago` : `in ${duration(-agoMs)}`;
+    agoMs > -1_000 && agoMs < 10_000
+      ? "just now"
+      : agoMs > 0
+        ? `${formatDuration(agoMs)} ago`
+        : `in ${formatDuration(-agoMs)}`;
   return (
     <time dateTime={at} title={at}>
       {text}
@@ -97,7 +101,7 @@ export function percent(fraction: number): string {
   return `${Number((fraction * 100).toFixed(fraction < 0.1 ? 1 : 0))} %`;
 }
 
-export function count(amount: number, noun: string): string {
+export function pluralize(amount: number, noun: string): string {
   return `${amount} ${noun}${amount === 1 ? "" : "s"}`;
 }
 
@@ -127,7 +131,10 @@ export function Facts({ facts }: { readonly facts: Readonly<Record<string, Compo
   );
 }
 
-export function Failed({ failure, children }: { readonly failure: Failure | undefined } & Parent): VNode | null {
+export function FailureNotice({
+  failure,
+  children,
+}: { readonly failure: Failure | undefined } & WithChildren): VNode | null {
   if (failure === undefined) return null;
   return (
     <div class="notice bad" role="alert">
@@ -148,11 +155,17 @@ export function Failed({ failure, children }: { readonly failure: Failure | unde
   );
 }
 
-export function Waiting({ failure, what }: { readonly failure: Failure | undefined; readonly what: string }): VNode {
-  return failure === undefined ? <p class="empty">Loading {what}…</p> : <Failed failure={failure} />;
+export function LoadingOrFailure({
+  failure,
+  what,
+}: {
+  readonly failure: Failure | undefined;
+  readonly what: string;
+}): VNode {
+  return failure === undefined ? <p class="empty">Loading {what}…</p> : <FailureNotice failure={failure} />;
 }
 
-export function Missing({ what }: { readonly what: string }): VNode {
+export function NotFound({ what }: { readonly what: string }): VNode {
   return (
     <>
       <Heading title="Not found" />
@@ -165,32 +178,32 @@ export function Missing({ what }: { readonly what: string }): VNode {
 
 /** Returns a search input, and a predicate that checks whether a text contains all typed words. */
 export function useFilter(label: string): readonly [field: VNode, fits: (text: string) => boolean] {
-  const [typed, setTyped] = useState("");
-  const words = typed.toLowerCase().match(/\S+/g) ?? [];
+  const [query, setQuery] = useState("");
+  const words = query.toLowerCase().match(/\S+/g) ?? [];
   return [
     <input
       type="search"
       aria-label={label}
       placeholder={label}
-      value={typed}
-      onInput={(event) => setTyped(event.currentTarget.value)}
+      value={query}
+      onInput={(event) => setQuery(event.currentTarget.value)}
     />,
-    (text) => words.every((word) => text.toLowerCase().includes(word)),
+    (text) => words.every((label) => text.toLowerCase().includes(label)),
   ];
 }
 
 /** Returns the first items of a list and a "Show more" button, so that render time does not grow with the cluster. */
-export function useFirst<Item>(
+export function useShowMore<Item>(
   items: readonly Item[],
-  first: number,
+  initialCount: number,
 ): readonly [shown: readonly Item[], more: VNode | false] {
-  const [limit, setLimit] = useState(first);
-  const left = items.length - limit;
+  const [limit, setLimit] = useState(initialCount);
+  const remaining = items.length - limit;
   return [
     items.slice(0, limit),
-    left > 0 && (
+    remaining > 0 && (
       <button class="more" onClick={() => setLimit(limit * 3)}>
-        Show more ({left} left)
+        Show more ({remaining} left)
       </button>
     ),
   ];
@@ -202,13 +215,13 @@ export function lazy<Props extends object>(
   load: () => Promise<FunctionComponent<Props>>,
 ): FunctionComponent<Props> {
   return (props) => {
-    const [{ Loaded, failure }, set] = useState<{ Loaded?: FunctionComponent<Props>; failure?: Failure }>({});
+    const [{ Loaded, failure }, setState] = useState<{ Loaded?: FunctionComponent<Props>; failure?: Failure }>({});
     useEffect(() => {
       load().then(
-        (component) => set({ Loaded: component }),
-        () => set({ failure: { code: "unavailable", message: `cannot load ${what}`, wayOut: "reload the page" } }),
+        (component) => setState({ Loaded: component }),
+        () => setState({ failure: { code: "unavailable", message: `cannot load ${what}`, wayOut: "reload the page" } }),
       );
     }, []);
-    return Loaded === undefined ? <Waiting failure={failure} what={what} /> : <Loaded {...props} />;
+    return Loaded === undefined ? <LoadingOrFailure failure={failure} what={what} /> : <Loaded {...props} />;
   };
 }

@@ -5,13 +5,13 @@ import type { ServiceDetailView, ServiceView } from "../../contract/services.ts"
 import { isFunction } from "../../core/model/function.ts";
 import { differences } from "../model/differences.ts";
 import type { Change } from "./dialog.tsx";
-import { clusterStore, useAnswer } from "./live.ts";
-import { changedPairs, Pairs } from "./pairs.tsx";
-import { Waiting } from "./parts.tsx";
-import { ask } from "./socket.ts";
+import { clusterStore, useQuery } from "./live.ts";
+import { changedPairs, PairFields } from "./pairs.tsx";
+import { LoadingOrFailure } from "./parts.tsx";
+import { callApi } from "./socket.ts";
 
-const UNTIL_DEPLOY = "Change your Compose file too, or its next deployment undoes this.";
-const NEW_VERSION = `davit makes a new version and replaces the tasks. ${UNTIL_DEPLOY}`;
+const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";
+const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${COMPOSE_FILE_REMINDER}`;
 
 /** Returns undefined for a function, which has no image or command of its own. */
 export function changeImage({ id: ref, name, image }: ServiceView): Change | undefined {
@@ -20,7 +20,7 @@ export function changeImage({ id: ref, name, image }: ServiceView): Change | und
     verb: "Change image",
     confirm: "Update",
     subject: name,
-    effect: NEW_VERSION,
+    effect: NEW_VERSION_EFFECT,
     fields: (
       <label>
         Image
@@ -30,7 +30,7 @@ export function changeImage({ id: ref, name, image }: ServiceView): Change | und
     run: async (field) => {
       const body = { image: field("image").trim() };
       if (body.image === image) throw new Error("the service has this image already: change its name or tag");
-      await ask("POST /v1/services/{ref}/update", { ref, body });
+      await callApi("POST /v1/services/{ref}/update", { ref, body });
     },
   };
 }
@@ -40,9 +40,9 @@ export function changeEnvironment({ id: ref, name }: ServiceView): Change {
     verb: "Change environment",
     confirm: "Update",
     subject: name,
-    effect: NEW_VERSION,
-    fields: <WithDetail id={ref} show={({ spec }) => <Pairs values={spec.template.container.env} />} />,
-    run: (field) => ask("POST /v1/services/{ref}/update", { ref, body: { env: changedPairs(field) } }),
+    effect: NEW_VERSION_EFFECT,
+    fields: <WithDetail id={ref} show={({ spec }) => <PairFields values={spec.template.container.env} />} />,
+    run: (field) => callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedPairs(field) } }),
   };
 }
 
@@ -63,14 +63,15 @@ export function changeCommand({ id: ref, name, image }: ServiceView): Change | u
     verb: "Change command",
     confirm: "Update",
     subject: name,
-    effect: NEW_VERSION,
+    effect: NEW_VERSION_EFFECT,
     fields: <WithDetail id={ref} show={show} />,
-    run: (field) => ask("POST /v1/services/{ref}/update", { ref, body: { command: commandOf(field("command")) } }),
+    run: (field) =>
+      callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(field("command")) } }),
   };
 }
 
 /** Only parses the JSON. The coordinator validates the contents. */
-function commandOf(text: string): readonly string[] {
+function parseCommand(text: string): readonly string[] {
   try {
     return JSON.parse(text) as readonly string[];
   } catch {
@@ -82,27 +83,27 @@ export function scale({ id: ref, name }: ServiceView, replicas: number): Change 
   return {
     verb: "Scale",
     subject: name,
-    effect: `davit starts or stops tasks; 0 stops the service. ${UNTIL_DEPLOY}`,
+    effect: `davit starts or stops tasks; 0 stops the service. ${COMPOSE_FILE_REMINDER}`,
     fields: (
       <label>
         Replicas
         <input name="replicas" type="number" min={0} defaultValue={String(replicas)} required />
       </label>
     ),
-    run: (field) => ask("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(field("replicas")) } }),
+    run: (field) => callApi("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(field("replicas")) } }),
   };
 }
 
 export function restart({ id: ref, name }: ServiceView): Change {
   const effect = "davit replaces all tasks with new ones of the same version, as in an update.";
-  return { verb: "Restart", subject: name, effect, run: () => ask("POST /v1/services/{ref}/restart", { ref }) };
+  return { verb: "Restart", subject: name, effect, run: () => callApi("POST /v1/services/{ref}/restart", { ref }) };
 }
 
 export function rollBack({ id: ref, name, version }: ServiceView, to: number): Change {
   const show = (detail: ServiceDetailView): VNode => (
     <>
       <Differences detail={detail} from={version} to={to} />
-      {detail.versions.some((each) => each.version === to && !each.stable) && (
+      {detail.versions.some((entry) => entry.version === to && !entry.stable) && (
         <p class="notice warn">Version {to} has never run without a failure for its whole monitor period.</p>
       )}
     </>
@@ -112,7 +113,7 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
     subject: name,
     effect: `The service goes from version ${version} to version ${to}.`,
     fields: <WithDetail id={ref} show={show} />,
-    run: () => ask("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
+    run: () => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
   };
 }
 
@@ -122,8 +123,8 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
  */
 export function undoUpdate(service: ServiceView): Change | undefined {
   const { version, previousVersion = version } = service;
-  const isUpdated = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
-  return previousVersion < version && !isUpdated ? rollBack(service, previousVersion) : undefined;
+  const isUpdating = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
+  return previousVersion < version && !isUpdating ? rollBack(service, previousVersion) : undefined;
 }
 
 export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change {
@@ -133,7 +134,7 @@ export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change
     effect: on
       ? "Visitors of its host names get the maintenance page. Its tasks keep running."
       : "Visitors reach the service again.",
-    run: () => ask("POST /v1/services/{ref}/maintenance", { ref, body: { on } }),
+    run: () => callApi("POST /v1/services/{ref}/maintenance", { ref, body: { on } }),
   };
 }
 
@@ -145,12 +146,12 @@ type DetailProps = {
 
 /** Loads a service's details, including its specifications, and reloads them when `index` changes. */
 export function WithDetail({ id, index, show }: DetailProps): VNode {
-  const { value, failure } = useAnswer("GET /v1/services/{ref}", { ref: id }, index);
-  return value === undefined ? <Waiting failure={failure} what="the settings" /> : show(value);
+  const { value, failure } = useQuery("GET /v1/services/{ref}", { ref: id }, index);
+  return value === undefined ? <LoadingOrFailure failure={failure} what="the settings" /> : show(value);
 }
 
 /** Masks the values of environment variables, because they are often passwords and screens get shared. */
-export function shownValue(path: string, value: string): string {
+export function maskValue(path: string, value: string): string {
   return path.includes(".env.") ? "••••••" : value;
 }
 
@@ -166,19 +167,19 @@ export function Differences({
   const [older, newer] = [from, to].map((number) => detail.versions.find(({ version }) => version === number)?.spec);
   if (older === undefined || newer === undefined) return null;
   // the number of replicas is not part of a version
-  const found = differences(older, newer).filter(({ path }) => path !== "mode.replicas");
+  const changes = differences(older, newer).filter(({ path }) => path !== "mode.replicas");
   return (
     <div class="differences">
-      {found.map(({ path, before, after }) => (
+      {changes.map(({ path, before, after }) => (
         <>
           {before !== undefined && (
             <del class="bad">
-              − {path}: {shownValue(path, before)}
+              − {path}: {maskValue(path, before)}
             </del>
           )}
           {after !== undefined && (
             <ins class="good">
-              + {path}: {shownValue(path, after)}
+              + {path}: {maskValue(path, after)}
             </ins>
           )}
         </>

@@ -7,11 +7,11 @@ import { shortImage } from "../../cli/render/units.ts";
 import type { VersionHistoryView } from "../../contract/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
 import type { Cluster } from "../model/cluster.ts";
-import { settingsOf } from "../model/differences.ts";
+import { flattenSettings } from "../model/differences.ts";
 import { serviceStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { Graphs, Logs } from "./lazy-parts.ts";
-import { mayChange, useAnswer } from "./live.ts";
+import { mayChange, useQuery } from "./live.ts";
 import { NodeButtons } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
 import { ServiceCards } from "./overview.tsx";
@@ -22,11 +22,11 @@ import {
   Heading,
   href,
   Link,
-  Missing,
+  NotFound,
   type PageProps,
   Tabs,
-  Waiting,
-  When,
+  LoadingOrFailure,
+  RelativeTime,
 } from "./parts.tsx";
 import {
   changeCommand,
@@ -37,7 +37,7 @@ import {
   restart,
   rollBack,
   scale,
-  shownValue,
+  maskValue,
   undoUpdate,
   WithDetail,
 } from "./service-changes.tsx";
@@ -50,7 +50,7 @@ const TABS: Readonly<Record<string, (props: ServiceProps) => VNode>> = {
   Tasks: TasksAndGraphs,
   Logs: (props) => (
     <>
-      <EarlierTasks {...props} />
+      <EndedTasksSection {...props} />
       <Logs of="services" id={props.service.id} />
     </>
   ),
@@ -66,12 +66,15 @@ export function Service({ cluster, name, tab }: PageProps): VNode {
         <h1>Services</h1>
       </ServiceCards>
     );
-  const service = [...cluster.services.values()].find((each) => each.name === name);
-  if (service === undefined) return <Missing what={`service ${name}`} />;
-  const [title, Tab] = Object.entries(TABS).find(([each]) => each.toLowerCase() === tab) ?? ["Tasks", TasksAndGraphs];
+  const service = [...cluster.services.values()].find((candidate) => candidate.name === name);
+  if (service === undefined) return <NotFound what={`service ${name}`} />;
+  const [title, Tab] = Object.entries(TABS).find(([candidate]) => candidate.toLowerCase() === tab) ?? [
+    "Tasks",
+    TasksAndGraphs,
+  ];
   return (
     <>
-      <Head cluster={cluster} service={service} />
+      <ServiceHeader cluster={cluster} service={service} />
       <Notices cluster={cluster} page={cluster.jobs.has(service.id) ? "jobs" : "services"} name={name} />
       <Tabs path={["services", name]} tabs={Object.keys(TABS)} tab={title.toLowerCase()} />
       <Tab cluster={cluster} service={service} />
@@ -79,9 +82,9 @@ export function Service({ cluster, name, tab }: PageProps): VNode {
   );
 }
 
-function Head({ cluster, service }: ServiceProps): VNode {
+function ServiceHeader({ cluster, service }: ServiceProps): VNode {
   const { id, name, mode, ports } = service;
-  const routes = useAnswer("GET /v1/ingress", {}, service.index).value?.filter((route) => route.service === name) ?? [];
+  const routes = useQuery("GET /v1/ingress", {}, service.index).value?.filter((route) => route.service === name) ?? [];
   const isInMaintenance = service.maintenance === true;
   const rollout = cluster.rollouts.get(id);
   const isJob = cluster.jobs.has(id);
@@ -118,7 +121,7 @@ function Head({ cluster, service }: ServiceProps): VNode {
           Routes: routes.map(({ host, path }) => host + path).join(", "),
           "Last update": rollout?.isUnderWay === false && (
             <>
-              <When at={rollout.completedAt ?? rollout.startedAt} />: {outcomeOf(rollout)}
+              <RelativeTime at={rollout.completedAt ?? rollout.startedAt} />: {describeOutcome(rollout)}
             </>
           ),
         }}
@@ -128,21 +131,21 @@ function Head({ cluster, service }: ServiceProps): VNode {
   );
 }
 
-function outcomeOf({ state, message }: { readonly state: string; readonly message: string }): string {
+function describeOutcome({ state, message }: { readonly state: string; readonly message: string }): string {
   return state === "watching" ? `done; ${message}` : message;
 }
 
 function TasksAndGraphs({ cluster, service }: ServiceProps): VNode {
   return (
     <>
-      <TaskTable tasks={cluster.tasksOf.get(service.id) ?? []} />
-      <EarlierTasks cluster={cluster} service={service} />
+      <TaskTable tasks={cluster.tasksByService.get(service.id) ?? []} />
+      <EndedTasksSection cluster={cluster} service={service} />
       <Graphs kind="service" id={service.id} />
     </>
   );
 }
 
-function EarlierTasks(props: ServiceProps): VNode {
+function EndedTasksSection(props: ServiceProps): VNode {
   const [isOpen, setOpen] = useState(false);
   return (
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
@@ -153,19 +156,19 @@ function EarlierTasks(props: ServiceProps): VNode {
 }
 
 function EndedTasks({ cluster, service }: ServiceProps): VNode {
-  const present = cluster.tasksOf
+  const currentTaskIds = cluster.tasksByService
     .get(service.id)
     ?.map(({ id }) => id)
     .join();
-  const { value, failure } = useAnswer("GET /v1/services/{ref}/tasks", { ref: service.id, all: true }, present);
-  if (value === undefined) return <Waiting failure={failure} what="the tasks" />;
+  const { value, failure } = useQuery("GET /v1/services/{ref}/tasks", { ref: service.id, all: true }, currentTaskIds);
+  if (value === undefined) return <LoadingOrFailure failure={failure} what="the tasks" />;
   return <TaskTable of="ended tasks" tasks={value.filter(({ id }) => !cluster.tasks.has(id))} />;
 }
 
 function Versions({ service }: ServiceProps): VNode {
   const { id, index, rolloutState } = service;
-  const { value, failure } = useAnswer("GET /v1/rollouts/{ref}", { ref: id }, `${index} ${rolloutState}`);
-  if (value === undefined) return <Waiting failure={failure} what="the versions" />;
+  const { value, failure } = useQuery("GET /v1/rollouts/{ref}", { ref: id }, `${index} ${rolloutState}`);
+  if (value === undefined) return <LoadingOrFailure failure={failure} what="the versions" />;
   return (
     <WithDetail
       id={id}
@@ -190,7 +193,7 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
         {isCurrent && <Badge status={["busy", "current"]} />}
         {stable && <Badge status={["good", "ran well"]} />}
         <span class="dim">
-          <When at={createdAt} />
+          <RelativeTime at={createdAt} />
           {by && ` by ${actorName(by)}`}
         </span>
         <span class="end">
@@ -205,7 +208,7 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
       {comparedTo !== undefined && <Differences detail={detail} from={comparedTo} to={version} />}
       {outcome && (
         <p class="dim">
-          Result: {outcome.state === "rolled_back" ? "a rollback returned to this version" : outcomeOf(outcome)}
+          Result: {outcome.state === "rolled_back" ? "a rollback returned to this version" : describeOutcome(outcome)}
         </p>
       )}
     </article>
@@ -213,8 +216,8 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
 }
 
 function Placement({ cluster, service }: ServiceProps): VNode {
-  const { value, failure } = useAnswer("GET /v1/services/{ref}/explain", { ref: service.id }, cluster);
-  if (value === undefined) return <Waiting failure={failure} what="the placement" />;
+  const { value, failure } = useQuery("GET /v1/services/{ref}/explain", { ref: service.id }, cluster);
+  if (value === undefined) return <LoadingOrFailure failure={failure} what="the placement" />;
   return (
     <>
       <p class="tools">{value.summary}</p>
@@ -233,7 +236,7 @@ function Placement({ cluster, service }: ServiceProps): VNode {
           Actions: ({ nodeId, missingLabel }) => (
             <NodeButtons
               node={cluster.nodes.get(nodeId)}
-              lacks={missingLabel && [missingLabel.name, missingLabel.value]}
+              proposedLabel={missingLabel && [missingLabel.name, missingLabel.value]}
             />
           ),
         }}
@@ -247,9 +250,9 @@ function Settings({ service }: ServiceProps): VNode {
   const show = ({ spec }: ServiceDetailView): VNode => (
     <Table
       of="settings"
-      rows={settingsOf(spec)}
+      rows={flattenSettings(spec)}
       keyOf={([path]) => path}
-      columns={{ Setting: ([path]) => path, Value: (setting) => <code>{shownValue(...setting)}</code> }}
+      columns={{ Setting: ([path]) => path, Value: (setting) => <code>{maskValue(...setting)}</code> }}
     />
   );
   return (

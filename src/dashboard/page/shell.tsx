@@ -4,40 +4,43 @@
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../protocol.ts";
-import { Failed } from "./parts.tsx";
+import { FailureNotice } from "./parts.tsx";
 import { call } from "./socket.ts";
 import type { TerminalWindow } from "./terminal-frame.ts";
 
-type Progress = { readonly text: string; readonly failure?: Failure };
-type Session = {
+type ShellStatus = { readonly text: string; readonly failure?: Failure };
+type ShellOptions = {
   readonly task: string;
   readonly frame: HTMLIFrameElement;
-  readonly tell: (progress: Progress) => void;
-  readonly leave: () => void;
+  readonly setStatus: (status: ShellStatus) => void;
+  readonly leaveTerminal: () => void;
 };
 
-const OPENING: Progress = { text: "Opening the shell…" };
-const OPEN: Progress = { text: "Shift+Tab leaves the terminal. The shell ends when you leave this page." };
+const OPENING: ShellStatus = { text: "Opening the shell…" };
+const OPEN: ShellStatus = { text: "Shift+Tab leaves the terminal. The shell ends when you leave this page." };
 
 export function Shell({ task }: { readonly task: string }): VNode {
   const [frame, setFrame] = useState<HTMLIFrameElement>();
-  const [round, setRound] = useState(0);
-  const [{ text, failure }, tell] = useState(OPENING);
+  const [frameKey, setFrameKey] = useState(0);
+  const [{ text, failure }, setStatus] = useState(OPENING);
   const button = useRef<HTMLButtonElement>(null);
-  useEffect(() => frame && open({ task, frame, tell, leave: () => button.current?.focus() }), [task, frame]);
+  useEffect(
+    () => frame && openShell({ task, frame, setStatus, leaveTerminal: () => button.current?.focus() }),
+    [task, frame],
+  );
   return (
     <>
       <div class="row tools">
-        <button ref={button} onClick={() => setRound(round + 1)}>
+        <button ref={button} onClick={() => setFrameKey(frameKey + 1)}>
           New shell
         </button>
         <span class="dim" role="status">
           {text}
         </span>
       </div>
-      <Failed failure={failure} />
+      <FailureNotice failure={failure} />
       <iframe
-        key={round}
+        key={frameKey}
         class="screen"
         title="Terminal"
         src="/terminal.html"
@@ -48,38 +51,38 @@ export function Shell({ task }: { readonly task: string }): VNode {
 }
 
 /** Connects the terminal to a new shell. Returns a function that closes the shell. */
-function open({ task, frame, tell, leave }: Session): (() => void) | undefined {
-  const inner: TerminalWindow | null = frame.contentWindow;
-  const terminal = inner?.terminal;
+function openShell({ task, frame, setStatus, leaveTerminal }: ShellOptions): (() => void) | undefined {
+  const frameWindow: TerminalWindow | null = frame.contentWindow;
+  const terminal = frameWindow?.terminal;
   if (terminal === undefined) {
-    tell({ text: "The terminal did not load. Reload the page." });
+    setStatus({ text: "The terminal did not load. Reload the page." });
     return undefined;
   }
-  tell(OPENING);
+  setStatus(OPENING);
   terminal.focus();
   const { result, send, cancel } = call<string>(
     { kind: "shell", task, cols: terminal.cols, rows: terminal.rows },
     (texts, skipped) => {
-      tell(OPEN);
+      setStatus(OPEN);
       if (skipped > 0) terminal.write("\r\ndavit: output came too fast, and some is left out\r\n");
       return new Promise<void>((resolve) => terminal.write(texts.join(""), resolve));
     },
   );
   result.then(
-    (code) => tell({ text: endOf(code as number) }),
-    (failure: Failure) => tell({ text: "", failure }),
+    (code) => setStatus({ text: describeExit(code as number) }),
+    (failure: Failure) => setStatus({ text: "", failure }),
   );
   terminal.onData((text) => send({ kind: "keys", text }));
   terminal.onResize((size) => send({ kind: "resize", ...size }));
   terminal.attachCustomKeyEventHandler((event) => {
     if (event.type !== "keydown" || event.key !== "Tab" || !event.shiftKey) return true;
     event.preventDefault();
-    leave();
+    leaveTerminal();
     return false;
   });
   return cancel;
 }
 
-function endOf(code: number): string {
+function describeExit(code: number): string {
   return `The shell ended with code ${code}.${code === 126 || code === 127 ? " If the image has no sh, run its own programs with davit service exec." : ""}`;
 }

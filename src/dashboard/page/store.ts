@@ -17,9 +17,9 @@ export class Store<Value> {
 }
 
 export function useStore<Value>(store: Store<Value>): Value {
-  const [, redraw] = useState(store.value);
+  const [, rerender] = useState(store.value);
   useLayoutEffect(() => {
-    const listener = (): void => redraw(store.value);
+    const listener = (): void => rerender(store.value);
     store.listeners.add(listener);
     listener();
     return () => void store.listeners.delete(listener);

@@ -1,11 +1,11 @@
 // Renders the filterable table that all lists use. On a phone, each row becomes a card.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useFilter, useFirst } from "./parts.tsx";
+import { useFilter, useShowMore } from "./parts.tsx";
 
-const FIRST_ROWS = 50;
+const INITIAL_ROW_COUNT = 50;
 /** Shorter tables get no filter, because reading them is faster. */
-const FILTER_FROM_ROWS = 9;
+const MIN_ROWS_FOR_FILTER = 9;
 
 type TableProps<Row> = {
   /** The plural noun for the rows, such as "tasks". */
@@ -19,9 +19,9 @@ type TableProps<Row> = {
 };
 
 export function Table<Row>({ of, rows, keyOf, textOf, columns, hint }: TableProps<Row>): VNode {
-  const [field, fits] = useFilter(`Filter ${of}`);
-  const fitting = rows.filter((row) => fits(String((textOf ?? keyOf)(row))));
-  const [shown, more] = useFirst(fitting, FIRST_ROWS);
+  const [filterInput, matchesFilter] = useFilter(`Filter ${of}`);
+  const matchingRows = rows.filter((row) => matchesFilter(String((textOf ?? keyOf)(row))));
+  const [visibleRows, showMoreButton] = useShowMore(matchingRows, INITIAL_ROW_COUNT);
   const cells = Object.entries(columns);
   if (rows.length === 0)
     return (
@@ -31,11 +31,11 @@ export function Table<Row>({ of, rows, keyOf, textOf, columns, hint }: TableProp
     );
   return (
     <>
-      {(rows.length >= FILTER_FROM_ROWS || fitting.length < rows.length) && (
+      {(rows.length >= MIN_ROWS_FOR_FILTER || matchingRows.length < rows.length) && (
         <div class="row tools">
-          {field}
+          {filterInput}
           <span class="dim">
-            {fitting.length} of {rows.length}
+            {matchingRows.length} of {rows.length}
           </span>
         </div>
       )}
@@ -48,7 +48,7 @@ export function Table<Row>({ of, rows, keyOf, textOf, columns, hint }: TableProp
           </tr>
         </thead>
         <tbody>
-          {shown.map((row) => (
+          {visibleRows.map((row) => (
             <tr key={keyOf(row)}>
               {cells.map(([title, cell]) => (
                 <td data-title={title}>{cell(row)}</td>
@@ -57,7 +57,7 @@ export function Table<Row>({ of, rows, keyOf, textOf, columns, hint }: TableProp
           ))}
         </tbody>
       </table>
-      {more}
+      {showMoreButton}
     </>
   );
 }

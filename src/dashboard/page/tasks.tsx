@@ -2,12 +2,12 @@
 // shell.
 
 import type { VNode } from "preact";
-import { bytes, shortImage } from "../../cli/render/units.ts";
+import { formatBytes, shortImage } from "../../cli/render/units.ts";
 import type { TaskView } from "../../contract/tasks.ts";
-import { byName } from "../model/cluster.ts";
+import { sortedByName } from "../model/cluster.ts";
 import { taskStatus } from "../model/status.ts";
 import { Logs, Shell } from "./lazy-parts.ts";
-import { clusterStore, hasShell, usageStore, useAnswer } from "./live.ts";
+import { clusterStore, hasShell, usageStore, useQuery } from "./live.ts";
 import {
   Badge,
   Facts,
@@ -18,8 +18,8 @@ import {
   type PageProps,
   percent,
   Tabs,
-  Waiting,
-  When,
+  LoadingOrFailure,
+  RelativeTime,
 } from "./parts.tsx";
 import { Table } from "./table.tsx";
 
@@ -47,28 +47,28 @@ export function TaskTable({
   readonly tasks: Iterable<TaskView>;
   readonly of?: string;
 }): VNode {
-  const used = new Map(usageStore.value?.tasks.map((each) => [each.id, each]));
-  const figure = (value: number | undefined, render: (value: number) => string): string | undefined =>
+  const usageByTask = new Map(usageStore.value?.tasks.map((usage) => [usage.id, usage]));
+  const formatMetric = (value: number | undefined, render: (value: number) => string): string | undefined =>
     value === undefined ? undefined : render(value);
   return (
     <Table
       of={of}
-      rows={byName(tasks)}
+      rows={sortedByName(tasks)}
       keyOf={({ id }) => id}
       textOf={(task) => [task.name, task.node, task.image, task.reason, taskStatus(task)[1]].join(" ")}
       columns={{
         Task: ({ name, service }) => <a href={href("services", service)}>{name}</a>,
         State: (task) => (
           <>
-            <Badge status={taskStatus(task)} /> <span class="dim">{reasonOf(task)}</span>
+            <Badge status={taskStatus(task)} /> <span class="dim">{describeReason(task)}</span>
           </>
         ),
         Node: ({ node }) => <Link page="nodes" name={node} />,
         Image: ({ image }) => <ImageName image={image} />,
-        Version: versionOf,
-        Changed: ({ stateAt }) => <When at={stateAt} />,
-        CPU: ({ id }) => figure(used.get(id)?.cpuCores, percent),
-        Memory: ({ id }) => figure(used.get(id)?.memoryBytes, bytes),
+        Version: describeVersion,
+        Changed: ({ stateAt }) => <RelativeTime at={stateAt} />,
+        CPU: ({ id }) => formatMetric(usageByTask.get(id)?.cpuCores, percent),
+        Memory: ({ id }) => formatMetric(usageByTask.get(id)?.memoryBytes, formatBytes),
         Actions: (task) => <TaskLinks task={task} />,
       }}
     />
@@ -76,13 +76,13 @@ export function TaskTable({
 }
 
 /** Marks the version as old or new during an update, when two tasks have the same name. */
-function versionOf({ serviceId, specVersion }: TaskView): string {
+function describeVersion({ serviceId, specVersion }: TaskView): string {
   const rollout = clusterStore.value?.rollouts.get(serviceId);
   if (rollout?.isUnderWay !== true || rollout.fromVersion === rollout.toVersion) return String(specVersion);
   return `${specVersion} (${specVersion === rollout.toVersion ? "new" : "old"} task)`;
 }
 
-function reasonOf({ reason, attempt, desired, desiredReason }: TaskView): string {
+function describeReason({ reason, attempt, desired, desiredReason }: TaskView): string {
   return [
     attempt > 1 && `attempt ${attempt}`,
     reason || (desired !== "running" && `cause: ${desiredReason.replace(/^updated to/, "replaced by")}`),
@@ -103,13 +103,13 @@ export function Tasks(props: PageProps): VNode {
 
 function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
   // a task that has ended is not in the live cluster state, so fetch it
-  const { value, failure } = useAnswer("GET /v1/tasks/{ref}", { ref: id }, cluster.tasks.has(id));
+  const { value, failure } = useQuery("GET /v1/tasks/{ref}", { ref: id }, cluster.tasks.has(id));
   const task = cluster.tasks.get(id) ?? value;
   if (task === undefined)
     return (
       <>
         <Heading title="Task" />
-        <Waiting failure={failure} what="the task" />
+        <LoadingOrFailure failure={failure} what="the task" />
       </>
     );
   return (
@@ -121,7 +121,7 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
           Node: <Link page="nodes" name={task.node} />,
           Image: shortImage(task.image),
           Address: task.address,
-          Reason: reasonOf(task),
+          Reason: describeReason(task),
           "Health check": task.probeAnswer,
         }}
       />

@@ -13,12 +13,12 @@ import type { StepOutcome } from "./steps.ts";
  * The commands that the cluster's key may run, as pairs of the requested and the executed command. They open streams to
  * the agent (for an sshd that forbids socket forwarding) or remove davit from the host.
  */
-const COMMANDS: readonly (readonly [asked: string, run: string])[] = [
+const ALLOWED_COMMANDS: readonly (readonly [asked: string, run: string])[] = [
   [`${AGENT_BINARY} agent dial control`, `exec ${AGENT_BINARY} agent dial control`],
   [`${AGENT_BINARY} agent dial http`, `exec ${AGENT_BINARY} agent dial http`],
   ...REMOVAL_MODES.map((mode): readonly [string, string] => [
-    removalRequest(mode).asked.join(" "),
-    removalRequest(mode).run,
+    removalRequest(mode).argv.join(" "),
+    removalRequest(mode).forcedCommand,
   ]),
 ];
 
@@ -28,7 +28,7 @@ const COMMANDS: readonly (readonly [asked: string, run: string])[] = [
  * one. Commands that are not listed above are rejected.
  */
 export function authorizedKeysLine(publicKey: string): string {
-  const cases = COMMANDS.map(([asked, run]) => `'${asked}') ${run} ;;`).join(" ");
+  const cases = ALLOWED_COMMANDS.map(([requested, run]) => `'${requested}') ${run} ;;`).join(" ");
   const command = `case \\"$SSH_ORIGINAL_COMMAND\\" in ${cases} *) echo this key opens streams to the agent only >&2; exit 126 ;; esac`;
   return `restrict,port-forwarding,command="${command}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} davit\n`;
 }
@@ -37,7 +37,7 @@ export function authorizedKeysLine(publicKey: string): string {
  * Creates the user and writes its authorized_keys file. The file is owned by root and world-readable, because sshd must
  * read it as `davit`, but `davit` must not be able to change it.
  */
-const SCRIPT = `set -eu
+const CREATE_USER_SCRIPT = `set -eu
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 getent group ${USER} >/dev/null || groupadd --system ${USER}
 getent passwd ${USER} >/dev/null || useradd --system --gid ${USER} --home-dir ${USER_HOME} --no-create-home --shell /bin/sh --comment "davit cluster access" ${USER}
@@ -65,7 +65,7 @@ export async function ensureAccess(
       skipped: true,
     };
   }
-  const result = await shell.exec(["sh", "-c", SCRIPT, "davit-access", line, path], { root: true });
+  const result = await shell.exec(["sh", "-c", CREATE_USER_SCRIPT, "davit-access", line, path], { root: true });
   if (result.exitCode !== 0)
     throw new DavitError(
       "bootstrap_failed",

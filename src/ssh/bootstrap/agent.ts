@@ -34,9 +34,9 @@ import { AGENT_UNIT, SESSIONS_DROP_IN } from "./units.ts";
 const START_TIMEOUT_MS = 180_000;
 
 /** Minimum interval between progress messages during an upload. */
-const NOTE_EVERY_MS = 1_000;
+const PROGRESS_INTERVAL_MS = 1_000;
 
-export type UploadTelling = {
+export type UploadReporter = {
   /** Reports a progress message. */
   readonly note: (message: string) => void;
   /** A clock for durations, in milliseconds. */
@@ -48,32 +48,33 @@ export async function ensureBinary(
   shell: HostCommands,
   installedSha256: string,
   { sha256, pack }: PackableBinary,
-  { note, nowMs }: UploadTelling,
+  { note, nowMs }: UploadReporter,
 ): Promise<StepOutcome<boolean>> {
   if (installedSha256 === sha256)
     return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
   note("pack the agent, once for all hosts");
   const gz = await pack();
   const startMs = nowMs();
-  let notedMs = startMs;
-  const speedOf = (bytes: number): string => `${megabytes((bytes * 1_000) / Math.max(1, nowMs() - startMs))}/s`;
-  note(`upload the agent: ${megabytes(gz.length)}`);
+  let lastProgressAtMs = startMs;
+  const formatSpeed = (bytes: number): string =>
+    `${formatMegabytes((bytes * 1_000) / Math.max(1, nowMs() - startMs))}/s`;
+  note(`upload the agent: ${formatMegabytes(gz.length)}`);
   await uploadBinary(
     shell,
     AGENT_BINARY,
     { gz, sha256 },
     {
       onSent: (bytes) => {
-        if (nowMs() - notedMs < NOTE_EVERY_MS) return;
-        notedMs = nowMs();
-        note(`upload the agent: ${(bytes / 1e6).toFixed(1)} of ${megabytes(gz.length)}, ${speedOf(bytes)}`);
+        if (nowMs() - lastProgressAtMs < PROGRESS_INTERVAL_MS) return;
+        lastProgressAtMs = nowMs();
+        note(`upload the agent: ${(bytes / 1e6).toFixed(1)} of ${formatMegabytes(gz.length)}, ${formatSpeed(bytes)}`);
       },
     },
   );
-  return { value: true, message: `uploaded the agent (${megabytes(gz.length)}, ${speedOf(gz.length)})` };
+  return { value: true, message: `uploaded the agent (${formatMegabytes(gz.length)}, ${formatSpeed(gz.length)})` };
 }
 
-function megabytes(bytes: number): string {
+function formatMegabytes(bytes: number): string {
   return `${(bytes / 1e6).toFixed(1)} MB`;
 }
 
@@ -92,13 +93,13 @@ type HostFile = { readonly path: string; readonly mode: number; readonly content
 /** Returns the files to write on a node, in write order. */
 export function agentFiles(config: AgentConfig): readonly HostFile[] {
   const { clusterId, nodeId, nodeName, formerId } = config;
-  const former = formerId === undefined ? {} : { formerId };
+  const formerIdField = formerId === undefined ? {} : { formerId };
   const issuers = config.issuerKeys.map((key): unknown => JSON.parse(key));
   return [
     {
       path: NODE_FILE,
       mode: 0o644,
-      content: `${JSON.stringify({ nodeId, nodeName, clusterId, ...former })}\n`,
+      content: `${JSON.stringify({ nodeId, nodeName, clusterId, ...formerIdField })}\n`,
     },
     { path: ISSUERS_FILE, mode: 0o644, content: `${JSON.stringify(issuers)}\n` },
     ...COMMON_FILES,
@@ -136,11 +137,11 @@ ${AGENT_BINARY} agent keygen > ${CONFIG_DIR}/.keygen.part || { cat ${CONFIG_DIR}
 echo "key $(tr -d '\\n' < ${CONFIG_DIR}/.keygen.part)"
 rm -f ${CONFIG_DIR}/.keygen.part`;
 
-export type Configured = { readonly agentKey: string; readonly changed: readonly string[] };
+export type WrittenFiles = { readonly agentKey: string; readonly changed: readonly string[] };
 
 /** Writes the files that differ, generates the agent's key pair if it is missing, and returns the public key. */
-export async function ensureFiles(shell: HostCommands, config: AgentConfig): Promise<StepOutcome<Configured>> {
-  const stdin = inputOf(agentFiles(config));
+export async function ensureFiles(shell: HostCommands, config: AgentConfig): Promise<StepOutcome<WrittenFiles>> {
+  const stdin = toScriptInput(agentFiles(config));
   const result = await shell.exec(["sh", "-c", WRITE_AND_KEYGEN_SCRIPT], { root: true, stdin });
   const lines = result.stdout.split("\n");
   const agentKey =
@@ -157,20 +158,20 @@ export async function ensureFiles(shell: HostCommands, config: AgentConfig): Pro
       },
     );
   }
-  const changed = changedIn(result.stdout);
+  const changed = parseChangedPaths(result.stdout);
   const message = changed.length === 0 ? "the agent's files and its key exist" : describeChanged(changed);
   return { value: { agentKey, changed }, message, skipped: changed.length === 0 };
 }
 
 /** Updates the files that are identical on every node to this davit version. Returns the paths that changed. */
 export async function ensureCommonFiles(shell: HostCommands): Promise<StepOutcome<readonly string[]>> {
-  const result = await shell.exec(["sh", "-c", WRITE_SCRIPT], { root: true, stdin: inputOf(COMMON_FILES) });
+  const result = await shell.exec(["sh", "-c", WRITE_SCRIPT], { root: true, stdin: toScriptInput(COMMON_FILES) });
   if (result.exitCode !== 0)
     throw new DavitError(
       "bootstrap_failed",
       `cannot write the agent's files on ${shell.target}: ${lastLine(result.stderr)}`,
     );
-  const changed = changedIn(result.stdout);
+  const changed = parseChangedPaths(result.stdout);
   const message = changed.length === 0 ? "the agent's files are up to date" : describeChanged(changed);
   return { value: changed, message, skipped: changed.length === 0 };
 }
@@ -181,13 +182,13 @@ function describeChanged(paths: readonly string[]): string {
   return `wrote ${paths.length === 1 ? "1 file" : `${paths.length} files`} in ${[...folders].join(", ")}`;
 }
 
-function inputOf(files: readonly HostFile[]): string {
+function toScriptInput(files: readonly HostFile[]): string {
   return files
     .map(({ path, mode, content }) => `${path} ${mode.toString(8)} ${Buffer.from(content).toString("base64")}\n`)
     .join("");
 }
 
-function changedIn(output: string): readonly string[] {
+function parseChangedPaths(output: string): readonly string[] {
   const lines = output.split("\n").filter((line) => line.startsWith("changed "));
   return lines.map((line) => line.slice("changed ".length));
 }
@@ -220,12 +221,12 @@ export async function ensureRunning(
   shell: HostCommands,
   facts: HostFacts,
   changed: boolean,
-  isAgents = false,
+  isInsideAgent = false,
 ): Promise<StepOutcome<boolean>> {
   if (!changed && facts.installed.unitActive && !facts.installed.unitStale)
     return { value: false, message: "the agent is running", skipped: true };
   const verb = facts.installed.unitActive ? "restart" : "start";
-  const detached = isAgents ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
+  const detached = isInsideAgent ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
   const result = await shell.exec([...detached, "sh", "-c", START_SCRIPT, "davit-start", verb], {
     root: true,
     timeoutMs: START_TIMEOUT_MS,
@@ -238,12 +239,12 @@ export async function ensureRunning(
           ? "the agent is running and starts at boot"
           : "the agent was restarted; containers kept running",
     };
-  const said = await shell.exec(["journalctl", "-u", UNIT, "-n", "15", "-o", "cat", "--no-pager"], {
+  const journal = await shell.exec(["journalctl", "-u", UNIT, "-n", "15", "-o", "cat", "--no-pager"], {
     root: true,
   });
   throw new DavitError("bootstrap_failed", `cannot start the agent on ${shell.target}: ${lastLine(result.stderr)}`, {
     wayOut: `see \`journalctl -u ${UNIT}\` on the host, then run the same command again`,
-    details: said.stdout
+    details: journal.stdout
       .trim()
       .split("\n")
       .map((message) => ({ where: UNIT, message })),

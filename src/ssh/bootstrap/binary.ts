@@ -31,19 +31,19 @@ export type PackableBinary = {
 /**
  * Each chunk is compressed synchronously, in about 20 ms. The size limits how long the coordinator delays heartbeats.
  */
-const PART_BYTES = 1024 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
 /** A libdeflate level. Compared with zlib's fastest level, the output is 20% smaller and takes 50% longer. */
-const LEVEL = 6;
+const COMPRESSION_LEVEL = 6;
 
 /**
  * Compresses a file as a series of gzip members, which `gzip -d` concatenates. Updates `hash` with the uncompressed
  * data.
  */
 export async function* gzipParts(path: string, hash: Hash): AsyncGenerator<Uint8Array> {
-  for await (const chunk of createReadStream(path, { highWaterMark: PART_BYTES })) {
+  for await (const chunk of createReadStream(path, { highWaterMark: CHUNK_BYTES })) {
     const part = chunk as Uint8Array<ArrayBuffer>;
     hash.update(part);
-    yield Bun.gzipSync(part, { level: LEVEL, library: "libdeflate" });
+    yield Bun.gzipSync(part, { level: COMPRESSION_LEVEL, library: "libdeflate" });
   }
 }
 
@@ -91,8 +91,8 @@ export async function uploadBinary(
   { isForHost = true, onSent }: UploadOptions = {},
 ): Promise<void> {
   const argv = ["sh", "-c", UPLOAD_SCRIPT, "davit-upload", path, sha256, isForHost ? "--version" : ""];
-  const heard = onSent === undefined ? {} : { onSent };
-  const result = await shell.exec(argv, { root: true, stdin: gz, timeoutMs: UPLOAD_TIMEOUT_MS, ...heard });
+  const progressOption = onSent === undefined ? {} : { onSent };
+  const result = await shell.exec(argv, { root: true, stdin: gz, timeoutMs: UPLOAD_TIMEOUT_MS, ...progressOption });
   if (result.exitCode === 0) return;
   const directory = path.slice(0, path.lastIndexOf("/"));
   throw new DavitError("bootstrap_failed", `cannot copy davit to ${shell.target}: ${lastLine(result.stderr)}`, {

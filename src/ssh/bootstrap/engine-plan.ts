@@ -49,11 +49,11 @@ function aptPackages(facts: HostFacts): readonly string[] {
 
 /** Fedora packages Moby itself. Rocky Linux and AlmaLinux need Docker's repository. */
 function planDnf(facts: HostFacts): EnginePlan {
-  const offered = new Set(facts.candidates);
-  const client = offered.has("docker-cli") ? ["docker-cli"] : [];
-  if (offered.has("moby-engine"))
+  const available = new Set(facts.candidates);
+  const client = available.has("docker-cli") ? ["docker-cli"] : [];
+  if (available.has("moby-engine"))
     return { kind: "install", with: "dnf", packages: ["moby-engine", ...client], refresh: false };
-  if (offered.has("docker-ce"))
+  if (available.has("docker-ce"))
     return {
       kind: "install",
       with: "dnf",
@@ -69,15 +69,15 @@ function planDnf(facts: HostFacts): EnginePlan {
 }
 
 /** Packages to install, for Docker or for other tools. */
-export type Installation = Pick<Extract<EnginePlan, { kind: "install" }>, "with" | "packages" | "refresh">;
+export type PackageInstallation = Pick<Extract<EnginePlan, { kind: "install" }>, "with" | "packages" | "refresh">;
 
 /** Returns the command that refreshes the package lists, or undefined if the install command refreshes them. */
-export function refreshArgv(plan: Pick<Installation, "with">): readonly string[] | undefined {
+export function refreshArgv(plan: Pick<PackageInstallation, "with">): readonly string[] | undefined {
   return plan.with === "apt" ? ["apt-get", "-q", "-o", "Acquire::Retries=3", "update"] : undefined;
 }
 
 /** Returns the install command. It waits if another process holds the package manager's lock. */
-export function installArgv(plan: Pick<Installation, "with" | "packages">): readonly string[] {
+export function installArgv(plan: Pick<PackageInstallation, "with" | "packages">): readonly string[] {
   if (plan.with === "dnf") return ["dnf", "-y", "--setopt=install_weak_deps=False", "install", ...plan.packages];
   const options =
     "-q -y --no-install-recommends -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold -o Acquire::Retries=3";
@@ -89,7 +89,7 @@ export function installArgv(plan: Pick<Installation, "with" | "packages">): read
  * containers survive daemon restarts, and log rotation. Options that the package already passes as flags are omitted,
  * because Docker does not start if both a flag and the file set an option. `root` is a path prefix for tests.
  */
-export function settingsScript(root = ""): string {
+export function daemonConfigScript(root = ""): string {
   const sources = [
     "/etc/sysconfig/docker",
     "/etc/default/docker",

@@ -7,7 +7,7 @@ import { assertNever } from "../../core/model/invariant.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { quoteArgv } from "../quote.ts";
-import { type Installation, installArgv, planEngine, refreshArgv, settingsScript } from "./engine-plan.ts";
+import { type PackageInstallation, installArgv, planEngine, refreshArgv, daemonConfigScript } from "./engine-plan.ts";
 import type { HostFacts } from "./facts.ts";
 import { planTools } from "./network-plan.ts";
 import { ENGINE_MARKER } from "../paths.ts";
@@ -15,7 +15,7 @@ import type { StepOutcome } from "./steps.ts";
 
 const INSTALL_TIMEOUT_MS = 15 * 60_000;
 /** How long the join waits for another package installation on the host. Unattended upgrades take a few minutes. */
-const LOCK_WAIT_S = 300;
+const LOCK_TIMEOUT_S = 300;
 
 /**
  * Ensures that Docker is running and the network tools are installed. If both are missing, one command installs them.
@@ -28,24 +28,27 @@ export async function ensureEngine(
   const plan = planEngine(facts);
   const tools = planTools(facts);
   if (tools.kind === "impossible") throw new DavitError("preflight_failed", tools.message, { wayOut: tools.wayOut });
-  const more = tools.kind === "install" ? tools.packages : [];
+  const toolPackages = tools.kind === "install" ? tools.packages : [];
   switch (plan.kind) {
     case "present":
     case "start": {
       if (tools.kind === "install")
         await install(shell, { ...tools, refresh: false }, toolScript({ ...tools, refresh: false }), note);
       if (plan.kind === "start") await startEngine(shell);
-      const engine =
+      const engineMessage =
         plan.kind === "start"
           ? "Docker was installed, but not running; it was started and enabled"
           : `Docker ${plan.version} is installed and stays as it is`;
-      const message = more.length === 0 ? engine : `${engine}; installed ${more.join(", ")} with ${facts.packager}`;
-      return { value: undefined, message, skipped: plan.kind === "present" && more.length === 0 };
+      const message =
+        toolPackages.length === 0
+          ? engineMessage
+          : `${engineMessage}; installed ${toolPackages.join(", ")} with ${facts.packager}`;
+      return { value: undefined, message, skipped: plan.kind === "present" && toolPackages.length === 0 };
     }
     case "install": {
-      const whole = { ...plan, packages: [...plan.packages, ...more] };
-      await install(shell, whole, installScript(whole), note);
-      return { value: undefined, message: `installed ${whole.packages.join(", ")} with ${plan.with}` };
+      const fullPlan = { ...plan, packages: [...plan.packages, ...toolPackages] };
+      await install(shell, fullPlan, installScript(fullPlan), note);
+      return { value: undefined, message: `installed ${fullPlan.packages.join(", ")} with ${plan.with}` };
     }
     case "impossible":
       throw new DavitError("preflight_failed", plan.message, { wayOut: plan.wayOut });
@@ -66,18 +69,18 @@ async function startEngine(shell: HostCommands): Promise<void> {
 }
 
 /** Installs packages that need no further setup, with the host's package manager. */
-export async function installPackages(shell: HostCommands, plan: Installation): Promise<void> {
+export async function installPackages(shell: HostCommands, plan: PackageInstallation): Promise<void> {
   await install(shell, plan, toolScript(plan), () => undefined);
 }
 
 async function install(
   shell: HostCommands,
-  plan: Installation,
+  plan: PackageInstallation,
   script: string,
   note: (message: string) => void,
 ): Promise<void> {
-  const lines = new LineFeed((line) => note(line));
-  const argv = ["sh", "-c", DETACHED_RUN, "davit-bootstrap", script];
+  const lines = new ProgressLineFilter((line) => note(line));
+  const argv = ["sh", "-c", RUN_DETACHED_SCRIPT, "davit-bootstrap", script];
   const result = await shell.exec(argv, {
     root: true,
     timeoutMs: INSTALL_TIMEOUT_MS,
@@ -96,7 +99,7 @@ async function install(
  * Runs the script "$1" in its own session, streams its output, and exits with its exit code. If an earlier run is still
  * active because its connection was lost, waits for that run instead.
  */
-const DETACHED_RUN = `set -u
+const RUN_DETACHED_SCRIPT = `set -u
 dir=/run/davit-bootstrap
 mkdir -p -m 0700 "$dir"
 if [ -f "$dir/pid" ] && kill -0 "$(cat "$dir/pid")" 2>/dev/null; then
@@ -114,34 +117,36 @@ rm -rf "$dir"
 exit "$code"`;
 
 /** Returns the `sh` script that installs Docker. It must run as root. */
-export function installScript(plan: Installation): string {
+export function installScript(plan: PackageInstallation): string {
   return [
-    SETTINGS,
+    SCRIPT_PREAMBLE,
     `mkdir -p ${ENGINE_MARKER.slice(0, ENGINE_MARKER.lastIndexOf("/"))} /etc/docker`,
     `date -u +%FT%TZ > ${ENGINE_MARKER}`,
     // apt starts Docker during the installation, so daemon.json is written first. dnf does not start it, but installs
     // the distribution's own options, so daemon.json is written afterwards.
-    ...(plan.with === "apt" ? [settingsScript(), ...packageLines(plan)] : [...packageLines(plan), settingsScript()]),
+    ...(plan.with === "apt"
+      ? [daemonConfigScript(), ...packageInstallLines(plan)]
+      : [...packageInstallLines(plan), daemonConfigScript()]),
     "systemctl is-active --quiet docker || systemctl enable --now docker",
   ].join("\n");
 }
 
 /** Returns the `sh` script that installs packages that need no further setup. */
-export function toolScript(plan: Installation): string {
-  return [SETTINGS, ...packageLines(plan)].join("\n");
+export function toolScript(plan: PackageInstallation): string {
+  return [SCRIPT_PREAMBLE, ...packageInstallLines(plan)].join("\n");
 }
 
-const SETTINGS = `export LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+const SCRIPT_PREAMBLE = `export LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 set -e`;
 
-function packageLines(plan: Installation): readonly string[] {
+function packageInstallLines(plan: PackageInstallation): readonly string[] {
   const refresh = refreshArgv(plan);
   const command = quoteArgv(installArgv(plan));
-  const tries = refresh === undefined ? command : `${command} || { ${quoteArgv(refresh)} && ${command}; }`;
+  const installWithRetry = refresh === undefined ? command : `${command} || { ${quoteArgv(refresh)} && ${command}; }`;
   return [
     ...(plan.with === "apt" ? [WAIT_FOR_DPKG, "dpkg --configure -a"] : []),
     ...(refresh !== undefined && plan.refresh ? [quoteArgv(refresh)] : []),
-    tries,
+    installWithRetry,
     // The distribution's haproxy unit starts on installation. davit uses its own unit, which runs only while there are
     // ingress routes.
     ...(plan.packages.includes("haproxy") ? ["systemctl disable --quiet --now haproxy || true"] : []),
@@ -152,27 +157,27 @@ function packageLines(plan: Installation): readonly string[] {
  * Waits for the dpkg lock and prints which process holds it. dpkg does not wait for the lock, and apt waits with less
  * helpful output.
  */
-const WAIT_FOR_DPKG = `left=${LOCK_WAIT_S}
+const WAIT_FOR_DPKG = `left=${LOCK_TIMEOUT_S}
 while holder=$(awk -v inode="$(stat -c %i /var/lib/dpkg/lock-frontend 2>/dev/null || echo none)" '{ n = split($6, at, ":"); if ($2 != "->" && at[n] == inode) { print $5; exit } }' /proc/locks) && [ -n "$holder" ]; do
   name=$(tr '\\0' ' ' < "/proc/$holder/cmdline" 2>/dev/null | cut -c1-80)
-  [ "$left" -gt 0 ] || { echo "davit: gave up after ${LOCK_WAIT_S} s: process $holder ($name) still installs packages"; exit 1; }
+  [ "$left" -gt 0 ] || { echo "davit: gave up after ${LOCK_TIMEOUT_S} s: process $holder ($name) still installs packages"; exit 1; }
   [ $((left % 10)) -ne 0 ] || echo "davit: waiting for process $holder ($name), which is installing packages"
   left=$((left - 1))
   sleep 1
 done`;
 
 /** Splits output into lines and passes on those that show progress or errors. */
-class LineFeed {
-  readonly #show: (line: string) => void;
-  #rest = "";
+class ProgressLineFilter {
+  readonly #onLine: (line: string) => void;
+  #partialLine = "";
 
-  constructor(show: (line: string) => void) {
-    this.#show = show;
+  constructor(onLine: (line: string) => void) {
+    this.#onLine = onLine;
   }
 
   push(text: string): void {
-    const lines = (this.#rest + text).split(/\r?\n|\r/);
-    this.#rest = (lines.pop() ?? "").slice(0, 1_000);
-    for (const line of lines) if (/^(Setting up|Unpacking|Get:|davit:|E:)/.test(line)) this.#show(line.trim());
+    const lines = (this.#partialLine + text).split(/\r?\n|\r/);
+    this.#partialLine = (lines.pop() ?? "").slice(0, 1_000);
+    for (const line of lines) if (/^(Setting up|Unpacking|Get:|davit:|E:)/.test(line)) this.#onLine(line.trim());
   }
 }

@@ -3,7 +3,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 
-export type Feature = "yes" | "no" | "unknown";
+export type FeatureSupport = "yes" | "no" | "unknown";
 
 export type HostFacts = {
   readonly hostName: string;
@@ -21,7 +21,7 @@ export type HostFacts = {
   readonly kernel: string;
   readonly init: string;
   readonly hasSystemd: boolean;
-  readonly features: Readonly<Record<string, Feature>>;
+  readonly features: Readonly<Record<string, FeatureSupport>>;
   readonly cgroupControllers: readonly string[];
   /** Free bytes by directory. */
   readonly diskFreeBytes: Readonly<Record<string, number>>;
@@ -68,7 +68,7 @@ export type HostFacts = {
     /** The number of davit containers, running or stopped, of any cluster. */
     readonly containers: number;
     /** The user `davit` has a login session, which means that a coordinator is connected. */
-    readonly isDriven: boolean;
+    readonly isCoordinatorConnected: boolean;
   };
 };
 
@@ -96,7 +96,7 @@ export function parseFacts(output: string): HostFacts {
     cgroupControllers: text("cgroups").split(/\s+/),
     diskFreeBytes: Object.fromEntries(
       lines("disk")
-        .map((line) => pairOf(line))
+        .map((line) => firstTwoWords(line))
         .map(([dir, free]) => [dir, Number(free) * 1024]),
     ),
     memoryBytes:
@@ -107,7 +107,7 @@ export function parseFacts(output: string): HostFacts {
       ) * 1024,
     listening: parseListening(lines("listening")),
     networks: [...lines("addresses"), ...lines("routes")]
-      .map((line) => pairOf(line))
+      .map((line) => firstTwoWords(line))
       .map(([link, cidr]) => ({ link, cidr })),
     packager: packagers.includes("apt-get") ? "apt" : packagers.includes("dnf") ? "dnf" : undefined,
     dpkgAudit: text("dpkg-audit"),
@@ -140,18 +140,19 @@ function parseInstalled(
     authorizedKeys: text("keys"),
     binarySha256: text("binary"),
     containers: lines("containers").length,
-    isDriven: text("driven") !== "",
+    isCoordinatorConnected: text("driven") !== "",
   };
 }
 
 function splitSections(output: string): ReadonlyMap<string, string> {
   const parts = output.split(/^=== (.*)$/m).slice(1);
   const sections = new Map<string, string>();
-  for (let at = 0; at + 1 < parts.length; at += 2) sections.set((parts[at] ?? "").trim(), parts[at + 1] ?? "");
+  for (let index = 0; index + 1 < parts.length; index += 2)
+    sections.set((parts[index] ?? "").trim(), parts[index + 1] ?? "");
   return sections;
 }
 
-function pairOf(line: string): readonly [string, string] {
+function firstTwoWords(line: string): readonly [string, string] {
   const [first = "", second = ""] = line.trim().split(/\s+/);
   return [first, second];
 }
@@ -172,10 +173,10 @@ function parseOs(lines: readonly string[]): HostFacts["os"] {
   };
 }
 
-function parseFeatures(lines: readonly string[]): Readonly<Record<string, Feature>> {
-  const pairs = lines.map((line) => pairOf(line));
+function parseFeatures(lines: readonly string[]): Readonly<Record<string, FeatureSupport>> {
+  const pairs = lines.map((line) => firstTwoWords(line));
   return Object.fromEntries(
-    pairs.map(([name, answer]) => [name, answer === "yes" || answer === "no" ? answer : "unknown"]),
+    pairs.map(([name, support]) => [name, support === "yes" || support === "no" ? support : "unknown"]),
   );
 }
 
@@ -184,7 +185,7 @@ function parseFeatures(lines: readonly string[]): Readonly<Record<string, Featur
  */
 function parseListening(lines: readonly string[]): readonly string[] {
   const ports = lines.flatMap((line) => {
-    const [protocol, local] = pairOf(line);
+    const [protocol, local] = firstTwoWords(line);
     const [address = "", port = ""] = local.split(":");
     const isLoopback = /^[0-9A-F]{6}7F$/.test(address) || address === "00000000000000000000000001000000";
     return isLoopback ? [] : [`${protocol}/${Number.parseInt(port, 16)}`];
@@ -193,8 +194,8 @@ function parseListening(lines: readonly string[]): readonly string[] {
 }
 
 function parseDocker(lines: readonly string[]): HostFacts["docker"] {
-  const answer = lines.find((line) => line.startsWith("server ") || line.startsWith("program "))?.split(" ");
-  const [, version, apiVersion] = answer ?? [];
+  const versionFields = lines.find((line) => line.startsWith("server ") || line.startsWith("program "))?.split(" ");
+  const [, version, apiVersion] = versionFields ?? [];
   return {
     installed: lines.some((line) => line.endsWith("/dockerd")) || apiVersion !== undefined,
     active: lines.includes("active") || apiVersion !== undefined,

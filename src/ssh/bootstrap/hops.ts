@@ -4,12 +4,12 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { Connection } from "../connection.ts";
 import { lastLine, SshHostShell } from "../host-shell.ts";
 import type { SshTarget } from "../target.ts";
-import type { Steps } from "./steps.ts";
+import type { StepRunner } from "./steps.ts";
 
 export type PinnedHop = SshTarget & { readonly hostKey: string };
 
 /** Appends the line "$2" to the user's authorized_keys unless the file already contains the key "$1". */
-const SCRIPT = `set -eu
+const AUTHORIZE_KEY_SCRIPT = `set -eu
 umask 077
 mkdir -p ~/.ssh
 touch ~/.ssh/authorized_keys
@@ -21,7 +21,7 @@ printf '%s\\n' "$2" >> ~/.ssh/authorized_keys`;
  * Authorizes the cluster's key on the jump hosts and returns them with their host keys. Runs one step per jump host.
  */
 export async function authorizeOnHops(
-  steps: Steps,
+  steps: StepRunner,
   hops: readonly Connection[],
   publicKey: string,
 ): Promise<readonly PinnedHop[]> {
@@ -30,17 +30,17 @@ export async function authorizeOnHops(
   for (const hop of hops) {
     await steps.run("hop", `allow the cluster's key to connect through ${hop.target.host}`, async () => {
       const shell = new SshHostShell(hop, { rootAccess: "is-root" });
-      const result = await shell.exec(["sh", "-c", SCRIPT, "davit-hop", key, line]);
+      const result = await shell.exec(["sh", "-c", AUTHORIZE_KEY_SCRIPT, "davit-hop", key, line]);
       if (result.exitCode !== 0)
         throw new DavitError(
           "bootstrap_failed",
           `cannot write authorized_keys on ${shell.target}: ${lastLine(result.stderr)}`,
         );
-      const isThere = result.stdout.trim() === "there";
-      const message = isThere
+      const isAlreadyAuthorized = result.stdout.trim() === "there";
+      const message = isAlreadyAuthorized
         ? `${shell.target} has the cluster's key`
         : `${shell.target} allows connections to other hosts with the cluster's key, and nothing else`;
-      return { value: undefined, message, skipped: isThere };
+      return { value: undefined, message, skipped: isAlreadyAuthorized };
     });
   }
   return hops.map(({ target, hostKey }) => ({ ...target, hostKey }));

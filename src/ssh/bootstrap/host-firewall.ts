@@ -26,13 +26,13 @@ export async function ensureFirewall(
       { wayOut: "run this command on the host to see more, solve the problem, then run the same command again" },
     );
   }
-  return { value: undefined, message: `opened in ${plan.firewall}: ${plan.opened}` };
+  return { value: undefined, message: `opened in ${plan.firewall}: ${plan.description}` };
 }
 
 /**
  * An `sh` fragment that removes the rules when davit is uninstalled. It must run before the mesh's files are deleted.
  */
-export const CLOSE_FIREWALL = `if command -v ufw >/dev/null; then
+export const REMOVE_FIREWALL_RULES_SCRIPT = `if command -v ufw >/dev/null; then
   ufw show added 2>/dev/null | sed -n "s/^ufw \\(.*\\) comment '${FIREWALL_NAME}'$/\\1/p" | while read -r rule; do ufw --force delete $rule >/dev/null 2>&1; done
 fi
 if systemctl is-active -q firewalld; then

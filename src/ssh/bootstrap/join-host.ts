@@ -23,7 +23,7 @@ import type { MeshSettings } from "./network-plan.ts";
 import { CONTROL_SOCKET, USER } from "../paths.ts";
 import { removeLeftovers } from "./leftovers.ts";
 import { preflight } from "./preflight.ts";
-import { type StepProgress, type Steps, stepsOf } from "./steps.ts";
+import { type StepProgress, type StepRunner, createStepRunner } from "./steps.ts";
 import {
   connectAsUser,
   connectStep,
@@ -77,18 +77,18 @@ export type JoinOutcome = {
 };
 
 /** How long to wait for the agent's challenge frame. The unit has already reported that it is ready. */
-const ANSWER_TIMEOUT_MS = 15_000;
+const CHALLENGE_TIMEOUT_MS = 15_000;
 
 /** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
-  const steps = stepsOf(input.report, input.nowMs);
+  const steps = createStepRunner(input.report, input.nowMs);
   const connection = await connectStep(steps, input.request, input.handshakeLimits);
-  let upload: Connection | undefined;
+  let uploadConnection: Connection | undefined;
   try {
     const { root, facts, formerId } = await preflightStep(steps, input, connection);
     // The upload uses its own connection, because it would delay all other commands.
-    upload = await connectAsUser(input.request, input.handshakeLimits, connection);
-    const uploadShell = new SshHostShell(upload, root.options);
+    uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
+    const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.nameOf(facts.hostName);
     const [, prepared] = await allOrFirstFailure([
       steps.run("engine", "install and start Docker", (note) => ensureEngine(root.shell, facts, note)),
@@ -99,12 +99,12 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
     await steps.run("start", "start the agent", () => ensureRunning(root.shell, facts, prepared.changed));
     const jump = await authorizeOnHops(steps, connection.jump, input.clusterKey.publicKey);
     await steps.run("answer", "connect to the agent with the cluster's key", () =>
-      awaitAgent(input, connection.hostKey, jump),
+      verifyAgentConnection(input, connection.hostKey, jump),
     );
-    const known = { nodeName, hostKey: connection.hostKey, agentKey: prepared.agentKey, jump, facts, volumes };
-    return formerId === undefined ? known : { ...known, formerId };
+    const outcome = { nodeName, hostKey: connection.hostKey, agentKey: prepared.agentKey, jump, facts, volumes };
+    return formerId === undefined ? outcome : { ...outcome, formerId };
   } finally {
-    upload?.close();
+    uploadConnection?.close();
     connection.close();
   }
 }
@@ -112,12 +112,12 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
 /**
  * Like Promise.all, but waits until both promises have settled, so that no work continues after a failure is reported.
  */
-async function allOrFirstFailure<A, B>(work: readonly [Promise<A>, Promise<B>]): Promise<[A, B]> {
-  await Promise.allSettled(work);
-  return await Promise.all(work);
+async function allOrFirstFailure<A, B>(promises: readonly [Promise<A>, Promise<B>]): Promise<[A, B]> {
+  await Promise.allSettled(promises);
+  return await Promise.all(promises);
 }
 
-type Preparation = {
+type AgentSetup = {
   readonly shell: SshHostShell;
   readonly uploadShell: SshHostShell;
   readonly facts: HostFacts;
@@ -127,9 +127,9 @@ type Preparation = {
 
 /** Sets up the agent's user, binary and files. They do not need Docker, so this runs while packages are installed. */
 async function prepareAgent(
-  steps: Steps,
+  steps: StepRunner,
   input: JoinInput,
-  { shell, uploadShell, facts, nodeName, formerId }: Preparation,
+  { shell, uploadShell, facts, nodeName, formerId }: AgentSetup,
 ): Promise<{ readonly agentKey: string; readonly changed: boolean }> {
   const { clusterId, nodeId, issuerKeys, clusterKey } = input;
   const [, uploaded] = await allOrFirstFailure([
@@ -141,15 +141,15 @@ async function prepareAgent(
       return await ensureBinary(uploadShell, facts.installed.binarySha256, binary, { note, nowMs: input.nowMs });
     }),
   ]);
-  const former = formerId === undefined ? {} : { formerId };
+  const formerIdField = formerId === undefined ? {} : { formerId };
   const files = await steps.run("files", "write the agent's files", () =>
-    ensureFiles(shell, { clusterId, nodeId, nodeName, issuerKeys, ...former }),
+    ensureFiles(shell, { clusterId, nodeId, nodeName, issuerKeys, ...formerIdField }),
   );
   return { agentKey: files.agentKey, changed: uploaded || files.changed.length > 0 };
 }
 
 function preflightStep(
-  steps: Steps,
+  steps: StepRunner,
   input: JoinInput,
   connection: Connection,
 ): Promise<{ readonly root: RootShell; readonly facts: HostFacts; readonly formerId: string | undefined }> {
@@ -158,17 +158,17 @@ function preflightStep(
   const host = input.meshHost ?? request.host;
   return steps.run("preflight", "check the host", async (note) => {
     const root = await openRootShell(connection, request.sudoPassword);
-    const { facts, notes, formerId } = await preflight({
+    const { facts, warnings, formerId } = await preflight({
       shell: root.shell,
       context: { ...membership, addressPool, mesh, published, host },
-      also: root.problems,
+      rootErrors: root.problems,
       wallNowMs: input.wallNowMs,
-      clean: (found) =>
+      cleanUp: (found) =>
         steps.run("leftovers", "remove the rest of an earlier installation", () =>
           removeLeftovers(root.shell, found, clusterId),
         ),
     });
-    for (const finding of notes) note(`${finding.message}; ${finding.wayOut}`);
+    for (const finding of warnings) note(`${finding.message}; ${finding.wayOut}`);
     const message = `${facts.os.name}, ${facts.machine}, kernel ${facts.kernel}: the host can join`;
     return { value: { root, facts, formerId }, message };
   });
@@ -177,39 +177,39 @@ function preflightStep(
 /** Returns, for each volume name, whether the volume exists on the host. */
 async function findVolumes(shell: HostCommands, names: readonly string[]): Promise<ReadonlyMap<string, boolean>> {
   if (names.length === 0) return new Map();
-  const found = await listVolumes(shell);
-  return new Map(names.map((name) => [name, found.has(name)]));
+  const existing = await listVolumes(shell);
+  return new Map(names.map((name) => [name, existing.has(name)]));
 }
 
 /**
  * Verifies the join by opening the control stream as the coordinator will: with the cluster's key and the pinned host
  * keys.
  */
-async function awaitAgent(
+async function verifyAgentConnection(
   input: JoinInput,
   hostKey: string,
   jump: readonly PinnedHop[],
 ): Promise<{ readonly value: void; readonly message: string }> {
   const { request, clusterKey } = input;
   const credentials = { identities: [clusterKey.privateKey] };
-  const before = jump.map(({ hostKey: key, ...target }): Hop => ({
+  const jumpHops = jump.map(({ hostKey: key, ...target }): Hop => ({
     target,
     credentials,
     hostKeyRule: { kind: "pinned", hostKey: key },
   }));
-  const last: Hop = {
+  const nodeHop: Hop = {
     target: { user: USER, host: request.host, port: request.port },
     credentials,
     hostKeyRule: { kind: "pinned", hostKey },
   };
-  const [first, ...rest] = [...before, last];
-  const connection = await connect([first ?? last, ...rest], {
+  const [first, ...rest] = [...jumpHops, nodeHop];
+  const connection = await connect([first ?? nodeHop, ...rest], {
     handshakeLimits: input.handshakeLimits,
     ...JOIN_TIMEOUTS,
     keepAlive: BULK_KEEP_ALIVE,
   });
   try {
-    const frame = await firstFrame(connection);
+    const frame = await readFirstFrame(connection);
     if (frame.type !== "challenge")
       throw new DavitError(
         "bootstrap_failed",
@@ -231,7 +231,7 @@ async function awaitAgent(
   }
 }
 
-async function firstFrame(connection: Connection): Promise<AgentFrame> {
+async function readFirstFrame(connection: Connection): Promise<AgentFrame> {
   const stream = openFrameStream(await dialSocket(connection, CONTROL_SOCKET), connection.closed, () =>
     connection.close(),
   );
@@ -244,7 +244,7 @@ async function firstFrame(connection: Connection): Promise<AgentFrame> {
             wayOut: "see `journalctl -u davit-agent` on the host",
           }),
         );
-      timer = setTimeout(() => fail(`no answer within ${ANSWER_TIMEOUT_MS / 1000} s`), ANSWER_TIMEOUT_MS);
+      timer = setTimeout(() => fail(`no answer within ${CHALLENGE_TIMEOUT_MS / 1000} s`), CHALLENGE_TIMEOUT_MS);
       stream.onClose(fail);
       stream.onFrame(resolve);
     });

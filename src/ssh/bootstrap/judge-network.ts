@@ -4,33 +4,36 @@
 import { isIPv6 } from "node:net";
 import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { OWN_LINKS } from "./leftovers.ts";
+import { DAVIT_INTERFACES } from "./leftovers.ts";
 import { planFirewall, planTools } from "./network-plan.ts";
 import { overlaps } from "./subnets.ts";
 
 /** Returns the findings of all network checks, in no particular order. */
-export function judgeNetwork(facts: HostFacts, context: PreflightContext): readonly Finding[] {
+export function checkNetwork(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   return [
-    ...checkPool(facts, context),
-    ...checkPort(facts, context),
-    ...checkPublished(facts, context),
+    ...checkAddressPool(facts, context),
+    ...checkMeshPort(facts, context),
+    ...checkPublishedPorts(facts, context),
     ...checkEndpoint(context),
     ...checkTools(facts),
     ...checkFirewall(facts, context),
   ];
 }
 
-function checkPool(facts: HostFacts, context: PreflightContext): readonly Finding[] {
+function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   // On a host that has already joined, service addresses are routed to the loopback interface.
-  const isOurs = (link: string): boolean => OWN_LINKS.has(link) || (link === "lo" && facts.installed.node !== "");
-  const colliding = facts.networks.filter(({ link, cidr }) => !isOurs(link) && overlaps(cidr, context.addressPool));
-  const seen = new Set(colliding.map(({ link, cidr }) => `${cidr} on ${link}`));
-  if (seen.size === 0) return [];
+  const isDavitLink = (link: string): boolean =>
+    DAVIT_INTERFACES.has(link) || (link === "lo" && facts.installed.node !== "");
+  const colliding = facts.networks.filter(
+    ({ link, cidr }) => !isDavitLink(link) && overlaps(cidr, context.addressPool),
+  );
+  const descriptions = new Set(colliding.map(({ link, cidr }) => `${cidr} on ${link}`));
+  if (descriptions.size === 0) return [];
   return [
     {
       where: "addresses",
       stops: true,
-      message: `the cluster's address pool ${context.addressPool} overlaps with networks of the host: ${[...seen].join(", ")}`,
+      message: `the cluster's address pool ${context.addressPool} overlaps with networks of the host: ${[...descriptions].join(", ")}`,
       wayOut:
         "change the networks of the host, or create a cluster with another pool (davit up --address-pool). The pool cannot be changed later",
     },
@@ -38,9 +41,9 @@ function checkPool(facts: HostFacts, context: PreflightContext): readonly Findin
 }
 
 /** Checks that the mesh's UDP port is free. On a host that has already joined, the mesh itself uses the port. */
-function checkPort(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
-  const isOurs = facts.networks.some(({ link }) => link === "davit-wg") || facts.installed.node !== "";
-  if (mesh.encryption === "off" || isOurs || !facts.listening.includes(`udp/${mesh.port}`)) return [];
+function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
+  const hasMesh = facts.networks.some(({ link }) => link === "davit-wg") || facts.installed.node !== "";
+  if (mesh.encryption === "off" || hasMesh || !facts.listening.includes(`udp/${mesh.port}`)) return [];
   return [
     {
       where: "mesh",
@@ -55,7 +58,7 @@ function checkPort(facts: HostFacts, { mesh }: PreflightContext): readonly Findi
  * Checks that no program on the host uses a published port, as a deploy does. Hosts that are already nodes are skipped,
  * because their services use these ports.
  */
-function checkPublished(facts: HostFacts, { published }: PreflightContext): readonly Finding[] {
+function checkPublishedPorts(facts: HostFacts, { published }: PreflightContext): readonly Finding[] {
   if (facts.installed.node !== "") return [];
   return facts.listening.flatMap((listening) => {
     const service = published.get(listening);
@@ -98,7 +101,7 @@ function checkFirewall(facts: HostFacts, { mesh }: PreflightContext): readonly F
       where: "firewall",
       stops: false,
       message: `${plan.firewall} is active on the host`,
-      wayOut: `nothing to do: the join opens ${plan.opened}, as ${plan.firewall}'s own rules (${plan.firewall === "ufw" ? "ufw status" : "firewall-cmd --list-all"})`,
+      wayOut: `nothing to do: the join opens ${plan.description}, as ${plan.firewall}'s own rules (${plan.firewall === "ufw" ? "ufw status" : "firewall-cmd --list-all"})`,
     },
   ];
 }

@@ -6,8 +6,8 @@ import { architectureOf } from "./architecture.ts";
 import { minimumApiVersion, planEngine } from "./engine-plan.ts";
 import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { judgeNetwork } from "./judge-network.ts";
-import { type NodeFile, parseNode } from "./node-file.ts";
+import { checkNetwork } from "./judge-network.ts";
+import { type NodeFile, parseNodeFile } from "./node-file.ts";
 
 type Check = (facts: HostFacts, context: PreflightContext) => readonly Finding[];
 
@@ -24,10 +24,10 @@ const ENGINE_PROGRAM_BYTES = 350 * MIB;
 const MIN_MEMORY_BYTES = 440 * MIB;
 /** A larger clock skew breaks the validation of registry certificates and log timestamps. Leases are not affected. */
 const MAX_SKEW_MS = 60_000;
-const NOTED_SKEW_MS = 2_000;
+const WARN_SKEW_MS = 2_000;
 
 /** Runs all checks. Findings that block the join come first, then warnings. */
-export function judgePreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
+export function checkPreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   const findings = CHECKS.flatMap((check) => check(facts, context));
   return [...findings.filter((finding) => finding.stops), ...findings.filter((finding) => !finding.stops)];
 }
@@ -41,24 +41,24 @@ const CHECKS: readonly Check[] = [
   checkDisk,
   checkMemory,
   checkClock,
-  judgeNetwork,
+  checkNetwork,
   checkMembership,
   checkEngine,
-  checkPackager,
+  checkPackageManager,
   checkLogin,
   checkForwarding,
 ];
 
-function fault(
+function blocker(
   where: string,
   message: string,
   wayOut: string,
-  more: Pick<Finding, "kind" | "node"> = {},
+  extraFields: Pick<Finding, "kind" | "node"> = {},
 ): readonly Finding[] {
-  return [{ where, stops: true, ...more, message, wayOut }];
+  return [{ where, stops: true, ...extraFields, message, wayOut }];
 }
 
-function note(where: string, message: string, wayOut: string): readonly Finding[] {
+function warning(where: string, message: string, wayOut: string): readonly Finding[] {
   return [{ where, stops: false, message, wayOut }];
 }
 
@@ -73,27 +73,27 @@ function checkSystem(facts: HostFacts): readonly Finding[] {
     almalinux: major >= 9,
   };
   if (supported[id] === true) return [];
-  const others =
+  const supportedList =
     "supported are Debian 12 and 13, Ubuntu 22.04 and 24.04, Fedora from 40, Rocky Linux and AlmaLinux from 9";
   const reason = supported[id] === false ? `${name} is too old` : `${name} is not supported`;
-  return fault("operating system", reason, supported[id] === false ? `upgrade it: ${others}` : others);
+  return blocker("operating system", reason, supported[id] === false ? `upgrade it: ${supportedList}` : supportedList);
 }
 
 function checkMachine(facts: HostFacts): readonly Finding[] {
   if (architectureOf(facts.machine) !== undefined) return [];
-  return fault("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
+  return blocker("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
 }
 
 function checkSystemd(facts: HostFacts): readonly Finding[] {
   if (facts.hasSystemd) return [];
-  return fault(
+  return blocker(
     "systemd",
     `the host does not run systemd: process 1 is ${facts.init || "unknown"}`,
     "use a host that runs systemd. A normal container does not",
   );
 }
 
-const FEATURE_NEEDS: Readonly<Record<string, string>> = {
+const REQUIRED_KERNEL_FEATURES: Readonly<Record<string, string>> = {
   overlay: "images",
   bridge: "container networks",
   veth: "container networks",
@@ -104,9 +104,9 @@ const FEATURE_NEEDS: Readonly<Record<string, string>> = {
 
 function checkFeatures(facts: HostFacts): readonly Finding[] {
   const wayOut = "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
-  const missing = Object.entries(FEATURE_NEEDS).filter(([name]) => facts.features[name] === "no");
-  return missing.flatMap(([name, use]) =>
-    fault("kernel", `the kernel ${facts.kernel} has no ${name}: required for ${use}`, wayOut),
+  const missing = Object.entries(REQUIRED_KERNEL_FEATURES).filter(([name]) => facts.features[name] === "no");
+  return missing.flatMap(([name, purpose]) =>
+    blocker("kernel", `the kernel ${facts.kernel} has no ${name}: required for ${purpose}`, wayOut),
   );
 }
 
@@ -116,23 +116,23 @@ function checkCgroups(facts: HostFacts): readonly Finding[] {
   const wayOut = missing.includes("memory")
     ? "add cgroup_enable=memory to the kernel's command line (on a Raspberry Pi: /boot/firmware/cmdline.txt) and reboot"
     : "use a kernel of the distribution";
-  return fault("cgroups", `the kernel has no cgroup controller for ${missing.join(", ")}`, wayOut);
+  return blocker("cgroups", `the kernel has no cgroup controller for ${missing.join(", ")}`, wayOut);
 }
 
 function checkDisk(facts: HostFacts): readonly Finding[] {
-  const program = MIN_PROGRAM_BYTES + (facts.docker.installed ? 0 : ENGINE_PROGRAM_BYTES);
-  const needs: readonly (readonly [string, number])[] = [
+  const programBytes = MIN_PROGRAM_BYTES + (facts.docker.installed ? 0 : ENGINE_PROGRAM_BYTES);
+  const requirements: readonly (readonly [string, number])[] = [
     ["/var/lib", MIN_STATE_BYTES],
-    ["/usr", program],
+    ["/usr", programBytes],
     ["/etc", MIB],
     ["/run", MIB],
   ];
-  return needs.flatMap(([dir, need]) => {
+  return requirements.flatMap(([dir, requiredBytes]) => {
     const free = facts.diskFreeBytes[dir];
-    if (free === undefined || Number.isNaN(free) || free >= need) return [];
-    return fault(
+    if (free === undefined || Number.isNaN(free) || free >= requiredBytes) return [];
+    return blocker(
       "disk",
-      `${dir} has ${inMib(free)} of free space, but needs ${inMib(need)}`,
+      `${dir} has ${formatMib(free)} of free space, but needs ${formatMib(requiredBytes)}`,
       `free some space (df -h ${dir})`,
     );
   });
@@ -140,33 +140,33 @@ function checkDisk(facts: HostFacts): readonly Finding[] {
 
 function checkMemory(facts: HostFacts): readonly Finding[] {
   if (facts.memoryBytes === 0 || facts.memoryBytes >= MIN_MEMORY_BYTES) return [];
-  return fault(
+  return blocker(
     "memory",
-    `the host has ${inMib(facts.memoryBytes)} of memory, but needs ${inMib(MIN_MEMORY_BYTES)}`,
+    `the host has ${formatMib(facts.memoryBytes)} of memory, but needs ${formatMib(MIN_MEMORY_BYTES)}`,
     "add memory",
   );
 }
 
-function inMib(bytes: number): string {
+function formatMib(bytes: number): string {
   return `${Math.floor(bytes / MIB)} MiB`;
 }
 
 function checkClock(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   const skewMs = facts.wallMs - context.wallMs;
-  const certainMs = Math.abs(skewMs) - context.wallErrorMs;
-  if (!(certainMs > NOTED_SKEW_MS)) return [];
+  const minSkewMs = Math.abs(skewMs) - context.wallErrorMs;
+  if (!(minSkewMs > WARN_SKEW_MS)) return [];
   const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;
   const wayOut = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
-  return certainMs > MAX_SKEW_MS ? fault("clock", message, wayOut) : note("clock", message, wayOut);
+  return minSkewMs > MAX_SKEW_MS ? blocker("clock", message, wayOut) : warning("clock", message, wayOut);
 }
 
 function checkMembership(facts: HostFacts, context: PreflightContext): readonly Finding[] {
-  const node = parseNode(facts.installed.node);
+  const node = parseNodeFile(facts.installed.node);
   if (node === undefined) return [];
   if (node.clusterId !== context.clusterId) return checkOtherCluster(facts, node);
   const name = context.members.get(node.nodeId);
   if (name === undefined) return [];
-  return fault(
+  return blocker(
     "membership",
     `the host is already node ${name} of this cluster`,
     `use \`davit node update ${name} --address\` if its address changed, or remove it first (davit node rm ${name})`,
@@ -181,9 +181,10 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
 function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
   const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;
   const wayOut = `first remove it from that cluster: davit node rm ${nodeName}`;
-  if (installed.isDriven) return fault("membership", `${message}, whose coordinator is connected to it`, wayOut);
+  if (installed.isCoordinatorConnected)
+    return blocker("membership", `${message}, whose coordinator is connected to it`, wayOut);
   const count = installed.containers === 1 ? "1 container" : `${installed.containers} containers`;
-  return fault(
+  return blocker(
     "membership",
     `${message}, and has ${count} of it; no coordinator is connected to it now`,
     `${wayOut}. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
@@ -195,28 +196,28 @@ function checkEngine(facts: HostFacts): readonly Finding[] {
   const { installed, version, apiVersion } = facts.docker;
   if (installed) {
     if (apiVersion === undefined || isAtLeast(apiVersion, minimumApiVersion)) return [];
-    return fault(
+    return blocker(
       "engine",
       `Docker ${version ?? ""} is too old: it has API ${apiVersion}, but davit needs ${minimumApiVersion}`,
       "upgrade Docker to 20.10 or later",
     );
   }
   const plan = planEngine(facts);
-  return plan.kind === "impossible" ? fault("engine", plan.message, plan.wayOut) : [];
+  return plan.kind === "impossible" ? blocker("engine", plan.message, plan.wayOut) : [];
 }
 
 function isAtLeast(version: string, minimum: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
-  const [wantedMajor = 0, wantedMinor = 0] = minimum.split(".").map(Number);
-  return major > wantedMajor || (major === wantedMajor && minor >= wantedMinor);
+  const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
+  return major > minMajor || (major === minMajor && minor >= minMinor);
 }
 
-function checkPackager(facts: HostFacts): readonly Finding[] {
+function checkPackageManager(facts: HostFacts): readonly Finding[] {
   if (facts.docker.installed || facts.packager !== "apt") return [];
   const findings: Finding[] = [];
   if (facts.dpkgAudit !== "") {
     findings.push(
-      ...note(
+      ...warning(
         "packages",
         "an installation of packages was interrupted on the host",
         "nothing to do: davit finishes it first (dpkg --configure -a)",
@@ -226,7 +227,7 @@ function checkPackager(facts: HostFacts): readonly Finding[] {
   if (facts.dpkgLockHolder !== "") {
     const holder = facts.dpkgLockHolder.split("\n")[0] ?? "";
     findings.push(
-      ...note(
+      ...warning(
         "packages",
         `another process is installing packages: ${holder}`,
         "nothing to do: davit waits until it ends",
@@ -238,52 +239,52 @@ function checkPackager(facts: HostFacts): readonly Finding[] {
 
 function checkLogin(facts: HostFacts): readonly Finding[] {
   const { sshd } = facts;
-  const reload = "then reload it (systemctl reload ssh)";
+  const reloadHint = "then reload it (systemctl reload ssh)";
   const findings: Finding[] = [];
-  const lists = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");
-  if (lists("allowusers").length > 0 && !lists("allowusers").some((pattern) => matchesUser(pattern))) {
+  const valuesOf = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");
+  if (valuesOf("allowusers").length > 0 && !valuesOf("allowusers").some((pattern) => matchesUser(pattern))) {
     findings.push(
-      ...fault(
+      ...blocker(
         "sshd",
-        `the SSH server allows only the users ${lists("allowusers").join(", ")} (AllowUsers)`,
-        `add ${USER} to AllowUsers in /etc/ssh/sshd_config, ${reload}`,
+        `the SSH server allows only the users ${valuesOf("allowusers").join(", ")} (AllowUsers)`,
+        `add ${USER} to AllowUsers in /etc/ssh/sshd_config, ${reloadHint}`,
       ),
     );
   }
-  if (lists("denyusers").some((pattern) => matchesUser(pattern))) {
+  if (valuesOf("denyusers").some((pattern) => matchesUser(pattern))) {
     findings.push(
-      ...fault(
+      ...blocker(
         "sshd",
         `the SSH server denies the user ${USER} (DenyUsers)`,
-        `remove ${USER} from DenyUsers in /etc/ssh/sshd_config, ${reload}`,
+        `remove ${USER} from DenyUsers in /etc/ssh/sshd_config, ${reloadHint}`,
       ),
     );
   }
   const groups = facts.userGroups.length > 0 ? facts.userGroups : [USER];
-  if (lists("allowgroups").length > 0 && !lists("allowgroups").some((group) => groups.includes(group))) {
+  if (valuesOf("allowgroups").length > 0 && !valuesOf("allowgroups").some((group) => groups.includes(group))) {
     findings.push(
-      ...fault(
+      ...blocker(
         "sshd",
-        `the SSH server allows only the groups ${lists("allowgroups").join(", ")} (AllowGroups)`,
-        `add the group ${USER} to AllowGroups in /etc/ssh/sshd_config, ${reload}`,
+        `the SSH server allows only the groups ${valuesOf("allowgroups").join(", ")} (AllowGroups)`,
+        `add the group ${USER} to AllowGroups in /etc/ssh/sshd_config, ${reloadHint}`,
       ),
     );
   }
   if (sshd["pubkeyauthentication"]?.[0] === "no") {
     findings.push(
-      ...fault(
+      ...blocker(
         "sshd",
         "the SSH server does not accept keys (PubkeyAuthentication no)",
-        `set PubkeyAuthentication yes for the user ${USER}, ${reload}`,
+        `set PubkeyAuthentication yes for the user ${USER}, ${reloadHint}`,
       ),
     );
   }
   if (sshd["authorizedkeysfile"]?.[0] === "none") {
     findings.push(
-      ...fault(
+      ...blocker(
         "sshd",
         "the SSH server ignores authorized keys (AuthorizedKeysFile none)",
-        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${USER}, ${reload}`,
+        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${USER}, ${reloadHint}`,
       ),
     );
   }
@@ -298,22 +299,23 @@ function matchesUser(pattern: string): boolean {
 
 function checkForwarding(facts: HostFacts): readonly Finding[] {
   const { sshd } = facts;
-  const all = sshd["disableforwarding"]?.[0] === "yes";
-  const sockets = all || ["no", "remote"].includes(sshd["allowstreamlocalforwarding"]?.[0] ?? "yes");
-  const tcp = all || ["no", "remote"].includes(sshd["allowtcpforwarding"]?.[0] ?? "yes");
+  const isAllDisabled = sshd["disableforwarding"]?.[0] === "yes";
+  const areSocketsDisabled =
+    isAllDisabled || ["no", "remote"].includes(sshd["allowstreamlocalforwarding"]?.[0] ?? "yes");
+  const isTcpDisabled = isAllDisabled || ["no", "remote"].includes(sshd["allowtcpforwarding"]?.[0] ?? "yes");
   const findings: Finding[] = [];
-  if (sockets) {
+  if (areSocketsDisabled) {
     findings.push(
-      ...note(
+      ...warning(
         "sshd",
         "the SSH server does not allow forwarding to sockets: only 8 logs and commands can be open at once",
         "set AllowStreamLocalForwarding to yes (or local) to remove this limit",
       ),
     );
   }
-  if (tcp) {
+  if (isTcpDisabled) {
     findings.push(
-      ...note(
+      ...warning(
         "sshd",
         "the SSH server does not allow TCP forwarding: davit cannot use this node to check whether another one is really lost",
         "set AllowTcpForwarding to yes (or local)",

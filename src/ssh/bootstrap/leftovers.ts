@@ -5,12 +5,12 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";
 import type { HostFacts } from "./facts.ts";
-import { parseNode } from "./node-file.ts";
-import { LEFTOVERS_SCRIPT, NOT_REMOVED } from "./removal.ts";
+import { parseNodeFile } from "./node-file.ts";
+import { LEFTOVERS_SCRIPT, REMOVAL_FAILURE_LINE } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 
 /** The network interfaces that davit creates on a node. */
-export const OWN_LINKS: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
+export const DAVIT_INTERFACES: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
 
 export type Membership = {
   readonly clusterId: string;
@@ -26,7 +26,7 @@ export type Membership = {
  * Returns the host's previous node ID if its node.json names a removed node of this cluster, and undefined otherwise.
  */
 export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Membership): string | undefined {
-  const node = parseNode(installed.node);
+  const node = parseNodeFile(installed.node);
   if (node === undefined || node.clusterId !== clusterId) return undefined;
   // An interrupted join has already written a new `nodeId` and kept the previous one as `formerId`.
   return [node.nodeId, node.formerId].find((id) => id !== undefined && removed?.has(id) === true);
@@ -38,10 +38,11 @@ export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Mem
  * connected.
  */
 export function hasLeftovers(facts: HostFacts, membership: Membership): boolean {
-  const node = parseNode(facts.installed.node);
+  const node = parseNodeFile(facts.installed.node);
   if (node === undefined || membership.members.has(node.nodeId)) return false;
-  if (node.clusterId !== membership.clusterId) return membership.takesOver === true && !facts.installed.isDriven;
-  const hasNetwork = facts.networks.some(({ link }) => OWN_LINKS.has(link));
+  if (node.clusterId !== membership.clusterId)
+    return membership.takesOver === true && !facts.installed.isCoordinatorConnected;
+  const hasNetwork = facts.networks.some(({ link }) => DAVIT_INTERFACES.has(link));
   return hasNetwork || facts.installed.containers > 0 || membership.removed?.has(node.nodeId) === true;
 }
 
@@ -54,19 +55,19 @@ export async function removeLeftovers(
   facts: HostFacts,
   clusterId: string,
 ): Promise<StepOutcome<void>> {
-  const isOwn = parseNode(facts.installed.node)?.clusterId === clusterId;
-  const argv = ["sh", "-c", LEFTOVERS_SCRIPT, "davit-leftovers", "keep-volumes", isOwn ? "own" : "foreign"];
+  const isSameCluster = parseNodeFile(facts.installed.node)?.clusterId === clusterId;
+  const argv = ["sh", "-c", LEFTOVERS_SCRIPT, "davit-leftovers", "keep-volumes", isSameCluster ? "own" : "foreign"];
   const result = await shell.exec(argv, { root: true, timeoutMs: TIMEOUT_MS });
-  const said = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(
-    (line) => line !== "" && line !== NOT_REMOVED,
+  const outputLines = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(
+    (line) => line !== "" && line !== REMOVAL_FAILURE_LINE,
   );
-  if (result.exitCode === 0) return { value: undefined, message: said.join("; ") };
+  if (result.exitCode === 0) return { value: undefined, message: outputLines.join("; ") };
   throw new DavitError(
     "bootstrap_failed",
-    `cannot remove the rest of an earlier installation on ${shell.target}: ${said.at(-1) ?? "there is no error message"}`,
+    `cannot remove the rest of an earlier installation on ${shell.target}: ${outputLines.at(-1) ?? "there is no error message"}`,
     {
       wayOut: "solve the problem on the host, then run the same command again",
-      details: said.map((message) => ({ message })),
+      details: outputLines.map((message) => ({ message })),
     },
   );
 }

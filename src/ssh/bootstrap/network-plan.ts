@@ -26,8 +26,8 @@ export type ToolPlan =
 
 /** Plans the installation of missing tools. wireguard-go is required unless the kernel's WireGuard module was found. */
 export function planTools(facts: HostFacts): ToolPlan {
-  const needsProgram = facts.features["wireguard"] !== "yes";
-  const missing = [...TOOLS, ...(needsProgram ? [WIREGUARD_GO] : [])].filter(
+  const needsWireguardGo = facts.features["wireguard"] !== "yes";
+  const missing = [...TOOLS, ...(needsWireguardGo ? [WIREGUARD_GO] : [])].filter(
     ({ program }) => !facts.tools.includes(program),
   );
   const { packager } = facts;
@@ -38,11 +38,11 @@ export function planTools(facts: HostFacts): ToolPlan {
       message: `${missing.map(({ program }) => program).join(", ")} missing, and the host has neither apt nor dnf to install it with`,
       wayOut: "install it yourself, then run the same command again",
     };
-  const nowhere = missing.find((tool) => tool[packager] === "");
-  if (nowhere !== undefined)
+  const unpackaged = missing.find((tool) => tool[packager] === "");
+  if (unpackaged !== undefined)
     return {
       kind: "impossible",
-      message: `the kernel ${facts.kernel} has no WireGuard, and ${facts.os.name} has no package of ${nowhere.program}`,
+      message: `the kernel ${facts.kernel} has no WireGuard, and ${facts.os.name} has no package of ${unpackaged.program}`,
       wayOut: "use a kernel of the distribution (with the package kernel-modules), or install wireguard-go yourself",
     };
   return { kind: "install", with: packager, packages: missing.map((tool) => tool[packager]) };
@@ -61,7 +61,7 @@ export type FirewallPlan = {
   /** "ufw", "firewalld" */
   readonly firewall: string;
   /** A description of the rules, for the user. */
-  readonly opened: string;
+  readonly description: string;
   readonly commands: readonly (readonly string[])[];
 };
 
@@ -72,15 +72,15 @@ export type FirewallPlan = {
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
   const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;
-  const opened = `port ${port}/udp for the mesh, what comes by the mesh's own links, and names (port 53) for containers`;
+  const description = `port ${port}/udp for the mesh, what comes by the mesh's own links, and names (port 53) for containers`;
   if (facts.firewalls.includes("ufw")) {
     const comment = ["comment", FIREWALL_NAME];
     return {
       firewall: "ufw",
-      opened,
+      description,
       commands: [
         ["ufw", "allow", `${port}/udp`, ...comment],
-        ...LINKS.map((link) => ["ufw", "allow", "in", "on", link, ...comment]),
+        ...MESH_INTERFACES.map((link) => ["ufw", "allow", "in", "on", link, ...comment]),
         ["ufw", "allow", "in", "on", BRIDGE, "to", "any", "port", "53", ...comment],
       ],
     };
@@ -88,21 +88,21 @@ export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan
   if (!facts.firewalls.includes("firewalld")) return undefined;
   // firewalld keeps runtime and permanent rules separately, so both are changed. A reload would sync them, but would
   // also drop Docker's rules.
-  const both = (...argv: readonly string[]): readonly (readonly string[])[] => [
+  const runtimeAndPermanent = (...argv: readonly string[]): readonly (readonly string[])[] => [
     ["firewall-cmd", "--quiet", ...argv],
     ["firewall-cmd", "--quiet", "--permanent", ...argv],
   ];
   return {
     firewall: "firewalld",
-    opened,
+    description,
     commands: [
-      ...both(`--add-port=${port}/udp`),
-      ...LINKS.flatMap((link) => both("--zone=trusted", `--change-interface=${link}`)),
+      ...runtimeAndPermanent(`--add-port=${port}/udp`),
+      ...MESH_INTERFACES.flatMap((link) => runtimeAndPermanent("--zone=trusted", `--change-interface=${link}`)),
     ],
   };
 }
 
-const LINKS = ["davit-wg", "davit-vx"];
+const MESH_INTERFACES = ["davit-wg", "davit-vx"];
 const BRIDGE = "davit0";
 /** The VXLAN port. Without encryption, nodes send VXLAN packets to each other directly. */
 export const TUNNEL_PORT = 7_373;

@@ -10,7 +10,7 @@ export type NodeFile = {
 };
 
 /** Returns undefined if the file is missing, truncated or invalid. */
-export function parseNode(text: string): NodeFile | undefined {
+export function parseNodeFile(text: string): NodeFile | undefined {
   try {
     const value: unknown = JSON.parse(text);
     if (typeof value !== "object" || value === null || !("clusterId" in value) || !("nodeId" in value))

@@ -18,7 +18,7 @@ import { TOOL_PROGRAMS } from "./network-plan.ts";
 /** The kernel modules whose availability is checked. */
 const MODULES = ["overlay", "bridge", "veth", "nf_tables", "ip_tables", "vxlan", "br_netfilter", "wireguard"];
 
-const HAS_MODULE = `has_module() {
+const HAS_MODULE_FUNCTION = `has_module() {
   [ -d "/sys/module/$1" ] && { echo yes; return; }
   dir=/lib/modules/$(uname -r)
   if [ -d "$dir" ]; then
@@ -40,7 +40,7 @@ probe_link() {
   [ "$(id -u)" = 0 ] && ip link add davitprobe type "$@" 2>/dev/null && ip link del davitprobe
 }`;
 
-const LOCK_HOLDER = `lock_holder() {
+const LOCK_HOLDER_FUNCTION = `lock_holder() {
   inode=$(stat -c %i "$1" 2>/dev/null) || return 0
   awk -v inode="$inode" '{ n = split($6, at, ":"); if ($2 != "->" && at[n] == inode) print $5 }' /proc/locks | sort -u | while read -r pid; do
     echo "$pid $(tr '\\0' ' ' < "/proc/$pid/cmdline" 2>/dev/null | cut -c1-80)"
@@ -51,8 +51,8 @@ const LOCK_HOLDER = `lock_holder() {
 export const PREFLIGHT_SCRIPT = `export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 exec 2>/dev/null
 section() { echo "=== $1"; }
-${HAS_MODULE}
-${LOCK_HOLDER}
+${HAS_MODULE_FUNCTION}
+${LOCK_HOLDER_FUNCTION}
 section time; date +%s%3N
 section uid; id -u
 section hostname; hostname || cat /proc/sys/kernel/hostname

@@ -5,7 +5,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { type HostFacts, parseFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { judgePreflight } from "./judge-preflight.ts";
+import { checkPreflight } from "./judge-preflight.ts";
 import { formerIdOf, hasLeftovers } from "./leftovers.ts";
 import { PREFLIGHT_SCRIPT } from "./preflight-script.ts";
 
@@ -22,34 +22,34 @@ export type PreflightInput = {
   readonly shell: HostCommands;
   readonly context: Omit<PreflightContext, "wallMs" | "wallErrorMs">;
   /** The reasons why root access failed, such as a sudo error. They are reported together with the findings. */
-  readonly also: readonly DavitError[];
+  readonly rootErrors: readonly DavitError[];
   readonly wallNowMs: () => number;
   /** Removes the leftovers of an earlier membership, so that the checks do not mistake them for unrelated software. */
-  readonly clean: (facts: HostFacts) => Promise<void>;
+  readonly cleanUp: (facts: HostFacts) => Promise<void>;
 };
 
-export type Preflight = {
+export type PreflightResult = {
   readonly facts: HostFacts;
-  readonly notes: readonly Finding[];
+  readonly warnings: readonly Finding[];
   /** The previous node ID, if the host's files show that it was a node that has since been removed. */
   readonly formerId: string | undefined;
 };
 
 /** Collects and checks the facts. Returns them with the warnings, or rejects with `preflight_failed`. */
-export async function preflight(input: PreflightInput): Promise<Preflight> {
-  const { shell, context, also, clean } = input;
-  const first = await ask(input);
-  const formerId = formerIdOf(first.facts, context);
-  const isToClean = also.length === 0 && hasLeftovers(first.facts, context);
-  if (isToClean) await clean(first.facts);
-  const { facts, ...clock } = isToClean ? await ask(input) : first;
-  const findings = judgePreflight(facts, { ...context, ...clock });
-  const stops = findings.filter((finding) => finding.stops);
+export async function preflight(input: PreflightInput): Promise<PreflightResult> {
+  const { shell, context, rootErrors, cleanUp } = input;
+  const initial = await gatherTimedFacts(input);
+  const formerId = formerIdOf(initial.facts, context);
+  const needsCleanup = rootErrors.length === 0 && hasLeftovers(initial.facts, context);
+  if (needsCleanup) await cleanUp(initial.facts);
+  const { facts, ...clock } = needsCleanup ? await gatherTimedFacts(input) : initial;
+  const findings = checkPreflight(facts, { ...context, ...clock });
+  const blockers = findings.filter((finding) => finding.stops);
   const details = [
-    ...also.map(({ kind, message, wayOut = "" }) => ({ where: "root", message, wayOut, ...(kind && { kind }) })),
-    ...stops.map(({ stops: _stops, ...detail }) => detail),
+    ...rootErrors.map(({ kind, message, wayOut = "" }) => ({ where: "root", message, wayOut, ...(kind && { kind }) })),
+    ...blockers.map(({ stops: _stops, ...detail }) => detail),
   ];
-  if (details.length === 0) return { facts, notes: findings, formerId };
+  if (details.length === 0) return { facts, warnings: findings, formerId };
   const count = details.length === 1 ? "" : `${details.length} problems: `;
   throw new DavitError(
     "preflight_failed",
@@ -65,13 +65,13 @@ export async function preflight(input: PreflightInput): Promise<Preflight> {
 /**
  * Collects the facts, and takes the coordinator's time halfway through the script for comparison with the host's clock.
  */
-async function ask({
+async function gatherTimedFacts({
   shell,
-  also,
+  rootErrors,
   wallNowMs,
 }: PreflightInput): Promise<{ readonly facts: HostFacts; readonly wallMs: number; readonly wallErrorMs: number }> {
   const beforeMs = wallNowMs();
-  const facts = await gatherFacts(shell, also.length === 0);
+  const facts = await gatherFacts(shell, rootErrors.length === 0);
   const afterMs = wallNowMs();
   return { facts, wallMs: (beforeMs + afterMs) / 2, wallErrorMs: (afterMs - beforeMs) / 2 };
 }

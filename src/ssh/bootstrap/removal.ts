@@ -16,7 +16,7 @@ import {
   USER,
   USER_HOME,
 } from "../paths.ts";
-import { CLOSE_FIREWALL } from "./host-firewall.ts";
+import { REMOVE_FIREWALL_RULES_SCRIPT } from "./host-firewall.ts";
 
 export const REMOVAL_PROGRAM = `${AGENT_DIR}/remove`;
 export const REMOVAL_SERVICE_FILE = "/etc/systemd/system/davit-remove.service";
@@ -29,12 +29,12 @@ export type RemovalMode = "keep-volumes" | "with-volumes";
 export const REMOVAL_MODES: readonly RemovalMode[] = ["keep-volumes", "with-volumes"];
 
 /** The prefix of the log line that lists the deleted volumes. */
-export const REMOVED_VOLUMES = "removed the volumes:";
+export const REMOVED_VOLUMES_PREFIX = "removed the volumes:";
 /** The last line of the log is one of these two: success or failure. */
-export const REMOVED = "davit: removed";
-export const NOT_REMOVED = "davit: not removed";
+export const REMOVAL_SUCCESS_LINE = "davit: removed";
+export const REMOVAL_FAILURE_LINE = "davit: not removed";
 
-const PREPARE = `set -u
+const SCRIPT_PREAMBLE = `set -u
 export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 trap '' HUP PIPE
 failed=
@@ -42,7 +42,7 @@ try() { "$@" >/dev/null || { failed=1; echo "could not run: $*"; }; }
 cluster=$(sed -n 's/.*"clusterId" *: *"\\([0-9a-z]*\\)".*/\\1/p' ${NODE_FILE} 2>/dev/null)`;
 
 /** Stops the agent and removes the containers, firewall rules and network. "$1": keep-volumes or with-volumes. */
-const STOP = `if [ -e ${UNIT_FILE} ]; then
+const TEARDOWN_SCRIPT = `if [ -e ${UNIT_FILE} ]; then
   try systemctl disable --quiet --now ${UNIT}
   echo "stopped the agent"
 fi
@@ -56,25 +56,25 @@ if command -v docker >/dev/null && docker version >/dev/null 2>&1 && [ -n "$clus
   if docker network inspect davit0 >/dev/null 2>&1; then try docker network rm davit0; echo "removed the network davit0"; fi
   volumes=$(docker volume ls -q --filter "label=davit.cluster=$cluster")
   if [ -n "$volumes" ]; then
-    if [ "$1" = with-volumes ]; then if docker volume rm $volumes >/dev/null; then echo "${REMOVED_VOLUMES}" $volumes; else failed=1; echo "could not remove the volumes:" $volumes; fi
+    if [ "$1" = with-volumes ]; then if docker volume rm $volumes >/dev/null; then echo "${REMOVED_VOLUMES_PREFIX}" $volumes; else failed=1; echo "could not remove the volumes:" $volumes; fi
     else echo "kept the volumes:" $volumes; fi
   fi
 elif [ -n "$cluster" ] && command -v dockerd >/dev/null; then
   failed=1; echo "Docker does not answer: containers of davit may be left"
 fi
-${CLOSE_FIREWALL}
+${REMOVE_FIREWALL_RULES_SCRIPT}
 # after the containers: until they are gone, the rules keep them apart
 if [ -x ${AGENT_BINARY} ]; then
   if ${AGENT_BINARY} agent network-remove; then echo "removed davit's network from the host"
   else failed=1; fi
 fi
-if [ -n "$failed" ]; then echo "${NOT_REMOVED}"; exit 1; fi`;
+if [ -n "$failed" ]; then echo "${REMOVAL_FAILURE_LINE}"; exit 1; fi`;
 
 /** Removes everything that the join installed. It is idempotent, so a second run completes an interrupted one. */
 export const REMOVAL_SCRIPT = `#!/bin/sh
 # Takes davit away from this host. "$1": keep-volumes or with-volumes. Docker stays.
-${PREPARE}
-${STOP}
+${SCRIPT_PREAMBLE}
+${TEARDOWN_SCRIPT}
 rm -rf ${UNIT_FILE} ${SESSIONS_FILE} ${STATE_DIR} ${RUNTIME_DIR} ${CONFIG_DIR} /run/davit-bootstrap
 rmdir ${SESSIONS_FILE.slice(0, SESSIONS_FILE.lastIndexOf("/"))} 2>/dev/null
 echo "removed ${UNIT}, ${CONFIG_DIR}, ${STATE_DIR} and ${RUNTIME_DIR}"
@@ -87,7 +87,7 @@ systemctl stop --quiet davit-remove.socket 2>/dev/null
 systemctl daemon-reload
 systemd-run --quiet --collect --on-active=10 rm -f ${LOG}
 echo "Docker stays"
-echo "${REMOVED}"
+echo "${REMOVAL_SUCCESS_LINE}"
 `;
 
 /**
@@ -95,9 +95,9 @@ echo "${REMOVED}"
  * foreign. On a host of the same cluster, node.json is kept until the join overwrites it, so that a retry after an
  * interrupted join still finds the previous node ID.
  */
-export const LEFTOVERS_SCRIPT = `${PREPARE}
+export const LEFTOVERS_SCRIPT = `${SCRIPT_PREAMBLE}
 if command -v docker >/dev/null && ! docker version >/dev/null 2>&1; then systemctl start docker 2>/dev/null; fi
-${STOP}
+${TEARDOWN_SCRIPT}
 rm -rf ${STATE_DIR} ${RUNTIME_DIR} ${CONFIG_DIR}/*.key ${ISSUERS_FILE}
 if [ "$2" = foreign ]; then rm -f ${NODE_FILE}; fi
 `;
@@ -132,10 +132,13 @@ ExecStart=/bin/sh -c 'read -r mode <&3 && exec ${REMOVAL_PROGRAM} "$mode"'
  * Returns the command that the coordinator requests to uninstall davit, and the command that sshd's forced command runs
  * for it. The latter waits until the removal ends and prints its log.
  */
-export function removalRequest(mode: RemovalMode): { readonly asked: readonly string[]; readonly run: string } {
-  const wait = `n=0; sleep 1; until grep -qs '^davit: ' ${LOG} || [ $n -ge 600 ]; do sleep 0.2; n=$((n + 1)); done; cat ${LOG}`;
+export function removalRequest(mode: RemovalMode): {
+  readonly argv: readonly string[];
+  readonly forcedCommand: string;
+} {
+  const waitForLog = `n=0; sleep 1; until grep -qs '^davit: ' ${LOG} || [ $n -ge 600 ]; do sleep 0.2; n=$((n + 1)); done; cat ${LOG}`;
   return {
-    asked: ["davit", "remove", mode],
-    run: `[ -p ${FIFO} ] || { echo no removal unit here; exit 1; }; echo ${mode} > ${FIFO}; ${wait}`,
+    argv: ["davit", "remove", mode],
+    forcedCommand: `[ -p ${FIFO} ] || { echo no removal unit here; exit 1; }; echo ${mode} > ${FIFO}; ${waitForLog}`,
   };
 }

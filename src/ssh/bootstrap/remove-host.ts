@@ -3,8 +3,14 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { NOT_REMOVED, REMOVED, REMOVED_VOLUMES, type RemovalMode, removalRequest } from "./removal.ts";
-import { type StepProgress, stepsOf } from "./steps.ts";
+import {
+  REMOVAL_FAILURE_LINE,
+  REMOVAL_SUCCESS_LINE,
+  REMOVED_VOLUMES_PREFIX,
+  type RemovalMode,
+  removalRequest,
+} from "./removal.ts";
+import { type StepProgress, createStepRunner } from "./steps.ts";
 
 export type RemoveInput = {
   /** A shell of the user `davit`, such as the one from NodeLinks. */
@@ -24,27 +30,33 @@ const REMOVAL_TIMEOUT_MS = 180_000;
  */
 export async function removeHost(input: RemoveInput): Promise<readonly string[]> {
   const { shell, mode } = input;
-  return await stepsOf(input.report, input.nowMs).run("remove", `uninstall davit from ${shell.target}`, async () => {
-    const result = await shell.exec(removalRequest(mode).asked, { timeoutMs: REMOVAL_TIMEOUT_MS });
-    const said = result.stdout.trim().split("\n");
-    if (result.exitCode === 0 && said.includes(REMOVED)) {
-      const volumes = said.find((line) => line.startsWith(REMOVED_VOLUMES))?.slice(REMOVED_VOLUMES.length) ?? "";
-      return {
-        value: volumes.split(" ").filter((name) => name !== ""),
-        message: said.filter((line) => line !== REMOVED).join("; "),
-      };
-    }
-    const reasons = [...said, ...result.stderr.trim().split("\n")].filter(
-      (line) => line !== "" && line !== NOT_REMOVED,
-    );
-    throw new DavitError(
-      "bootstrap_failed",
-      `cannot uninstall davit from ${shell.target}: ${reasons.at(-1) ?? "there is no error message"}`,
-      {
-        wayOut:
-          "solve the problem and run the same command again. With --force, davit removes the node and leaves the host as it is",
-        details: reasons.map((message) => ({ message })),
-      },
-    );
-  });
+  return await createStepRunner(input.report, input.nowMs).run(
+    "remove",
+    `uninstall davit from ${shell.target}`,
+    async () => {
+      const result = await shell.exec(removalRequest(mode).argv, { timeoutMs: REMOVAL_TIMEOUT_MS });
+      const outputLines = result.stdout.trim().split("\n");
+      if (result.exitCode === 0 && outputLines.includes(REMOVAL_SUCCESS_LINE)) {
+        const volumes =
+          outputLines.find((line) => line.startsWith(REMOVED_VOLUMES_PREFIX))?.slice(REMOVED_VOLUMES_PREFIX.length) ??
+          "";
+        return {
+          value: volumes.split(" ").filter((name) => name !== ""),
+          message: outputLines.filter((line) => line !== REMOVAL_SUCCESS_LINE).join("; "),
+        };
+      }
+      const reasons = [...outputLines, ...result.stderr.trim().split("\n")].filter(
+        (line) => line !== "" && line !== REMOVAL_FAILURE_LINE,
+      );
+      throw new DavitError(
+        "bootstrap_failed",
+        `cannot uninstall davit from ${shell.target}: ${reasons.at(-1) ?? "there is no error message"}`,
+        {
+          wayOut:
+            "solve the problem and run the same command again. With --force, davit removes the node and leaves the host as it is",
+          details: reasons.map((message) => ({ message })),
+        },
+      );
+    },
+  );
 }

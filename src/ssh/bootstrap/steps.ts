@@ -17,12 +17,12 @@ export type StepOutcome<Value> = {
   readonly skipped?: boolean;
 };
 
-export type Steps = {
+export type StepRunner = {
   /** Runs a step and reports its start and end. The step calls `note` to report progress in between. */
   run<Value>(
     step: string,
-    intent: string,
-    work: (note: (message: string) => void) => Promise<StepOutcome<Value>>,
+    description: string,
+    action: (note: (message: string) => void) => Promise<StepOutcome<Value>>,
   ): Promise<Value>;
 };
 
@@ -30,14 +30,14 @@ export type Steps = {
  * `nowMs` is a clock for durations. Errors other than DavitError are wrapped as `bootstrap_failed` with the step's
  * name.
  */
-export function stepsOf(report: (progress: StepProgress) => void, nowMs: () => number): Steps {
+export function createStepRunner(report: (progress: StepProgress) => void, nowMs: () => number): StepRunner {
   return {
-    async run(step, intent, work) {
+    async run(step, description, action) {
       const startMs = nowMs();
       const elapsed = (): number => Math.round(nowMs() - startMs);
-      report({ step, state: "started", message: intent, elapsedMs: 0 });
+      report({ step, state: "started", message: description, elapsedMs: 0 });
       try {
-        const outcome = await work((message) => report({ step, state: "started", message, elapsedMs: elapsed() }));
+        const outcome = await action((message) => report({ step, state: "started", message, elapsedMs: elapsed() }));
         report({
           step,
           state: outcome.skipped === true ? "skipped" : "done",

@@ -7,20 +7,20 @@ type Range = { readonly from: number; readonly to: number };
  * counts as /32.
  */
 export function overlaps(left: string, right: string): boolean {
-  const a = rangeOf(left);
-  const b = rangeOf(right);
+  const a = parseCidr(left);
+  const b = parseCidr(right);
   return a !== undefined && b !== undefined && a.from <= b.to && b.from <= a.to;
 }
 
-function rangeOf(cidr: string): Range | undefined {
+function parseCidr(cidr: string): Range | undefined {
   const match = /^(\d+)\.(\d+)\.(\d+)\.(\d+)(?:\/(\d+))?$/.exec(cidr);
   if (match === null) return undefined;
   const [, ...parts] = match;
   const bytes = parts.slice(0, 4).map(Number);
-  const length = Number(parts[4] ?? 32);
-  if (bytes.some((byte) => byte > 255) || length > 32) return undefined;
+  const prefixLength = Number(parts[4] ?? 32);
+  if (bytes.some((byte) => byte > 255) || prefixLength > 32) return undefined;
   const address = bytes.reduce((sum, byte) => sum * 256 + byte, 0);
-  const size = 2 ** (32 - length);
+  const size = 2 ** (32 - prefixLength);
   const from = address - (address % size);
   return { from, to: from + size - 1 };
 }

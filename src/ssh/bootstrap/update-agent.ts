@@ -13,14 +13,14 @@ import { type Architecture, architectureOfHost } from "./architecture.ts";
 import type { PackableBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
 import { gatherFacts } from "./preflight.ts";
-import { type StepProgress, stepsOf } from "./steps.ts";
+import { type StepProgress, createStepRunner } from "./steps.ts";
 import { JOIN_TIMEOUTS, openRootShell } from "./user-connection.ts";
 
 export type UpdateInput = {
   /** A shell with root access to the node. */
   readonly shell: HostCommands;
   /** True if the shell runs inside the agent, so that restarting the agent kills it. */
-  readonly isAgents: boolean;
+  readonly isInsideAgent: boolean;
   readonly binaryFor: (architecture: Architecture) => Promise<PackableBinary>;
   /** The cluster's public key, as an OpenSSH line. */
   readonly clusterKey: string;
@@ -36,8 +36,8 @@ export type UpdateInput = {
 export async function updateAgent(
   input: UpdateInput,
 ): Promise<{ readonly isRestarted: boolean; readonly sha256: string }> {
-  const { shell, isAgents } = input;
-  const steps = stepsOf(input.report, input.nowMs);
+  const { shell, isInsideAgent } = input;
+  const steps = createStepRunner(input.report, input.nowMs);
   const facts = await gatherFacts(shell, true);
   if (facts.installed.node === "") {
     throw new DavitError("bootstrap_failed", `cannot update the agent on ${shell.target}: the host is not a node`, {
@@ -47,12 +47,12 @@ export async function updateAgent(
   const binary = await input.binaryFor(architectureOfHost(facts));
   await steps.run("engine", "install what the agent needs", (note) => ensureEngine(shell, facts, note));
   await steps.run("access", "allow logins with the cluster's key", () => ensureAccess(shell, facts, input.clusterKey));
-  const files = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
-  const isNew = await steps.run("agent", "upload the agent", (note) =>
+  const changedFiles = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
+  const wasUploaded = await steps.run("agent", "upload the agent", (note) =>
     ensureBinary(shell, facts.installed.binarySha256, binary, { note, nowMs: input.nowMs }),
   );
   const isRestarted = await steps.run("start", "restart the agent", () =>
-    ensureRunning(shell, facts, isNew || files.length > 0, isAgents),
+    ensureRunning(shell, facts, wasUploaded || changedFiles.length > 0, isInsideAgent),
   );
   return { isRestarted, sha256: binary.sha256 };
 }
@@ -68,17 +68,17 @@ export async function openNodeAsRoot(
   handshakeLimits: HandshakeLimits,
 ): Promise<{ readonly shell: HostCommands; readonly close: () => void }> {
   const { user, sudoPassword, ...credentials } = login;
-  const before = node.jump.map(({ hostKey, ...target }): Hop => ({
+  const jumpHops = node.jump.map(({ hostKey, ...target }): Hop => ({
     target,
     credentials: { identities: [clusterPrivateKey] },
     hostKeyRule: { kind: "pinned", hostKey },
   }));
-  const last: Hop = {
+  const nodeHop: Hop = {
     target: { user, ...node.address },
     credentials,
     hostKeyRule: { kind: "pinned", hostKey: node.hostKey },
   };
-  const [first, ...rest] = [...before, last];
+  const [first, ...rest] = [...jumpHops, nodeHop];
   const connection = await connect([first, ...rest], { handshakeLimits, keepAlive: BULK_KEEP_ALIVE, ...JOIN_TIMEOUTS });
   try {
     const { shell, problems } = await openRootShell(connection, sudoPassword);

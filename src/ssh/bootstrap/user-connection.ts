@@ -8,8 +8,8 @@ import type { HandshakeLimits } from "../handshake-limits.ts";
 import { fingerprintOf } from "../host-keys.ts";
 import { type ShellOptions, SshHostShell } from "../host-shell.ts";
 import { findRootAccess } from "../root-access.ts";
-import { showTarget } from "../target.ts";
-import type { Steps } from "./steps.ts";
+import { formatTarget } from "../target.ts";
+import type { StepRunner } from "./steps.ts";
 
 /** The fields of a JoinRequest that are needed to connect. */
 export type UserAccess = Omit<JoinRequest, "name" | "labels">;
@@ -24,14 +24,18 @@ export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_
 export function connectAsUser(
   access: UserAccess,
   handshakeLimits: HandshakeLimits,
-  like?: Connection,
+  previous?: Connection,
 ): Promise<Connection> {
-  return connect(hopsOf(access, like), { handshakeLimits, keepAlive: BULK_KEEP_ALIVE, ...JOIN_TIMEOUTS });
+  return connect(buildHops(access, previous), { handshakeLimits, keepAlive: BULK_KEEP_ALIVE, ...JOIN_TIMEOUTS });
 }
 
 /** Join step: connects and reports the fingerprint of the pinned host key. */
-export function connectStep(steps: Steps, access: UserAccess, handshakeLimits: HandshakeLimits): Promise<Connection> {
-  return steps.run("connect", `connect to ${showTarget(access)}`, async () => {
+export function connectStep(
+  steps: StepRunner,
+  access: UserAccess,
+  handshakeLimits: HandshakeLimits,
+): Promise<Connection> {
+  return steps.run("connect", `connect to ${formatTarget(access)}`, async () => {
     const connection = await connectAsUser(access, handshakeLimits);
     return { value: connection, message: `connected; its host key is pinned: ${fingerprintOf(connection.hostKey)}` };
   });
@@ -58,20 +62,20 @@ export async function openRootShell(connection: Connection, sudoPassword: string
   };
 }
 
-function hopsOf(access: UserAccess, like: Connection | undefined): readonly [Hop, ...Hop[]] {
+function buildHops(access: UserAccess, previous: Connection | undefined): readonly [Hop, ...Hop[]] {
   const { identities, agentSocket, identitiesOnly } = access;
   const credentials = {
     identities,
     ...(agentSocket === undefined ? {} : { agentSocket }),
     ...(identitiesOnly === undefined ? {} : { identitiesOnly }),
   };
-  const shown = like === undefined ? [] : [...like.jump, like];
+  const previousHops = previous === undefined ? [] : [...previous.jump, previous];
   const rule = { kind: "known", knownHosts: access.knownHosts, acceptNew: access.acceptNewHostKey } as const;
-  const hop = (target: Hop["target"], index: number): Hop => {
-    const hostKey = shown[index]?.hostKey;
+  const toHop = (target: Hop["target"], index: number): Hop => {
+    const hostKey = previousHops[index]?.hostKey;
     return { target, credentials, hostKeyRule: hostKey === undefined ? rule : { kind: "pinned", hostKey } };
   };
-  const last = hop({ user: access.user, host: access.host, port: access.port }, access.jump.length);
-  const [first, ...rest] = access.jump.map((target, index) => hop(target, index));
+  const last = toHop({ user: access.user, host: access.host, port: access.port }, access.jump.length);
+  const [first, ...rest] = access.jump.map((target, index) => toHop(target, index));
   return first === undefined ? [last] : [first, ...rest, last];
 }

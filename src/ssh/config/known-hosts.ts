@@ -14,7 +14,7 @@ export type KnownHost = {
   readonly marker?: "revoked" | "cert-authority";
 };
 
-export type HostKeyVerdict =
+export type HostKeyResult =
   | { readonly kind: "known" }
   | { readonly kind: "unknown" }
   | { readonly kind: "revoked" }
@@ -39,8 +39,9 @@ export function parseKnownHosts(text: string): readonly KnownHost[] {
  * Returns the lines of `text` that match this address, unchanged. A client sends only these instead of its whole file.
  */
 export function knownHostLinesFor(text: string, address: SshAddress): readonly string[] {
-  const names = (hosts: string): boolean => namesHost(hosts, address) || namesHost(hosts, withoutPort(address));
-  return text.split("\n").filter((line) => parseKnownHosts(line).some(({ hosts }) => names(hosts)));
+  const matchesAddress = (hosts: string): boolean =>
+    matchesHost(hosts, address) || matchesHost(hosts, withoutPort(address));
+  return text.split("\n").filter((line) => parseKnownHosts(line).some(({ hosts }) => matchesAddress(hosts)));
 }
 
 /**
@@ -49,20 +50,20 @@ export function knownHostLinesFor(text: string, address: SshAddress): readonly s
  */
 export function aliasLinesFor(text: string, alias: string, address: SshAddress): readonly string[] {
   return parseKnownHosts(text)
-    .filter(({ hosts }) => namesHost(hosts, { host: alias, port: DEFAULT_PORT }))
+    .filter(({ hosts }) => matchesHost(hosts, { host: alias, port: DEFAULT_PORT }))
     .map(({ marker, keyType, key }) =>
-      [...(marker === undefined ? [] : [`@${marker}`]), nameOf(address), keyType, key].join(" "),
+      [...(marker === undefined ? [] : [`@${marker}`]), formatHost(address), keyType, key].join(" "),
     );
 }
 
 /** Formats a known_hosts line. `hostKey` has the form "type base64". */
 export function knownHostsLine(address: SshAddress, hostKey: string): string {
-  return `${nameOf(address)} ${hostKey}`;
+  return `${formatHost(address)} ${hostKey}`;
 }
 
 /** Returns the known key types for an address, in file order. The handshake must request one of them. */
 export function knownKeyTypes(entries: readonly KnownHost[], address: SshAddress): readonly string[] {
-  const matching = entries.filter((entry) => entry.marker === undefined && namesHost(entry.hosts, address));
+  const matching = entries.filter((entry) => entry.marker === undefined && matchesHost(entry.hosts, address));
   return [...new Set(matching.map((entry) => entry.keyType))];
 }
 
@@ -70,15 +71,15 @@ export function knownKeyTypes(entries: readonly KnownHost[], address: SshAddress
  * Verifies the key that a host presented. If the host has no known keys, the result is `unknown`. If it has any, of any
  * type, the key must be one of them.
  */
-export function judgeHostKey(entries: readonly KnownHost[], address: SshAddress, key: string): HostKeyVerdict {
-  const matching = entries.filter((entry) => entry.marker !== "cert-authority" && namesHost(entry.hosts, address));
+export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress, key: string): HostKeyResult {
+  const matching = entries.filter((entry) => entry.marker !== "cert-authority" && matchesHost(entry.hosts, address));
   if (matching.some((entry) => entry.marker === "revoked" && entry.key === key)) return { kind: "revoked" };
   const trusted = matching.filter((entry) => entry.marker === undefined);
   if (trusted.some((entry) => entry.key === key)) return { kind: "known" };
   if (trusted.length === 0) {
     // Like ssh, accept a key that is known for the host without a port, but do not treat a different key there as a
     // mismatch.
-    const isKnown = address.port !== DEFAULT_PORT && judgeHostKey(entries, withoutPort(address), key).kind === "known";
+    const isKnown = address.port !== DEFAULT_PORT && verifyHostKey(entries, withoutPort(address), key).kind === "known";
     return { kind: isKnown ? "known" : "unknown" };
   }
   return { kind: "changed", expected: trusted.map((entry) => entry.key) };
@@ -91,12 +92,12 @@ function withoutPort({ host }: SshAddress): SshAddress {
 }
 
 /** Formats an address as it is written in known_hosts. */
-function nameOf({ host, port }: SshAddress): string {
+function formatHost({ host, port }: SshAddress): string {
   return port === DEFAULT_PORT ? host.toLowerCase() : `[${host.toLowerCase()}]:${port}`;
 }
 
-function namesHost(hosts: string, address: SshAddress): boolean {
-  const name = nameOf(address);
+function matchesHost(hosts: string, address: SshAddress): boolean {
+  const name = formatHost(address);
   return hosts.startsWith("|1|") ? isHashOf(hosts, name) : matchesPatterns(hosts.toLowerCase().split(","), name);
 }
 

@@ -49,7 +49,7 @@ function splitValues(text: string): readonly string[] {
 }
 
 /** Returns the parsed lines of each file that matches an Include pattern. The caller does the file access. */
-export type Includer = (pattern: string, from: string) => readonly (readonly ConfigLine[])[];
+export type IncludeReader = (pattern: string, from: string) => readonly (readonly ConfigLine[])[];
 
 const MAX_INCLUDE_DEPTH = 16;
 
@@ -59,8 +59,12 @@ export type ConfigSubject = { readonly host: string; readonly user?: string; rea
 /**
  * Resolves the settings for a host. Throws `not_supported` or `invalid_input`, with the file and line in the message.
  */
-export function settingsFor(subject: ConfigSubject, lines: readonly ConfigLine[], include: Includer): HostSettings {
-  const collector = new Collector(subject, include);
+export function settingsFor(
+  subject: ConfigSubject,
+  lines: readonly ConfigLine[],
+  include: IncludeReader,
+): HostSettings {
+  const collector = new SettingsCollector(subject, include);
   collector.read(lines, 0, true);
   if (collector.beginFinalPass()) collector.read(lines, 0, true);
   return collector.settings();
@@ -70,19 +74,19 @@ export function settingsFor(subject: ConfigSubject, lines: readonly ConfigLine[]
  * Whether the current block applies. An error means that it depends on an unsupported Match criterion. The error is
  * thrown only if the block has a relevant setting.
  */
-type Active = boolean | DavitError;
+type BlockApplies = boolean | DavitError;
 
-class Collector {
+class SettingsCollector {
   readonly #subject: ConfigSubject;
-  readonly #include: Includer;
+  readonly #include: IncludeReader;
   readonly #values = new Map<string, readonly string[]>();
   readonly #identityFiles: string[] = [];
   /** The name that Host patterns are matched against: the name as typed, or the resolved HostName in the final pass. */
   #host: string;
-  #isFinal = false;
-  #wantsFinal = false;
+  #isFinalPass = false;
+  #needsFinalPass = false;
 
-  constructor(subject: ConfigSubject, include: Includer) {
+  constructor(subject: ConfigSubject, include: IncludeReader) {
     this.#subject = subject;
     this.#host = subject.host;
     this.#include = include;
@@ -94,47 +98,48 @@ class Collector {
    */
   beginFinalPass(): boolean {
     this.#host = this.#hostName();
-    this.#isFinal = true;
-    return this.#wantsFinal;
+    this.#isFinalPass = true;
+    return this.#needsFinalPass;
   }
 
-  read(lines: readonly ConfigLine[], depth: number, activeOutside: Active): void {
-    if (depth > MAX_INCLUDE_DEPTH) throw at(lines[0], "Include is nested too deeply");
-    let active = activeOutside;
+  read(lines: readonly ConfigLine[], depth: number, parentActive: BlockApplies): void {
+    if (depth > MAX_INCLUDE_DEPTH) throw configError(lines[0], "Include is nested too deeply");
+    let active = parentActive;
     for (const line of lines) {
-      if (line.keyword === "host") active = matchesPatterns(line.values, this.#host) && activeOutside;
-      else if (line.keyword === "match") active = both(activeOutside, this.#matches(line));
+      if (line.keyword === "host") active = matchesPatterns(line.values, this.#host) && parentActive;
+      else if (line.keyword === "match") active = bothApply(parentActive, this.#matches(line));
       else if (line.keyword === "include") {
         for (const pattern of line.values)
           for (const file of this.#include(pattern, line.file)) this.read(file, depth + 1, active);
-      } else if (active !== false) this.#take(line, active);
+      } else if (active !== false) this.#applyLine(line, active);
     }
   }
 
-  #matches(line: ConfigLine): Active {
+  #matches(line: ConfigLine): BlockApplies {
     const words = [...line.values];
-    let matched: Active = true;
+    let matched: BlockApplies = true;
     while (words.length > 0) {
-      const [, not = "", criterion = "", given] = /^(!?)([^=]*)(?:=(.*))?$/.exec(words.shift() ?? "") ?? [];
+      const [, negation = "", criterion = "", inlineArgument] =
+        /^(!?)([^=]*)(?:=(.*))?$/.exec(words.shift() ?? "") ?? [];
       const name = criterion.toLowerCase();
-      const argument = WITHOUT_ARGUMENT.has(name) ? "" : (given ?? words.shift() ?? "");
-      const result = this.#judge(name, argument, line);
-      matched = both(matched, typeof result === "boolean" ? result === (not === "") : result);
+      const argument = CRITERIA_WITHOUT_ARGUMENT.has(name) ? "" : (inlineArgument ?? words.shift() ?? "");
+      const result = this.#evaluateCriterion(name, argument, line);
+      matched = bothApply(matched, typeof result === "boolean" ? result === (negation === "") : result);
     }
     return matched;
   }
 
-  #judge(criterion: string, argument: string, line: ConfigLine): Active {
+  #evaluateCriterion(criterion: string, argument: string, line: ConfigLine): BlockApplies {
     const { host, user, localUser } = this.#subject;
     const patterns = argument.split(",");
     switch (criterion) {
       case "all":
         return true;
       case "final":
-        this.#wantsFinal = true;
-        return this.#isFinal;
+        this.#needsFinalPass = true;
+        return this.#isFinalPass;
       case "canonical":
-        return this.#isFinal;
+        return this.#isFinalPass;
       case "host":
         return matchesPatterns(patterns, this.#hostName());
       case "originalhost":
@@ -144,7 +149,7 @@ class Collector {
       case "localuser":
         return matchesPatterns(patterns, localUser);
       default:
-        return at(
+        return configError(
           line,
           `Match ${criterion} is not supported`,
           "use Host instead of Match, or name user, host and key in the davit command",
@@ -152,16 +157,16 @@ class Collector {
     }
   }
 
-  #take(line: ConfigLine, active: true | DavitError): void {
+  #applyLine(line: ConfigLine, active: true | DavitError): void {
     const [first] = line.values;
     // As in ssh, only the first of ProxyCommand and ProxyJump applies, even if its value is `none`.
     const keyword = line.keyword === "proxycommand" ? "proxyjump" : line.keyword;
-    if (keyword !== "identityfile" && (!KEYWORDS.has(keyword) || this.#values.has(keyword))) return;
+    if (keyword !== "identityfile" && (!SUPPORTED_KEYWORDS.has(keyword) || this.#values.has(keyword))) return;
     if (active !== true) throw active;
-    if (first === undefined) throw at(line, `${line.keyword} has no value`);
+    if (first === undefined) throw configError(line, `${line.keyword} has no value`);
     if (line.keyword === "proxycommand" && first.toLowerCase() !== "none")
-      throw at(line, `ProxyCommand is not supported for ${this.#host}`, "use ProxyJump");
-    if (keyword === "port" && !/^\d{1,5}$/.test(first)) throw at(line, `Port ${first} is not a port`);
+      throw configError(line, `ProxyCommand is not supported for ${this.#host}`, "use ProxyJump");
+    if (keyword === "port" && !/^\d{1,5}$/.test(first)) throw configError(line, `Port ${first} is not a port`);
     if (keyword !== "identityfile") this.#values.set(keyword, line.values);
     else if (!this.#identityFiles.includes(first)) this.#identityFiles.push(first);
   }
@@ -173,18 +178,18 @@ class Collector {
   }
 
   settings(): HostSettings {
-    const one = (keyword: string): string | undefined => this.#values.get(keyword)?.[0];
-    const hostKeyAlias = one("hostkeyalias");
-    const user = one("user");
-    const port = one("port");
-    const identityAgent = one("identityagent");
+    const firstValue = (keyword: string): string | undefined => this.#values.get(keyword)?.[0];
+    const hostKeyAlias = firstValue("hostkeyalias");
+    const user = firstValue("user");
+    const port = firstValue("port");
+    const identityAgent = firstValue("identityagent");
     const proxyJump = this.#values.get("proxyjump")?.join(",");
     const userKnownHostsFiles = this.#values.get("userknownhostsfile");
     const globalKnownHostsFiles = this.#values.get("globalknownhostsfile");
     return {
       identityFiles: this.#identityFiles,
-      identitiesOnly: one("identitiesonly")?.toLowerCase() === "yes",
-      ...(one("hostname") === undefined ? {} : { hostName: this.#hostName() }),
+      identitiesOnly: firstValue("identitiesonly")?.toLowerCase() === "yes",
+      ...(firstValue("hostname") === undefined ? {} : { hostName: this.#hostName() }),
       ...(hostKeyAlias === undefined ? {} : { hostKeyAlias }),
       ...(user === undefined ? {} : { user }),
       ...(port === undefined ? {} : { port: Number(port) }),
@@ -197,14 +202,14 @@ class Collector {
 }
 
 /** Match criteria that take no argument. */
-const WITHOUT_ARGUMENT = new Set(["all", "final", "canonical"]);
+const CRITERIA_WITHOUT_ARGUMENT = new Set(["all", "final", "canonical"]);
 
-function both(one: Active, other: Active): Active {
-  if (one === false || other === false) return false;
-  return one === true ? other : one;
+function bothApply(left: BlockApplies, right: BlockApplies): BlockApplies {
+  if (left === false || right === false) return false;
+  return left === true ? right : left;
 }
 
-const KEYWORDS = new Set([
+const SUPPORTED_KEYWORDS = new Set([
   "hostname",
   "hostkeyalias",
   "user",
@@ -217,11 +222,11 @@ const KEYWORDS = new Set([
   "globalknownhostsfile",
 ]);
 
-function at(line: ConfigLine | undefined, message: string, wayOut?: string): DavitError {
-  const where = line === undefined ? "" : `${line.file}:${line.line}: `;
+function configError(line: ConfigLine | undefined, message: string, wayOut?: string): DavitError {
+  const location = line === undefined ? "" : `${line.file}:${line.line}: `;
   return new DavitError(
     wayOut === undefined ? "invalid_input" : "not_supported",
-    `cannot read the SSH configuration: ${where}${message}`,
+    `cannot read the SSH configuration: ${location}${message}`,
     wayOut === undefined ? {} : { wayOut },
   );
 }

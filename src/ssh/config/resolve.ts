@@ -10,7 +10,7 @@ import { aliasLinesFor, knownHostLinesFor } from "./known-hosts.ts";
 import { type ConfigLine, type HostSettings, parseConfigLines, settingsFor } from "./parse.ts";
 import { expandPath, type PathContext, tokensOf } from "./tokens.ts";
 
-export type Resolved = {
+export type ResolvedTarget = {
   readonly user: string;
   readonly host: string;
   readonly port: number;
@@ -46,49 +46,49 @@ export function parseTarget(text: string): {
   readonly host: string;
   readonly port?: number;
 } {
-  const bare = text.replace(/^ssh:\/\//, "");
-  const at = bare.lastIndexOf("@");
-  const user = at === -1 ? undefined : bare.slice(0, at);
-  const rest = bare.slice(at + 1);
+  const withoutScheme = text.replace(/^ssh:\/\//, "");
+  const atIndex = withoutScheme.lastIndexOf("@");
+  const user = atIndex === -1 ? undefined : withoutScheme.slice(0, atIndex);
+  const rest = withoutScheme.slice(atIndex + 1);
   const match =
     /^\[([^\]]+)\](?::(\d{1,5}))?$/.exec(rest) ??
     /^([^:[\]]+)(?::(\d{1,5}))?$/.exec(rest) ??
     /^([0-9a-fA-F:]+)()$/.exec(rest);
   const host = match?.[1];
   const port = match?.[2] === undefined || match[2] === "" ? undefined : Number(match[2]);
-  const isSound =
+  const isValid =
     host !== undefined &&
     !/[\s'"`\\$;/]|^-/.test(host) &&
     user !== "" &&
     (port === undefined || (port > 0 && port < 65_536));
-  if (!isSound)
+  if (!isValid)
     throw new DavitError("invalid_input", `${JSON.stringify(text)} is not a valid host: write [user@]host[:port]`);
   return { host, ...(user === undefined ? {} : { user }), ...(port === undefined ? {} : { port }) };
 }
 
 /** The target or a jump host, with its settings. */
-type Place = {
+type ResolvedHost = {
   readonly target: SshTarget;
   readonly settings: HostSettings;
   readonly paths: PathContext;
 };
 
-type Typed = ReturnType<typeof parseTarget>;
+type ParsedTarget = ReturnType<typeof parseTarget>;
 
 /** Resolves one target. Throws `invalid_input` or `not_supported`. */
-export function resolveTarget(text: string, options: ResolveOptions): Resolved {
+export function resolveTarget(text: string, options: ResolveOptions): ResolvedTarget {
   const home = options.home ?? homedir();
-  const resolver = new Resolver(readConfig(options, home), options.environment, home);
-  const place = resolver.placeOf(parseTarget(text));
-  const jump = resolver.hopsOf(place, 0);
-  const keys = readKeys(options.identityFiles, place);
-  const agentSocket = agentSocketOf(place);
+  const resolver = new HostResolver(readConfig(options, home), options.environment, home);
+  const resolvedHost = resolver.resolveHost(parseTarget(text));
+  const jump = resolver.resolveJumpHosts(resolvedHost, 0);
+  const keys = readKeys(options.identityFiles, resolvedHost);
+  const agentSocket = agentSocketOf(resolvedHost);
   return {
-    ...place.target,
+    ...resolvedHost.target,
     identities: keys.texts,
-    identitiesOnly: place.settings.identitiesOnly || options.identityFiles !== undefined,
+    identitiesOnly: resolvedHost.settings.identitiesOnly || options.identityFiles !== undefined,
     jump: jump.map(({ target }) => target),
-    knownHosts: [...new Set([...jump, place].flatMap(knownHostsOf))],
+    knownHosts: [...new Set([...jump, resolvedHost].flatMap(knownHostsOf))],
     skippedKeys: keys.skipped,
     lockedKeys: keys.locked,
     ...(agentSocket === undefined ? {} : { agentSocket }),
@@ -115,7 +115,7 @@ function readOrThrow(file: string): string {
   }
 }
 
-class Resolver {
+class HostResolver {
   readonly #lines: readonly ConfigLine[];
   readonly #environment: ResolveOptions["environment"];
   readonly #home: string;
@@ -126,17 +126,17 @@ class Resolver {
     this.#home = home;
   }
 
-  placeOf(typed: Typed): Place {
+  resolveHost(parsed: ParsedTarget): ResolvedHost {
     const localUser = userInfo().username;
-    const subject = { host: typed.host, localUser, ...(typed.user === undefined ? {} : { user: typed.user }) };
-    const settings = settingsFor(subject, this.#lines, (pattern, from) => this.#included(pattern, from));
+    const subject = { host: parsed.host, localUser, ...(parsed.user === undefined ? {} : { user: parsed.user }) };
+    const settings = settingsFor(subject, this.#lines, (pattern, from) => this.#readIncludes(pattern, from));
     const target = {
-      user: typed.user ?? settings.user ?? localUser,
-      host: settings.hostName ?? typed.host,
-      port: typed.port ?? settings.port ?? 22,
+      user: parsed.user ?? settings.user ?? localUser,
+      host: settings.hostName ?? parsed.host,
+      port: parsed.port ?? settings.port ?? 22,
     };
     const jump = isNone(settings.proxyJump) ? "" : (settings.proxyJump ?? "");
-    const tokens = tokensOf(target, typed.host, settings.hostKeyAlias, jump);
+    const tokens = tokensOf(target, parsed.host, settings.hostKeyAlias, jump);
     return { target, settings, paths: { home: this.#home, environment: this.#environment, tokens } };
   }
 
@@ -144,20 +144,20 @@ class Resolver {
    * Resolves the jump hosts. "a,b" connects through a, then b. Each jump host is resolved with its own Host entries,
    * and the first one's own ProxyJump is prepended.
    */
-  hopsOf({ settings, paths }: Place, depth: number): readonly Place[] {
+  resolveJumpHosts({ settings, paths }: ResolvedHost, depth: number): readonly ResolvedHost[] {
     if (settings.proxyJump === undefined || isNone(settings.proxyJump)) return [];
     if (depth >= MAX_HOPS)
       throw new DavitError(
         "invalid_input",
         `cannot connect to ${paths.tokens["n"]}: its ProxyJump is circular, or has more than ${MAX_HOPS} hosts`,
       );
-    return settings.proxyJump.split(",").flatMap((text, at) => {
-      const hop = this.placeOf(parseTarget(expandPath(text.trim(), paths) ?? text));
-      return [...(at === 0 ? this.hopsOf(hop, depth + 1) : []), hop];
+    return settings.proxyJump.split(",").flatMap((text, index) => {
+      const hop = this.resolveHost(parseTarget(expandPath(text.trim(), paths) ?? text));
+      return [...(index === 0 ? this.resolveJumpHosts(hop, depth + 1) : []), hop];
     });
   }
 
-  #included(pattern: string, from: string): readonly (readonly ConfigLine[])[] {
+  #readIncludes(pattern: string, from: string): readonly (readonly ConfigLine[])[] {
     const home = this.#home;
     const base = from.startsWith("/etc/ssh/") ? "/etc/ssh" : from.startsWith(home) ? join(home, ".ssh") : dirname(from);
     const path = expandPath(pattern, { home, environment: this.#environment, tokens: {} });
@@ -171,30 +171,30 @@ function isNone(value: string | undefined): boolean {
   return value?.toLowerCase() === "none";
 }
 
-type Keys = {
+type KeyFiles = {
   readonly texts: readonly string[];
   readonly skipped: readonly string[];
   readonly locked: readonly LockedKey[];
 };
 
-function readKeys(named: readonly string[] | undefined, { settings, paths }: Place): Keys {
+function readKeys(explicitFiles: readonly string[] | undefined, { settings, paths }: ResolvedHost): KeyFiles {
   const texts: string[] = [];
   const skipped: string[] = [];
   const locked: LockedKey[] = [];
   const configured = settings.identityFiles.filter((file) => !isNone(file));
   const files =
-    named ?? (settings.identityFiles.length > 0 ? configured : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`));
+    explicitFiles ?? (settings.identityFiles.length > 0 ? configured : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`));
   for (const file of files) {
     const path = expandPath(file, paths);
     if (path === undefined) continue;
     if (!existsSync(path) && !existsSync(`${path}.pub`)) {
-      if (named !== undefined)
+      if (explicitFiles !== undefined)
         throw new DavitError("invalid_input", `cannot read the SSH key ${path}: there is no such file`);
       continue;
     }
     const text = existsSync(path) ? readOrThrow(path) : "";
     const publicText = existsSync(`${path}.pub`) ? readOrThrow(`${path}.pub`) : "";
-    if (isOnDevice(text) || isOnDevice(publicText)) {
+    if (isSecurityKey(text) || isSecurityKey(publicText)) {
       skipped.push(`${path} needs a security key (FIDO), which davit does not support: name another key`);
       continue;
     }
@@ -208,7 +208,7 @@ function readKeys(named: readonly string[] | undefined, { settings, paths }: Pla
 }
 
 /** Detects a FIDO security key by its `sk-` key type, which appears in both the public and the private key file. */
-function isOnDevice(text: string): boolean {
+function isSecurityKey(text: string): boolean {
   return /^\s*sk-/.test(text) || /sk-[\w-]+@openssh\.com/.test(bodyOf(text)?.toString("latin1") ?? "");
 }
 
@@ -216,8 +216,8 @@ function isOnDevice(text: string): boolean {
 export function isEncrypted(text: string): boolean {
   if (text.includes("ENCRYPTED")) return true;
   const bytes = bodyOf(text);
-  const cipherAt = "openssh-key-v1\0".length + 4;
-  return bytes !== undefined && bytes.subarray(cipherAt, cipherAt + 4).toString("latin1") !== "none";
+  const cipherOffset = "openssh-key-v1\0".length + 4;
+  return bytes !== undefined && bytes.subarray(cipherOffset, cipherOffset + 4).toString("latin1") !== "none";
 }
 
 function bodyOf(text: string): Buffer | undefined {
@@ -225,17 +225,17 @@ function bodyOf(text: string): Buffer | undefined {
   return body === undefined ? undefined : Buffer.from(body, "base64");
 }
 
-function agentSocketOf({ settings, paths }: Place): string | undefined {
-  const named = settings.identityAgent ?? "SSH_AUTH_SOCK";
-  if (isNone(named)) return undefined;
-  const variable = named === "SSH_AUTH_SOCK" ? named : /^\$(\w+)$/.exec(named)?.[1];
-  return (variable === undefined ? expandPath(named, paths) : paths.environment[variable]) || undefined;
+function agentSocketOf({ settings, paths }: ResolvedHost): string | undefined {
+  const setting = settings.identityAgent ?? "SSH_AUTH_SOCK";
+  if (isNone(setting)) return undefined;
+  const variable = setting === "SSH_AUTH_SOCK" ? setting : /^\$(\w+)$/.exec(setting)?.[1];
+  return (variable === undefined ? expandPath(setting, paths) : paths.environment[variable]) || undefined;
 }
 
-function knownHostsOf({ target, settings, paths }: Place): readonly string[] {
-  const own = settings.userKnownHostsFiles ?? ["~/.ssh/known_hosts", "~/.ssh/known_hosts2"];
-  const all = settings.globalKnownHostsFiles ?? ["/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2"];
-  const files = [...own, ...all].flatMap((file) => expandPath(file, paths) ?? []);
+function knownHostsOf({ target, settings, paths }: ResolvedHost): readonly string[] {
+  const userFiles = settings.userKnownHostsFiles ?? ["~/.ssh/known_hosts", "~/.ssh/known_hosts2"];
+  const globalFiles = settings.globalKnownHostsFiles ?? ["/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2"];
+  const files = [...userFiles, ...globalFiles].flatMap((file) => expandPath(file, paths) ?? []);
   const { hostKeyAlias } = settings;
   return files
     .filter((file) => !isNone(file) && existsSync(file))

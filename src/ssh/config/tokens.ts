@@ -18,22 +18,22 @@ export type PathContext = {
  */
 export function tokensOf(
   { host, port, user }: SshTarget,
-  typed: string,
+  originalHost: string,
   hostKeyAlias: string | undefined,
   jump: string,
 ): Readonly<Record<string, string>> {
   const { username, uid } = userInfo();
-  const local = hostname();
+  const localHostName = hostname();
   return {
     "%": "%",
-    C: createHash("sha1").update(`${local}${host}${port}${user}${jump}`).digest("hex"),
+    C: createHash("sha1").update(`${localHostName}${host}${port}${user}${jump}`).digest("hex"),
     h: host,
     i: String(uid),
     j: jump,
-    k: hostKeyAlias ?? typed,
-    L: local.split(".")[0] ?? local,
-    l: local,
-    n: typed,
+    k: hostKeyAlias ?? originalHost,
+    L: localHostName.split(".")[0] ?? localHostName,
+    l: localHostName,
+    n: originalHost,
     p: String(port),
     r: user,
     u: username,
@@ -42,14 +42,14 @@ export function tokensOf(
 
 /** Expands a path. Returns undefined if it uses an unset variable, in which case ssh ignores the setting. */
 export function expandPath(path: string, { home, environment, tokens }: PathContext): string | undefined {
-  let isWhole = true;
+  let areVariablesSet = true;
   const expanded = path
     .replace(/^~(?=\/|$)/, home)
-    .replaceAll(/%(.)|\$\{([^}]*)\}/g, (found, letter?: string, name?: string) => {
-      if (letter !== undefined) return letter === "d" ? home : (tokens[letter] ?? found);
+    .replaceAll(/%(.)|\$\{([^}]*)\}/g, (match, letter?: string, name?: string) => {
+      if (letter !== undefined) return letter === "d" ? home : (tokens[letter] ?? match);
       const value = environment[name ?? ""];
-      if (value === undefined) isWhole = false;
+      if (value === undefined) areVariablesSet = false;
       return value ?? "";
     });
-  return isWhole ? expanded : undefined;
+  return areVariablesSet ? expanded : undefined;
 }

@@ -3,12 +3,12 @@
 
 import { describe, expect, test } from "vitest";
 import type { Endpoint } from "../../../src/core/model/routes.ts";
-import { choices } from "../../../workers/agent/network/firewall/balance.ts";
+import { balanceRules } from "../../../workers/agent/network/firewall/balance.ts";
 import { endpoint } from "./views.ts";
 
 /** Returns the nftables map that routes clients to endpoints. */
 function clientMap(endpoints: readonly Endpoint[]): string {
-  return choices(endpoints, "client")[0]?.target ?? "";
+  return balanceRules(endpoints, "client")[0]?.target ?? "";
 }
 
 const three = [endpoint("10.210.1.10"), endpoint("10.210.2.10"), endpoint("10.210.3.10")];
@@ -25,11 +25,11 @@ function sharesOf(choice: string): ReadonlyMap<string, readonly number[]> {
 }
 
 /** Computes each target's share of the traffic. Each rule takes its fraction of the traffic that earlier rules left. */
-function walked(ways: ReturnType<typeof choices>): ReadonlyMap<string, number> {
+function trafficShares(ways: ReturnType<typeof balanceRules>): ReadonlyMap<string, number> {
   const shares = new Map<string, number>();
   let left = 1;
-  for (const { when, target } of ways) {
-    const [, of = "1", below = of] = /^numgen random mod (\d+) < (\d+)$/.exec(when) ?? [];
+  for (const { condition, target } of ways) {
+    const [, of = "1", below = of] = /^numgen random mod (\d+) < (\d+)$/.exec(condition) ?? [];
     const share = left * (Number(below) / Number(of));
     shares.set(target, share);
     left -= share;
@@ -40,34 +40,34 @@ function walked(ways: ReturnType<typeof choices>): ReadonlyMap<string, number> {
 
 describe("random load balancing", () => {
   test("random balancing gives equal shares to equal weights, and its last rule has no condition", () => {
-    const ways = choices(three, "random");
+    const ways = balanceRules(three, "random");
     expect(ways).toEqual([
       { when: "numgen random mod 3 < 1", target: "10.210.1.10" },
       { when: "numgen random mod 2 < 1", target: "10.210.2.10" },
       { when: "", target: "10.210.3.10" },
     ]);
-    for (const share of walked(ways).values()) expect(share).toBeCloseTo(1 / 3);
+    for (const share of trafficShares(ways).values()) expect(share).toBeCloseTo(1 / 3);
   });
 
   test("random balancing splits traffic by weight, with the weights reduced to the smallest integers", () => {
     const weighed = [endpoint("10.210.1.10", { weight: 90 }), endpoint("10.210.2.10", { weight: 10 })];
-    const ways = choices([...weighed, endpoint("10.210.3.10", { weight: 100 })], "random", 80);
+    const ways = balanceRules([...weighed, endpoint("10.210.3.10", { weight: 100 })], "random", 80);
     expect(ways[0]).toEqual({ when: "numgen random mod 20 < 9", target: "10.210.1.10:80" });
-    const shares = walked(ways);
+    const shares = trafficShares(ways);
     expect(shares.get("10.210.1.10:80")).toBeCloseTo(0.45);
     expect(shares.get("10.210.2.10:80")).toBeCloseTo(0.05);
     expect(shares.get("10.210.3.10:80")).toBeCloseTo(0.5);
   });
 
   test("a service with one endpoint gets a single unconditional rule in both balancing modes", () => {
-    expect(choices([endpoint("10.210.1.10")], "random")).toEqual([{ when: "", target: "10.210.1.10" }]);
-    expect(choices([endpoint("10.210.1.10")], "client", 80)).toEqual([{ when: "", target: "10.210.1.10:80" }]);
+    expect(balanceRules([endpoint("10.210.1.10")], "random")).toEqual([{ when: "", target: "10.210.1.10" }]);
+    expect(balanceRules([endpoint("10.210.1.10")], "client", 80)).toEqual([{ when: "", target: "10.210.1.10:80" }]);
   });
 });
 
 describe("load balancing by client address", () => {
   test("balancing by client has a fallback rule for packets that arrive while the map is empty", () => {
-    const ways = choices(three, "client", 80);
+    const ways = balanceRules(three, "client", 80);
     expect(ways).toHaveLength(2);
     expect(ways[1]?.target).toMatch(/^10[.]210[.][123][.]10:80$/);
   });

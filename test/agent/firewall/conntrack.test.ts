@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
-import { Conntrack, parseConnections, strayEndpoints } from "../../../workers/agent/network/firewall/conntrack.ts";
-import type { CommandEnd, HostCommand } from "../../../workers/agent/network/run-command.ts";
+import { Conntrack, parseConnections, staleEndpoints } from "../../../workers/agent/network/firewall/conntrack.ts";
+import type { CommandResult, HostCommand } from "../../../workers/agent/network/run-command.ts";
 import { endpoint, service, viewOf } from "./views.ts";
 
 const LISTING = [
@@ -20,8 +20,8 @@ const LISTING = [
 /**
  * Fakes the conntrack program. `-L` prints the listing, and `-D` fails as the real program does when no entry matches.
  */
-function fakeProgram(
-  end: Partial<CommandEnd> = {},
+function fakeConntrack(
+  end: Partial<CommandResult> = {},
   made: readonly string[] = [],
 ): { readonly run: HostCommand; readonly calls: string[] } {
   const calls: string[] = [];
@@ -54,14 +54,14 @@ describe("connection tracking", () => {
   });
 
   test("a connection counts as open when it is established and does not come from the container itself", async () => {
-    expect(await new Conntrack(fakeProgram().run).openTo("10.210.1.10")).toBe(1);
+    expect(await new Conntrack(fakeConntrack().run).openTo("10.210.1.10")).toBe(1);
   });
 
   test("a recent TCP handshake counts as an open connection, because the client retransmits a dropped SYN to the same endpoint", async () => {
     const attempt = (state: string, leftS: number): string =>
       `tcp      6 ${leftS} ${state} src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const openWith = (line: string): Promise<number> =>
-      new Conntrack(fakeProgram({}, [line]).run).openTo("10.210.1.10");
+      new Conntrack(fakeConntrack({}, [line]).run).openTo("10.210.1.10");
     expect(await openWith(attempt("SYN_SENT", 112))).toBe(2);
     expect(await openWith(attempt("SYN_RECV", 52))).toBe(2);
     expect(await openWith(attempt("SYN_SENT", 110))).toBe(1);
@@ -84,12 +84,12 @@ describe("connection tracking", () => {
     const here = (standing: "in" | "out") =>
       viewOf([service(1, "log", [endpoint("10.210.1.10", { standing }), endpoint("10.210.1.12")])]);
     const byUdp = connections.filter(({ protocol }) => protocol === "udp");
-    expect(strayEndpoints(byUdp, here("in"))).toEqual(["10.210.1.11"]);
-    expect(strayEndpoints(byUdp, here("out"))).toEqual(["10.210.1.10", "10.210.1.11"]);
+    expect(staleEndpoints(byUdp, here("in"))).toEqual(["10.210.1.11"]);
+    expect(staleEndpoints(byUdp, here("out"))).toEqual(["10.210.1.10", "10.210.1.11"]);
   });
 
   test("a sweep deletes UDP connections to stale endpoints and does not fail if an entry has already expired", async () => {
-    const { run, calls } = fakeProgram();
+    const { run, calls } = fakeConntrack();
     expect(await new Conntrack(run).sweep(viewOf([]), new Set())).toEqual(["10.210.1.10", "10.210.1.11"]);
     expect(calls).toEqual([
       "conntrack -L -p udp",
@@ -101,13 +101,13 @@ describe("connection tracking", () => {
   test("unanswered TCP attempts to a draining endpoint are deleted, while attempts to a ready endpoint or to the activator stay", async () => {
     const attempt = (address: string): string =>
       `tcp      6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=${address} dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
-    const { run, calls } = fakeProgram({}, ["10.210.1.10", "10.210.1.11", "10.210.1.1"].map(attempt));
+    const { run, calls } = fakeConntrack({}, ["10.210.1.10", "10.210.1.11", "10.210.1.1"].map(attempt));
     const view = viewOf([service(1, "log", [endpoint("10.210.1.10", { standing: "out" }), endpoint("10.210.1.11")])]);
     const held = new Map([[asId<"service">("s2"), { address: "10.210.1.1", ports: new Map([[8080, 17_400]]) }]]);
     const table = new Conntrack(run);
-    const stray = await table.strayAttempts({ ...view, activations: held });
+    const stray = await table.staleAttempts({ ...view, activations: held });
     expect(stray.map(({ answeredBy }) => answeredBy)).toEqual(["10.210.1.10"]);
-    await table.forgetAttempts(stray);
+    await table.deleteAttempts(stray);
     expect(calls).toEqual([
       "conntrack -L -p tcp --state SYN_SENT",
       "conntrack -D -p tcp --state SYN_SENT --orig-src 192.0.2.9 --orig-dst 192.0.2.1 --sport 40003 --dport 8000",
@@ -117,15 +117,15 @@ describe("connection tracking", () => {
   test("1000 unanswered TCP attempts to one endpoint are deleted with a single conntrack command", async () => {
     const attempt = (port: number): string =>
       `tcp      6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=${port} dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=${port} mark=65536 use=1`;
-    const { run, calls } = fakeProgram();
-    await new Conntrack(run).forgetAttempts(
+    const { run, calls } = fakeConntrack();
+    await new Conntrack(run).deleteAttempts(
       parseConnections(Array.from({ length: 1_000 }, (_, at) => attempt(30_000 + at)).join("\n")),
     );
     expect(calls).toEqual(["conntrack -D -p tcp --state SYN_SENT --reply-src 10.210.1.10"]);
   });
 
   test("a sweep of 1000 removed addresses lists the table once and deletes entries only for addresses that have connections", async () => {
-    const { run, calls } = fakeProgram();
+    const { run, calls } = fakeConntrack();
     const gone = new Set(Array.from({ length: 1_000 }, (_, at) => `10.210.${100 + (at >> 8)}.${at & 255}`));
     const view = viewOf([service(1, "log", [endpoint("10.210.1.11")])]);
     expect(await new Conntrack(run).sweep(view, gone.add("10.210.1.10"))).toEqual(["10.210.1.10"]);
@@ -138,7 +138,7 @@ describe("connection tracking", () => {
   });
 
   test("releasing an address deletes its connections in both directions, except closed ones, whose ports a new connection may have reused", async () => {
-    const { run, calls } = fakeProgram();
+    const { run, calls } = fakeConntrack();
     await new Conntrack(run).forget("10.210.1.10");
     expect(calls).toEqual([
       "conntrack -L --reply-src 10.210.1.10",
@@ -150,13 +150,13 @@ describe("connection tracking", () => {
   });
 
   test("releasing an address deletes nothing when all of its connections are already closed", async () => {
-    const { run, calls } = fakeProgram({ exitCode: 0, stdout: LISTING.split("\n")[1] ?? "" });
+    const { run, calls } = fakeConntrack({ exitCode: 0, stdout: LISTING.split("\n")[1] ?? "" });
     await new Conntrack(run).forget("10.210.1.10");
     expect(calls.filter((call) => call.includes("-D"))).toEqual([]);
   });
 
   test("releasing an address fails with an error that names the step when conntrack is not installed", async () => {
-    const { run } = fakeProgram({ exitCode: 127, stderr: "spawn conntrack ENOENT" });
+    const { run } = fakeConntrack({ exitCode: 127, stderr: "spawn conntrack ENOENT" });
     await expect(new Conntrack(run).forget("10.210.1.10")).rejects.toThrow("look for connections of 10.210.1.10");
   });
 });

@@ -1,9 +1,9 @@
 // Tests the rules that make Docker's firewall accept davit's packets, for each of Docker's firewall backends.
 
 import { describe, expect, test } from "vitest";
-import { planEngineAccept, planEngineForget } from "../../../workers/agent/network/firewall/engine-accept.ts";
+import { planDockerAcceptRules, planDockerRuleRemoval } from "../../../workers/agent/network/firewall/engine-accept.ts";
 
-const OURS = "-A DOCKER-USER -m mark --mark 0x20000/0x20000 -m comment --comment davit -j ACCEPT";
+const DAVIT_RULE = "-A DOCKER-USER -m mark --mark 0x20000/0x20000 -m comment --comment davit -j ACCEPT";
 const EMPTY = "-N DOCKER-USER\n";
 const NONE = { dockerUser: {}, prerouting: {} };
 const RULE = [
@@ -24,13 +24,13 @@ describe("Docker with the iptables backend", () => {
   test.each([["iptables-nft"], ["iptables-legacy"], ["iptables"]] as const)(
     "the accept rule is inserted with %s when that program has the DOCKER-USER chain",
     (program) => {
-      const accept = planEngineAccept({ ...NONE, dockerUser: { [program]: EMPTY } });
+      const accept = planDockerAcceptRules({ ...NONE, dockerUser: { [program]: EMPTY } });
       expect(accept).toEqual({ kind: "rules", commands: [[program, "-w", "5", "-I", ...RULE]] });
     },
   );
 
   test("the accept rule is inserted into both iptables backends that have the chain, and not again through the iptables alias", () => {
-    const accept = planEngineAccept({
+    const accept = planDockerAcceptRules({
       ...NONE,
       dockerUser: { "iptables-nft": EMPTY, "iptables-legacy": `${EMPTY}-A DOCKER-USER -j RETURN\n`, iptables: EMPTY },
     });
@@ -39,29 +39,36 @@ describe("Docker with the iptables backend", () => {
   });
 
   test("no command is planned when DOCKER-USER already has the accept rule", () => {
-    const dockerUser = { "iptables-nft": `${EMPTY}${OURS}\n-A DOCKER-USER -j RETURN\n` };
-    expect(planEngineAccept({ ...NONE, dockerUser })).toEqual({ kind: "rules", commands: [] });
+    const dockerUser = { "iptables-nft": `${EMPTY}${DAVIT_RULE}\n-A DOCKER-USER -j RETURN\n` };
+    expect(planDockerAcceptRules({ ...NONE, dockerUser })).toEqual({ kind: "rules", commands: [] });
   });
 
   test("an accept rule after the chain's RETURN is moved to the top, but one after a user's rule stays in place", () => {
-    const behind = planEngineAccept({
+    const behind = planDockerAcceptRules({
       ...NONE,
-      dockerUser: { iptables: `${EMPTY}-A DOCKER-USER -j RETURN\n${OURS}\n` },
+      dockerUser: { iptables: `${EMPTY}-A DOCKER-USER -j RETURN\n${DAVIT_RULE}\n` },
     });
     const verbs = behind.kind === "rules" ? behind.commands.map((argv) => argv[3]) : [];
     expect(verbs).toEqual(["-D", "-I"]);
-    const first = `${EMPTY}-A DOCKER-USER -s 203.0.113.0/24 -j DROP\n${OURS}\n`;
-    expect(planEngineAccept({ ...NONE, dockerUser: { iptables: first } })).toEqual({ kind: "rules", commands: [] });
+    const first = `${EMPTY}-A DOCKER-USER -s 203.0.113.0/24 -j DROP\n${DAVIT_RULE}\n`;
+    expect(planDockerAcceptRules({ ...NONE, dockerUser: { iptables: first } })).toEqual({
+      kind: "rules",
+      commands: [],
+    });
   });
 
   test("no accept rule is added or removed when Docker has no DOCKER-USER chain", () => {
-    expect(planEngineAccept({ ...NONE, dockerUser: {} })).toEqual({ kind: "rules", commands: [] });
-    expect(planEngineForget({ ...NONE, dockerUser: {} })).toEqual([]);
+    expect(planDockerAcceptRules({ ...NONE, dockerUser: {} })).toEqual({ kind: "rules", commands: [] });
+    expect(planDockerRuleRemoval({ ...NONE, dockerUser: {} })).toEqual([]);
   });
 
   test("a node that leaves removes the accept rule only from the iptables backend that has it", () => {
-    const dockerUser = { "iptables-nft": `${EMPTY}${OURS}\n`, "iptables-legacy": EMPTY, iptables: `${EMPTY}${OURS}\n` };
-    expect(planEngineForget({ ...NONE, dockerUser })).toEqual([["iptables-nft", "-w", "5", "-D", ...RULE]]);
+    const dockerUser = {
+      "iptables-nft": `${EMPTY}${DAVIT_RULE}\n`,
+      "iptables-legacy": EMPTY,
+      iptables: `${EMPTY}${DAVIT_RULE}\n`,
+    };
+    expect(planDockerRuleRemoval({ ...NONE, dockerUser })).toEqual([["iptables-nft", "-w", "5", "-D", ...RULE]]);
   });
 });
 
@@ -71,7 +78,7 @@ describe("Docker 28 with containers that an older Docker started", () => {
   const rule = (verb: string, link: string): readonly string[] =>
     `iptables-nft -w 5 -t raw ${verb} PREROUTING -i ${link} -m comment --comment davit -j ACCEPT`.split(" ");
   const commandsFor = (rules: string): unknown => {
-    const plan = planEngineAccept({ ...NONE, prerouting: { "iptables-nft": `-P PREROUTING ACCEPT\n${rules}` } });
+    const plan = planDockerAcceptRules({ ...NONE, prerouting: { "iptables-nft": `-P PREROUTING ACCEPT\n${rules}` } });
     return plan.kind === "rules" ? plan.commands : plan;
   };
 
@@ -87,7 +94,7 @@ describe("Docker 28 with containers that an older Docker started", () => {
 
   test("a node that leaves removes its PREROUTING accept rules", () => {
     const prerouting = { "iptables-nft": accept("davit-vx") + accept("davit-wg") };
-    expect(planEngineForget({ ...NONE, prerouting })).toEqual([rule("-D", "davit-wg"), rule("-D", "davit-vx")]);
+    expect(planDockerRuleRemoval({ ...NONE, prerouting })).toEqual([rule("-D", "davit-wg"), rule("-D", "davit-vx")]);
   });
 });
 
@@ -104,11 +111,11 @@ const CHAIN = (last: string): string => `table ip docker-bridges {
 describe("Docker with the nftables backend", () => {
   test("no command is planned when Docker's nftables chain for the bridge already accepts all packets", () => {
     const bridgeChain = CHAIN('accept comment "UNPROTECTED"');
-    expect(planEngineAccept({ ...NONE, bridgeChain })).toEqual({ kind: "rules", commands: [] });
+    expect(planDockerAcceptRules({ ...NONE, bridgeChain })).toEqual({ kind: "rules", commands: [] });
   });
 
   test("a new bridge is required when Docker's nftables chain drops packets from other nodes, as it does for bridges of an older Docker", () => {
     const bridgeChain = CHAIN('drop comment "UNPUBLISHED PORT DROP"');
-    expect(planEngineAccept({ ...NONE, bridgeChain })).toEqual({ kind: "newBridge" });
+    expect(planDockerAcceptRules({ ...NONE, bridgeChain })).toEqual({ kind: "newBridge" });
   });
 });

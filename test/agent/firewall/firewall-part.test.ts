@@ -5,13 +5,13 @@ import { beforeEach, describe, expect, test } from "vitest";
 import type { Log } from "../../../src/ports/log.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
-import type { EngineFirewall } from "../../../workers/agent/network/firewall/engine-accept.ts";
+import type { DockerFirewall } from "../../../workers/agent/network/firewall/engine-accept.ts";
 import type { FirewallHost } from "../../../workers/agent/network/firewall/firewall-host.ts";
-import { FirewallPart } from "../../../workers/agent/network/firewall/firewall-part.ts";
+import { FirewallController } from "../../../workers/agent/network/firewall/firewall-part.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
-import { PORT_TABLE } from "../../../workers/agent/network/firewall/plan-ports.ts";
-import { PortGuard, type PortHost } from "../../../workers/agent/network/firewall/port-guard.ts";
-import { TABLE } from "../../../workers/agent/network/firewall/names.ts";
+import { ANTI_SPOOFING_TABLE } from "../../../workers/agent/network/firewall/plan-ports.ts";
+import { AntiSpoofing, type BridgePortHost } from "../../../workers/agent/network/firewall/port-guard.ts";
+import { FIREWALL_TABLE } from "../../../workers/agent/network/firewall/names.ts";
 import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.ts";
 import { FakeClock, settle } from "../../fakes/fake-clock.ts";
 import { endpoint, FACTS, service, viewOf } from "./views.ts";
@@ -38,16 +38,18 @@ class FakeHost implements FirewallHost {
   }
   arePortsThere = true;
   tables = (): Promise<ReadonlySet<string>> =>
-    Promise.resolve(new Set([...(this.isThere ? [TABLE] : []), ...(this.arePortsThere ? [PORT_TABLE] : [])]));
-  requireBridgedPackets(): Promise<void> {
+    Promise.resolve(
+      new Set([...(this.isThere ? [FIREWALL_TABLE] : []), ...(this.arePortsThere ? [ANTI_SPOOFING_TABLE] : [])]),
+    );
+  requireBridgeFiltering(): Promise<void> {
     return this.isBridged ? Promise.resolve() : Promise.reject(new Error("bridge-nf-call-iptables is not 1"));
   }
-  bridge = (): Promise<string | undefined> => Promise.resolve(this.bridgeNumber);
+  bridgeIndex = (): Promise<string | undefined> => Promise.resolve(this.bridgeNumber);
   prepareLinks(_places: unknown, hasBridge: boolean): Promise<void> {
     this.done.push(hasBridge ? `prepare bridge ${this.bridgeNumber}` : "prepare links");
     return Promise.resolve();
   }
-  forgetBridge(): Promise<void> {
+  removeServiceRoute(): Promise<void> {
     this.done.push("forget bridge");
     return Promise.resolve();
   }
@@ -56,11 +58,11 @@ class FakeHost implements FirewallHost {
     return Promise.resolve();
   }
   shortenTimeWait = (): Promise<string | undefined> => Promise.resolve(this.timeWaitFault);
-  engineFirewall(): Promise<EngineFirewall> {
+  readDockerFirewall(): Promise<DockerFirewall> {
     const bridge = this.bridgeChain === undefined ? {} : { bridgeChain: this.bridgeChain };
     return Promise.resolve({ dockerUser: { "iptables-nft": this.chain }, prerouting: {}, ...bridge });
   }
-  must(_: string, argv: readonly string[]): Promise<void> {
+  mustRun(_: string, argv: readonly string[]): Promise<void> {
     const rule = `-A ${argv.slice(4).join(" ")}\n`;
     this.chain = argv[3] === "-D" ? this.chain.replace(rule, "") : this.chain + rule;
     return Promise.resolve();
@@ -101,11 +103,11 @@ const conntrack = new Conntrack((argv) => {
 /** State of the fake bridge, which starts without ports, and the anti-spoofing rules loaded so far. */
 let portLoads: string[] = [];
 let ports: ReadonlyMap<string, number> = new Map();
-let members: PortHost["members"];
-const portHost: PortHost = {
+let members: BridgePortHost["members"];
+const portHost: BridgePortHost = {
   ports: () => Promise.resolve(ports),
   members: () => members(),
-  linkOf: () => Promise.resolve(undefined),
+  hostInterfaceIndex: () => Promise.resolve(undefined),
   load: (rules) => {
     portLoads.push(rules);
     return Promise.resolve(undefined);
@@ -114,7 +116,7 @@ const portHost: PortHost = {
 
 let host: FakeHost;
 let clock: FakeClock;
-let part: FirewallPart;
+let part: FirewallController;
 
 beforeEach(() => {
   host = new FakeHost();
@@ -126,17 +128,17 @@ beforeEach(() => {
   ports = new Map();
   members = () => Promise.resolve([]);
   warnings.length = 0;
-  part = newPart();
+  part = newController();
 });
 
-function newPart(): FirewallPart {
-  const guard = new PortGuard(portHost, log);
-  return new FirewallPart({
+function newController(): FirewallController {
+  const guard = new AntiSpoofing(portHost, log);
+  return new FirewallController({
     host,
     clock,
     log,
     conntrack,
-    ports: guard,
+    antiSpoofing: guard,
     endpointsOf: () => Promise.resolve(FACTS.endpoints),
   });
 }
@@ -312,7 +314,7 @@ describe("cleanup of tracked connections", () => {
     await settle();
     expect(asked.filter((call) => call.startsWith("-D"))).toEqual(["-D -p udp --reply-src 10.210.1.10"]);
     asked = [];
-    await newPart().apply(withdrawn);
+    await newController().apply(withdrawn);
     await settle();
     expect(asked.filter((call) => call.startsWith("-D"))).toEqual(["-D -p udp --reply-src 10.210.1.10"]);
   });

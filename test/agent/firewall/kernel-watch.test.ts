@@ -13,7 +13,7 @@ test("the link monitor triggers a check only when davit's bridge or one of its p
     "Deleted 18: veth68159c8@NONE: <BROADCAST,MULTICAST> mtu 1420 master davit0 state DOWN ",
     "4: davit0: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1420 qdisc noqueue state UP group default ",
   ];
-  expect(lines.map(BRIDGE_CHANGES.isWorthALook)).toEqual([false, false, true, false, false, true]);
+  expect(lines.map(BRIDGE_CHANGES.isRelevant)).toEqual([false, false, true, false, false, true]);
 });
 
 test("the rule monitor triggers a check for deleted tables and deleted Docker rules, but not for added set elements", () => {
@@ -22,13 +22,13 @@ test("the rule monitor triggers a check for deleted tables and deleted Docker ru
     "delete rule ip filter DOCKER handle 7",
     "add element ip davit x { 10.0.0.1 }",
   ];
-  expect(lines.map(RULE_CHANGES.isWorthALook)).toEqual([true, true, false]);
+  expect(lines.map(RULE_CHANGES.isRelevant)).toEqual([true, true, false]);
 });
 
 test("a kernel change triggers a check, and a monitor that exits is restarted with another check for missed changes", async () => {
   let looks = 0;
   const { promise, resolve } = Promise.withResolvers<void>();
-  const monitor = { argv: ["echo", "change"], isWorthALook: (line: string) => line === "change" } as const;
+  const monitor = { argv: ["echo", "change"], isRelevant: (line: string) => line === "change" } as const;
   const watch = new KernelWatch(monitor, createSystemClock(), () => void (++looks === 2 && resolve()));
   watch.start();
   await promise;

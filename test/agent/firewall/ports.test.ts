@@ -6,19 +6,19 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import type { NetworkMember } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
-import { readPeer } from "../../../workers/agent/network/firewall/linux-ports.ts";
-import { planPorts, type Seat } from "../../../workers/agent/network/firewall/plan-ports.ts";
-import { PortGuard, type PortHost } from "../../../workers/agent/network/firewall/port-guard.ts";
+import { parsePeerIndex } from "../../../workers/agent/network/firewall/linux-ports.ts";
+import { planAntiSpoofing, type BridgePort } from "../../../workers/agent/network/firewall/plan-ports.ts";
+import { AntiSpoofing, type BridgePortHost } from "../../../workers/agent/network/firewall/port-guard.ts";
 import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.ts";
 
-const FIRST: Seat = {
+const FIRST: BridgePort = {
   containerId: "c1",
   port: "veth1a",
   index: 12,
   address: "10.210.1.10",
   mac: "02:42:0a:d2:01:0a",
 };
-const SECOND: Seat = {
+const SECOND: BridgePort = {
   containerId: "c2",
   port: "veth2b",
   index: 14,
@@ -27,23 +27,23 @@ const SECOND: Seat = {
 };
 
 /** Simulates containers attached to the bridge, and a Docker engine that lists them. */
-class FakeHost implements PortHost {
+class FakeHost implements BridgePortHost {
   readonly onBridge = new Map<string, number>();
   readonly links = new Map<string, number>();
   readonly asked: string[] = [];
   readonly loads: string[] = [];
-  readonly seatedOnes: string[] = [];
+  readonly identifiedContainers: string[] = [];
   known: NetworkMember[] = [];
   isEngineAway = false;
   isTableThere = false;
   refusal: string | undefined;
 
-  seat({ containerId, port, index, address, mac }: Seat): void {
+  attach({ containerId, port, index, address, mac }: BridgePort): void {
     this.onBridge.set(port, index);
     this.links.set(containerId, index);
     this.known.push({ containerId, address, mac });
   }
-  leave({ containerId, port }: Seat): void {
+  detach({ containerId, port }: BridgePort): void {
     this.onBridge.delete(port);
     this.links.delete(containerId);
     this.known = this.known.filter((member) => member.containerId !== containerId);
@@ -53,12 +53,12 @@ class FakeHost implements PortHost {
     this.asked.push("members");
     return this.isEngineAway ? Promise.reject(new Error("the engine does not answer")) : Promise.resolve(this.known);
   }
-  linkOf(containerId: string): Promise<number | undefined> {
+  hostInterfaceIndex(containerId: string): Promise<number | undefined> {
     this.asked.push(containerId);
     return Promise.resolve(this.links.get(containerId));
   }
-  seated(containerId: string): Promise<void> {
-    this.seatedOnes.push(containerId);
+  onPortIdentified(containerId: string): Promise<void> {
+    this.identifiedContainers.push(containerId);
     return Promise.resolve();
   }
   load(rules: string): Promise<string | undefined> {
@@ -81,34 +81,34 @@ const log: Log = {
 };
 
 let host: FakeHost;
-let guard: PortGuard;
+let guard: AntiSpoofing;
 
 beforeEach(() => {
   host = new FakeHost();
   warnings.length = 0;
-  guard = new PortGuard(host, log);
+  guard = new AntiSpoofing(host, log);
 });
 
 test("the anti-spoofing table matches its golden file", () => {
   const golden = readFileSync(join(import.meta.dirname, "..", "..", "golden", "port-rules.nft"), "utf8");
-  expect(renderRuleset(planPorts([SECOND, FIRST]))).toBe(golden);
+  expect(renderRuleset(planAntiSpoofing([SECOND, FIRST]))).toBe(golden);
 });
 
 describe("bridge ports", () => {
   test("a bridge port gets its anti-spoofing rules once Docker names its container, and is not looked up again", async () => {
-    host.seat(FIRST);
-    await guard.look();
-    await guard.look();
-    expect(host.loads).toEqual([renderRuleset(planPorts([FIRST]))]);
+    host.attach(FIRST);
+    await guard.reconcile();
+    await guard.reconcile();
+    expect(host.loads).toEqual([renderRuleset(planAntiSpoofing([FIRST]))]);
     expect(host.asked).toEqual(["members", "c1"]);
-    expect(host.seatedOnes).toEqual(["c1"]);
+    expect(host.identifiedContainers).toEqual(["c1"]);
   });
 
   test("a new bridge port is added incrementally, without looking up the containers of known ports again", async () => {
-    host.seat(FIRST);
-    await guard.look();
-    host.seat(SECOND);
-    await guard.look();
+    host.attach(FIRST);
+    await guard.reconcile();
+    host.attach(SECOND);
+    await guard.reconcile();
     expect(host.loads[1]).toBe(
       [
         'add element bridge davit seats { "veth2b" }',
@@ -121,66 +121,66 @@ describe("bridge ports", () => {
   });
 
   test("a bridge port with an unknown container gets no rules and is looked up on each check until it is identified", async () => {
-    host.seat(FIRST);
+    host.attach(FIRST);
     host.links.clear();
-    await guard.look();
-    expect(host.loads).toEqual([renderRuleset(planPorts([]))]);
+    await guard.reconcile();
+    expect(host.loads).toEqual([renderRuleset(planAntiSpoofing([]))]);
     host.links.set("c1", 12);
-    await guard.look();
+    await guard.reconcile();
     expect(host.loads[1]).toContain('add element bridge davit seats { "veth1a" }');
   });
 
   test("a removed bridge port loses its rules, and a new port with the same name does not inherit them", async () => {
-    host.seat(FIRST);
-    await guard.look();
-    host.leave(FIRST);
-    host.seat({ ...SECOND, port: FIRST.port });
-    await guard.look();
+    host.attach(FIRST);
+    await guard.reconcile();
+    host.detach(FIRST);
+    host.attach({ ...SECOND, port: FIRST.port });
+    await guard.reconcile();
     expect(host.loads[1]).toContain('delete element bridge davit addresses { "veth1a" . 10.210.1.10 }');
     expect(host.loads[1]).toContain('add element bridge davit addresses { "veth1a" . 10.210.1.11 }');
-    host.leave({ ...SECOND, port: FIRST.port });
-    await guard.look();
+    host.detach({ ...SECOND, port: FIRST.port });
+    await guard.reconcile();
     expect(host.loads[2]).toContain('delete element bridge davit seats { "veth1a" }');
   });
 });
 
 describe("anti-spoofing failures", () => {
   test("a Docker outage is logged once, leaves the existing anti-spoofing rules in place, and its error clears when Docker is back", async () => {
-    host.seat(FIRST);
-    await guard.look();
+    host.attach(FIRST);
+    await guard.reconcile();
     host.isEngineAway = true;
-    host.seat(SECOND);
-    await guard.look();
-    await guard.look();
+    host.attach(SECOND);
+    await guard.reconcile();
+    await guard.reconcile();
     const trouble = "cannot stop containers from using the addresses of others: the engine does not answer";
     expect([guard.trouble, warnings, host.loads.length]).toEqual([trouble, [trouble], 1]);
     host.isEngineAway = false;
-    await guard.look();
+    await guard.reconcile();
     expect([guard.trouble, host.loads.length]).toEqual([undefined, 2]);
   });
 
   test("anti-spoofing reports an error when the kernel does not support bridge tables, and retries", async () => {
     host.refusal = "Operation not supported";
-    await guard.look();
+    await guard.reconcile();
     expect(guard.trouble).toContain("Operation not supported");
     host.refusal = undefined;
-    await guard.look();
+    await guard.reconcile();
     expect([guard.trouble, host.isTableThere]).toEqual([undefined, true]);
   });
 
   test("a deleted anti-spoofing table is recreated with all known ports, even if no port has changed", async () => {
-    host.seat(FIRST);
-    await guard.look();
+    host.attach(FIRST);
+    await guard.reconcile();
     host.isTableThere = false;
-    guard.lost();
-    await guard.look();
-    expect(host.loads.at(-1)).toBe(renderRuleset(planPorts([FIRST])));
+    guard.invalidate();
+    await guard.reconcile();
+    expect(host.loads.at(-1)).toBe(renderRuleset(planAntiSpoofing([FIRST])));
     expect(host.asked).toEqual(["members", "c1"]);
   });
 });
 
 test("the peer index of a container's veth interface is parsed from the output of ip", () => {
-  expect(readPeer("12: eth0@if13: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1420 qdisc noqueue state UP")).toBe(13);
-  expect(readPeer("2: eth0: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1500 qdisc noqueue state UP")).toBeUndefined();
-  expect(readPeer("")).toBeUndefined();
+  expect(parsePeerIndex("12: eth0@if13: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1420 qdisc noqueue state UP")).toBe(13);
+  expect(parsePeerIndex("2: eth0: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1500 qdisc noqueue state UP")).toBeUndefined();
+  expect(parsePeerIndex("")).toBeUndefined();
 });

@@ -17,7 +17,7 @@ type Tables = { sets: Map<string, { type: string; elements: Map<string, string> 
  * Applies the nft commands of a diff to a table. Like the kernel, it rejects adding an existing element and deleting
  * anything that is in use.
  */
-function carryOut(old: Ruleset, script: string): Tables {
+function applyScript(old: Ruleset, script: string): Tables {
   const sets = new Map([...old.sets].map(([name, set]) => [name, { type: set.type, elements: new Map(set.elements) }]));
   const chains = new Map([...old.chains].map(([name, chain]) => [name, [...chain.rules]]));
   const setOf = (name: string) => sets.get(name) ?? fail(`no set ${name}`);
@@ -82,7 +82,7 @@ const tables: fc.Arbitrary<Ruleset> = fc
 test("the diff between any two nftables tables turns the first into the second, in an order that the kernel accepts", () => {
   fc.assert(
     fc.property(tables, tables, (old, next) => {
-      const { sets, chains } = carryOut(old, renderDifference(old, next) ?? fail("it can be changed"));
+      const { sets, chains } = applyScript(old, renderDifference(old, next) ?? fail("it can be changed"));
       const wanted = new Map(
         [...next.sets].map(([name, set]) => [name, { type: set.type, elements: new Map(set.elements) }]),
       );

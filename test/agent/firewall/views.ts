@@ -3,10 +3,10 @@
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "../../../src/core/model/routes.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import type { HostFacts } from "../../../workers/agent/network/firewall/facts.ts";
-import { workOf } from "../agent-world.ts";
+import { taskAssignmentOf } from "../agent-world.ts";
 
 export const FACTS: HostFacts = {
   endpoints: new Map([
@@ -67,8 +67,8 @@ export function inNetworks(...names: readonly string[]): ServiceRoutes["networks
   return names.map((network) => ({ network, aliases: [] }));
 }
 
-export function taskAt(address: string, changes: Partial<TaskWork> = {}): TaskWork {
-  return { ...workOf(1), address, ...changes };
+export function taskAt(address: string, changes: Partial<TaskAssignment> = {}): TaskAssignment {
+  return { ...taskAssignmentOf(1), address, ...changes };
 }
 
 /**

@@ -118,7 +118,7 @@ export class FakeProxy implements ProxySocket {
     return found;
   }
 
-  async ask(pid: string, command: string): Promise<string> {
+  async send(pid: string, command: string): Promise<string> {
     if (this.workers.size === 0) {
       const cause = Object.assign(new Error("connection refused"), { code: "ECONNREFUSED" });
       throw new DavitError("unavailable", "ask the ingress proxy: connection refused", { cause });

@@ -2,24 +2,24 @@
 // counters are lost when it exits.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import type { IngressPart } from "../../../workers/agent/network/ingress/ingress-part.ts";
+import type { IngressController } from "../../../workers/agent/network/ingress/ingress-part.ts";
 import type { FakeProxy } from "./fake-proxy.ts";
-import { DoorHost, endpoint, route, view } from "./part-world.ts";
+import { IngressHost, endpoint, route, view } from "./part-world.ts";
 
 describe("ingress traffic statistics", () => {
-  let host: DoorHost;
+  let host: IngressHost;
   let proxy: FakeProxy;
   beforeEach(() => {
-    host = new DoorHost();
+    host = new IngressHost();
     ({ proxy } = host);
   });
   const one = { routes: [route("one.test")], endpoints: [endpoint("10.210.1.2")] };
   const two = { routes: [route("two.test")], endpoints: [endpoint("10.210.1.3")] };
-  const requestsOf = async (part: IngressPart): Promise<Readonly<Record<string, number>>> =>
+  const requestsOf = async (part: IngressController): Promise<Readonly<Record<string, number>>> =>
     Object.fromEntries((await part.figures()).map(({ serviceId, figures }) => [serviceId, figures.requests]));
 
   test("traffic totals are kept per service and never decrease across proxy reloads, proxy crashes and agent restarts", async () => {
-    const part = host.newPart();
+    const part = host.newController();
     await part.apply(view({ one, two }));
     proxy.answer("one.test/", 5);
     proxy.answer("two.test/", 2);
@@ -37,7 +37,7 @@ describe("ingress traffic statistics", () => {
     expect(await requestsOf(part)).toEqual({ one: 8, two: 2 });
     proxy.answer("one.test/", 1);
     // The restarted agent finds the saved totals, and the same workers keep counting.
-    const next = host.newPart();
+    const next = host.newController();
     await next.apply(view({ one, two }));
     expect(await requestsOf(next)).toEqual({ one: 9, two: 2 });
     await next.apply(view({ one, two }));
@@ -45,13 +45,13 @@ describe("ingress traffic statistics", () => {
     // The agent and the proxy are both killed. All totals reported so far are on disk.
     proxy.restart();
     proxy.answer("two.test/", 1);
-    const last = host.newPart();
+    const last = host.newController();
     await last.apply(view({ one, two }));
     expect(await requestsOf(last)).toEqual({ one: 9, two: 3 });
   });
 
   test("concurrent reads of the traffic totals count no request twice, and a service that is added again starts at zero", async () => {
-    const part = host.newPart();
+    const part = host.newController();
     await part.apply(view({ one, two }));
     proxy.answer("one.test/", 5);
     expect(await Promise.all([requestsOf(part), requestsOf(part)])).toEqual([

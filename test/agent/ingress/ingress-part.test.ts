@@ -2,26 +2,26 @@
 // failures that must not affect other routes.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import { RELOAD_EVERY_MS } from "../../../workers/agent/network/ingress/ingress-part.ts";
-import type { Layout } from "../../../workers/agent/network/ingress/layout.ts";
+import { MIN_RELOAD_INTERVAL_MS } from "../../../workers/agent/network/ingress/ingress-part.ts";
+import type { BackendPool } from "../../../workers/agent/network/ingress/layout.ts";
 import type { FakeClock } from "../../fakes/fake-clock.ts";
 import type { FakeProxy, MemoryFiles } from "./fake-proxy.ts";
-import { DoorHost, endpoint, pemFor, route, view } from "./part-world.ts";
+import { IngressHost, endpoint, pemFor, route, view } from "./part-world.ts";
 
-let machine: DoorHost;
+let machine: IngressHost;
 let files: MemoryFiles;
 let proxy: FakeProxy;
 let clock: FakeClock;
 
 beforeEach(() => {
-  machine = new DoorHost();
+  machine = new IngressHost();
   ({ files, proxy, clock } = machine);
 });
 
-const newPart = () => machine.newPart();
+const newController = () => machine.newController();
 
 test("the first SNI route reloads the proxy to add the TCP frontend, and removing the last one drops that frontend only at the next reload", async () => {
-  const part = newPart();
+  const part = newController();
   const plain = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] };
   await part.apply(view({ web: plain }));
   const db = { routes: [route("db.test", { port: 5432, protocol: "tcp" })], endpoints: [endpoint("10.210.1.3")] };
@@ -34,9 +34,9 @@ test("the first SNI route reloads the proxy to add the TCP frontend, and removin
   expect(proxy.serversOf("db.test/")).toEqual([]);
   expect(proxy.commands.filter((command) => command.includes("davit-https"))).toEqual([]);
   await part.apply(view({ web: plain }));
-  await clock.advance(RELOAD_EVERY_MS);
+  await clock.advance(MIN_RELOAD_INTERVAL_MS);
   await part.apply(view({ web: plain }));
-  expect([proxy.reloads, part.trouble]).toEqual([1, undefined]);
+  expect([proxy.reloads, part.error]).toEqual([1, undefined]);
   await part.apply(view({ web: { ...plain, routes: [route("a.test", { sticky: true })] } }));
   expect(proxy.reloads).toBe(2);
   expect(files.texts.get("haproxy.cfg")).not.toContain("frontend davit-tcp");
@@ -44,7 +44,7 @@ test("the first SNI route reloads the proxy to add the TCP frontend, and removin
 
 describe("ingress changes without a reload", () => {
   test("the proxy starts with the first route and stops when the last route is removed", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(view({}));
     expect(proxy.workers.size).toBe(0);
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
@@ -55,7 +55,7 @@ describe("ingress changes without a reload", () => {
   });
 
   test("changes to hosts, endpoints, weights and maintenance mode need no proxy reload, and applying them twice sends no commands", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     const next = view({
       web: {
@@ -75,11 +75,11 @@ describe("ingress changes without a reload", () => {
     proxy.commands.length = 0;
     await part.apply(next);
     expect(proxy.commands).toEqual([]);
-    expect([proxy.reloads, part.trouble]).toEqual([0, undefined]);
+    expect([proxy.reloads, part.error]).toEqual([0, undefined]);
   });
 
   test("the proxy enables a new server before it disables the server that is being replaced", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     proxy.commands.length = 0;
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.3")] } }));
@@ -88,7 +88,7 @@ describe("ingress changes without a reload", () => {
   });
 
   test("the proxy raises the other servers' weights before it enables a canary, and lowers them after it disables the canary", async () => {
-    const part = newPart();
+    const part = newController();
     const old = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
     const about = (command: string): string => command.replace(/^set server \S+\//, "");
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: old } }));
@@ -109,7 +109,7 @@ describe("ingress changes without a reload", () => {
   });
 
   test("proxy connections to a removed task are closed as soon as their last request finishes", async () => {
-    const part = newPart();
+    const part = newController();
     const service = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2"), endpoint("10.210.1.3")] };
     await part.apply(view({ web: service }));
     const [leaves, stays] = [proxy.server("10.210.1.2"), proxy.server("10.210.1.3")];
@@ -131,20 +131,20 @@ describe("ingress changes without a reload", () => {
   });
 
   test("the proxy sends no requests to an endpoint with weight 0", async () => {
-    const part = newPart();
+    const part = newController();
     const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3", { weight: 0 })];
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
   });
 
   test("the proxy serves an ACME challenge before any route exists", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(view({}, { challenges: [{ token: "tok", answer: "tok.print" }] }));
     expect(proxy.current.maps.get("challenges.map")?.get("/.well-known/acme-challenge/tok")).toBe("tok.print");
   });
 
   test("certificates are added, replaced and removed without a reload, and a restarted agent keeps one that the coordinator has not resent", async () => {
-    const part = newPart();
+    const part = newController();
     const services = { web: { routes: [route("a.test", { tls: "auto" as const })] } };
     const certificate = (pem: string) => ({ kind: "certificate" as const, name: "a.test", hosts: ["a.test"], pem });
     await part.apply(view(services));
@@ -154,7 +154,7 @@ describe("ingress changes without a reload", () => {
     expect([...proxy.current.list.values()]).toEqual(["a.test"]);
     await part.apply(view(services, { certificates: [certificate(second)] }));
     expect([...proxy.current.certificates.values()].map((pem) => pem.trim())).toEqual([second.trim()]);
-    await newPart().apply(view(services));
+    await newController().apply(view(services));
     expect(proxy.current.list.size).toBe(1);
     await part.apply(view({ web: { routes: [route("b.test")] } }));
     expect(proxy.current.list.size).toBe(0);
@@ -163,10 +163,10 @@ describe("ingress changes without a reload", () => {
 
   test("the proxy has the right servers after a restart of the proxy or of the agent, without a reload", async () => {
     const services = { web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } };
-    await newPart().apply(view(services));
+    await newController().apply(view(services));
     proxy.restart();
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
-    await newPart().apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.9")] } }));
+    await newController().apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.9")] } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.9:8080"]);
     expect(proxy.reloads).toBe(0);
   });
@@ -174,7 +174,7 @@ describe("ingress changes without a reload", () => {
 
 describe("ingress changes that need a reload", () => {
   test("a changed route option reloads the proxy, a second change waits a minute, and other routes keep working", async () => {
-    const part = newPart();
+    const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     await part.apply(view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
     await part.apply(view({ web: { routes: [route("a.test", { sticky: true }), route("b.test")], endpoints } }));
@@ -184,16 +184,16 @@ describe("ingress changes that need a reload", () => {
       view({ web: { routes: [route("a.test", { sticky: true, maxBodyBytes: 5 }), route("b.test")], endpoints } }),
     );
     expect(proxy.reloads).toBe(1);
-    expect(part.trouble).toContain("a.test/: changes come with the next reload");
+    expect(part.error).toContain("a.test/: changes come with the next reload");
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
-    await clock.advance(RELOAD_EVERY_MS);
+    await clock.advance(MIN_RELOAD_INTERVAL_MS);
     expect(proxy.reloads).toBe(2);
-    expect(part.trouble).toBeUndefined();
+    expect(part.error).toBeUndefined();
   });
 
   test("a deregistered endpoint is also removed from an old proxy worker that is still finishing its sessions", async () => {
-    const part = newPart();
+    const part = newController();
     const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
     proxy.hasOpenSessions = true;
@@ -206,7 +206,7 @@ describe("ingress changes that need a reload", () => {
   });
 
   test("a route with more endpoints than its backend has server slots gets a larger backend through a reload", async () => {
-    const part = newPart();
+    const part = newController();
     const endpoints = Array.from({ length: 40 }, (_, at) => endpoint(`10.210.1.${at + 2}`));
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: endpoints.slice(0, 3) } }));
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
@@ -218,13 +218,13 @@ describe("ingress changes that need a reload", () => {
 describe("ingress failures", () => {
   test("an ingress port that another program uses is reported without blocking the update, and the proxy starts once the port is free", async () => {
     machine.owners["80/tcp"] = "nginx (pid 7)";
-    const part = newPart();
+    const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(part.trouble).toContain("port 80 is taken by nginx (pid 7)");
+    expect(part.error).toContain("port 80 is taken by nginx (pid 7)");
     expect(proxy.workers.size).toBe(0);
     machine.owners = {};
     await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect([proxy.workers.size, part.trouble]).toEqual([1, undefined]);
+    expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
   });
 
   test("a route that the proxy rejects is skipped and reported, other routes keep working, and the route is retried after it changes", async () => {
@@ -234,36 +234,36 @@ describe("ingress failures", () => {
         ? undefined
         : `[ALERT]    (1) : config : parsing [haproxy.cfg:${at + 1}] : error detected: no such word\n`;
     };
-    const part = newPart();
+    const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     const bad = route("bad.test", { requestHeaders: { "bad-header": "x" } });
     await part.apply(view({ web: { routes: [route("a.test"), bad], endpoints } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("bad.test/")).toEqual([]);
-    expect(part.trouble).toContain("route bad.test/ is left out");
+    expect(part.error).toContain("route bad.test/ is left out");
     await part.apply(view({ web: { routes: [route("a.test"), route("bad.test")], endpoints } }));
     expect(proxy.serversOf("bad.test/")).toEqual(["10.210.1.2:8080"]);
-    expect(part.trouble).toBeUndefined();
+    expect(part.error).toBeUndefined();
   });
 
   test("a proxy config error without a line number is attributed to the newest route, and the other routes keep working", async () => {
-    const part = newPart();
+    const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
     proxy.refuses = (config) => (config.includes("sticky.test") ? "[ALERT]    (1) : out of something\n" : undefined);
     const next = { routes: [route("a.test"), route("sticky.test", { sticky: true })] };
     await part.apply(view({ web: { ...next, endpoints: [endpoint("10.210.1.3")] } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
-    expect(part.trouble).toContain("route sticky.test/ is left out: the proxy says: [ALERT]    (1) : out of something");
+    expect(part.error).toContain("route sticky.test/ is left out: the proxy says: [ALERT]    (1) : out of something");
     proxy.refuses = () => "[ALERT]    (1) : out of something\n";
-    const other = newPart();
+    const other = newController();
     await other.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(other.trouble).toContain("check the ingress proxy's settings");
+    expect(other.error).toContain("check the ingress proxy's settings");
     expect(proxy.serversOf("a.test/")).toEqual([]);
   });
 
   test("when two services claim the same host, the proxy routes it to the first", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(
       view({
         one: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] },
@@ -274,7 +274,7 @@ describe("ingress failures", () => {
   });
 
   test("with a full disk the running proxy still gets new endpoints and routes, and its files are updated once there is space", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     files.isFull = true;
     const next = view({
@@ -282,16 +282,16 @@ describe("ingress failures", () => {
     });
     await part.apply(next);
     for (const host of ["a.test/", "new.test/"]) expect(proxy.serversOf(host)).toEqual(["10.210.1.3:8080"]);
-    expect(part.trouble).toContain("no space left on device");
+    expect(part.error).toContain("no space left on device");
     files.isFull = false;
     await part.apply(next);
-    expect(part.trouble).toBeUndefined();
+    expect(part.error).toBeUndefined();
     proxy.restart();
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
 
   test("a map or certificate that the running proxy rejects is reported and blocks neither endpoints nor other certificates", async () => {
-    const part = newPart();
+    const part = newController();
     const hosts = ["a.test", "b.test"];
     const routes = hosts.map((host) => route(host, { tls: "internal" }));
     const certificates = hosts.map((name) => ({
@@ -307,16 +307,16 @@ describe("ingress failures", () => {
     await part.apply(view({ web: { routes: more, endpoints: [endpoint("10.210.1.3")] } }, { certificates }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
     expect([...proxy.current.list.values()]).toEqual(["b.test"]);
-    expect(part.trouble).toMatch(/set ssl cert .*out of memory/);
-    expect(part.trouble).toMatch(/add map .*out of memory/);
+    expect(part.error).toMatch(/set ssl cert .*out of memory/);
+    expect(part.error).toMatch(/add map .*out of memory/);
     proxy.refusesCommand = () => undefined;
     await part.apply(view({ web: { routes: more, endpoints: [endpoint("10.210.1.3")] } }, { certificates }));
     expect(proxy.serversOf("c.test/")).toEqual(["10.210.1.3:8080"]);
-    expect(part.trouble).toBeUndefined();
+    expect(part.error).toBeUndefined();
   });
 
   test("an ingress update fails when the proxy cannot disable a removed server, and succeeds on a later retry", async () => {
-    const part = newPart();
+    const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     proxy.refusesCommand = (command) => (command.endsWith("state maint") ? "no such server\n" : undefined);
     const without = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.3")] } });
@@ -327,25 +327,25 @@ describe("ingress failures", () => {
   });
 
   test("a stopped proxy that fails to start is reported without blocking the update, and is started on a later retry", async () => {
-    const part = newPart();
+    const part = newController();
     const one = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } });
     await part.apply(one);
     proxy.workers.clear();
     proxy.startFails = "Unit davit-ingress.service is masked.";
     await part.apply(one);
-    expect(part.trouble).toContain("Unit davit-ingress.service is masked.");
+    expect(part.error).toContain("Unit davit-ingress.service is masked.");
     proxy.startFails = undefined;
     await part.apply(one);
-    expect([proxy.workers.size, part.trouble]).toEqual([1, undefined]);
+    expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
   });
 });
 
 describe("reassignment of proxy backends", () => {
   test("a backend that is reassigned never routes one service's requests to another service's container, not even between two commands", async () => {
-    const part = newPart();
+    const part = newController();
     const one = { routes: [route("one.test")], endpoints: [endpoint("10.210.1.2")] };
     await part.apply(view({ one }));
-    const before = JSON.parse(files.texts.get("layout.json") ?? "") as Layout;
+    const before = JSON.parse(files.texts.get("layout.json") ?? "") as BackendPool;
     // Remove all spare backends, so the new route must reuse the backend of the removed one.
     const backends = before.backends.filter((backend) => backend.route !== undefined);
     files.texts.set("layout.json", JSON.stringify({ ...before, backends }));
@@ -354,13 +354,13 @@ describe("reassignment of proxy backends", () => {
       for (const host of ["one.test", "two.test"])
         for (const server of proxy.serversOf(`${host}/`)) seen.add(`${host} ${server}`);
     };
-    await newPart().apply(view({ two: { routes: [route("two.test")], endpoints: [endpoint("10.210.1.3")] } }));
+    await newController().apply(view({ two: { routes: [route("two.test")], endpoints: [endpoint("10.210.1.3")] } }));
     expect(proxy.serversOf("two.test/")).toEqual(["10.210.1.3:8080"]);
     expect([...seen].sort()).toEqual(["one.test 10.210.1.2:8080", "two.test 10.210.1.3:8080"]);
   });
 
   test("a route keeps being served by its old backend until the reload that creates its new one", async () => {
-    const part = newPart();
+    const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     const steady = { routes: [route("steady.test", { sticky: true })], endpoints };
     await part.apply(view({ steady, one: { routes: [route("one.test")], endpoints } }));
@@ -372,9 +372,9 @@ describe("reassignment of proxy backends", () => {
     expect(proxy.reloads).toBe(1);
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("two.test/")).toEqual(["10.210.1.2:8080"]);
-    await clock.advance(RELOAD_EVERY_MS);
+    await clock.advance(MIN_RELOAD_INTERVAL_MS);
     expect(proxy.reloads).toBe(2);
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
-    expect(part.trouble).toBeUndefined();
+    expect(part.error).toBeUndefined();
   });
 });

@@ -7,7 +7,7 @@ import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint } from "../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { createHasher } from "../../../src/system/hasher.ts";
-import { IngressPart } from "../../../workers/agent/network/ingress/ingress-part.ts";
+import { IngressController } from "../../../workers/agent/network/ingress/ingress-part.ts";
 import { ProxyUnit } from "../../../workers/agent/network/ingress/proxy-unit.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { DIRECTORY, FakeProxy, MemoryFiles } from "./fake-proxy.ts";
@@ -23,7 +23,7 @@ const SILENT = {
 };
 
 /** A fake host with its proxy, files and clock. */
-export class DoorHost {
+export class IngressHost {
   readonly files = new MemoryFiles();
   readonly stateFiles = new MemoryFiles();
   readonly proxy = new FakeProxy(this.files);
@@ -31,8 +31,8 @@ export class DoorHost {
   owners: Record<string, string> = {};
 
   /** Creates an ingress controller. A second controller on the same host simulates an agent restart. */
-  newPart(): IngressPart {
-    return new IngressPart({
+  newController(): IngressController {
+    return new IngressController({
       paths: PATHS,
       files: this.files,
       stateFiles: this.stateFiles,
@@ -60,14 +60,14 @@ export function endpoint(address: string, more: Partial<Endpoint> = {}): Endpoin
   return { taskId: asId(`t${address}`), nodeId: asId("n1"), address, slot: 1, weight: 100, standing: "in", ...more };
 }
 
-export type DoorService = {
+export type IngressService = {
   readonly routes: readonly IngressSpec[];
   readonly endpoints?: readonly Endpoint[];
   readonly maintenance?: boolean;
 };
 
 /** Builds a node's network view from services keyed by ID. */
-export function view(services: Readonly<Record<string, DoorService>>, more: Partial<NetworkView> = {}): NetworkView {
+export function view(services: Readonly<Record<string, IngressService>>, more: Partial<NetworkView> = {}): NetworkView {
   const all = Object.entries(services);
   return {
     services: all.map(([id, { endpoints = [] }]) => ({ kind: "service", serviceId: asId(id), name: id, endpoints })),

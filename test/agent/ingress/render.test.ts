@@ -7,11 +7,19 @@ import { expect, test } from "vitest";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { createHasher } from "../../../src/system/hasher.ts";
-import { EMPTY_LAYOUT, planLayout, SPARES } from "../../../workers/agent/network/ingress/layout.ts";
+import { EMPTY_POOL, planBackendPool, SPARE_BACKENDS } from "../../../workers/agent/network/ingress/layout.ts";
 import { quoteWord } from "../../../workers/agent/network/ingress/quote.ts";
-import { backendInput, PLAIN, renderBackendBody } from "../../../workers/agent/network/ingress/render-backend.ts";
-import { backendSignature, frameOf, renderConfig } from "../../../workers/agent/network/ingress/render-config.ts";
-import type { WantedRoute } from "../../../workers/agent/network/ingress/wanted.ts";
+import {
+  backendInput,
+  DEFAULT_BACKEND_INPUT,
+  renderBackendBody,
+} from "../../../workers/agent/network/ingress/render-backend.ts";
+import {
+  backendSignature,
+  globalSettingsFor,
+  renderConfig,
+} from "../../../workers/agent/network/ingress/render-config.ts";
+import type { ProxyRoute } from "../../../workers/agent/network/ingress/wanted.ts";
 import { FULL_ROUTE } from "../../fakes/full-route.ts";
 import { DIRECTORY } from "./fake-proxy.ts";
 
@@ -28,36 +36,36 @@ const FULL: IngressSpec = {
   requestHeaders: { "X-From": "50% of 'it'" },
 };
 
-function wanted(spec: IngressSpec, addresses: readonly string[]): WantedRoute {
+function proxyRoute(spec: IngressSpec, addresses: readonly string[]): ProxyRoute {
   const servers = addresses.map((address) => ({ address, port: spec.port, weight: 100 }));
   const key = `${spec.host}${spec.path === "/" ? "" : spec.path}/`;
   return { key, serviceId: asId("s1"), service: "shop_web", spec, isInMaintenance: false, servers };
 }
 
-function layoutOf(routes: readonly WantedRoute[]) {
+function backendPoolOf(routes: readonly ProxyRoute[]) {
   const demands = routes.map((route) => ({
     key: route.key,
     input: backendInput(route),
     servers: route.servers.length,
   }));
-  return planLayout(
-    EMPTY_LAYOUT,
+  return planBackendPool(
+    EMPTY_POOL,
     demands,
-    backendSignature(PLAIN, hash),
+    backendSignature(DEFAULT_BACKEND_INPUT, hash),
     (input) => backendSignature(input, hash),
-    frameOf(routes),
+    globalSettingsFor(routes),
   );
 }
 
 test("the HAProxy config for a plain route, a route with every option and a spare backend matches its golden file", async () => {
   const plain: IngressSpec = { host: "shop.example.com", path: "/", port: 8080, tls: "auto" };
-  const routes = [wanted(FULL, ["10.210.1.2", "10.210.2.2"]), wanted(plain, ["10.210.1.3"])];
-  const layout = layoutOf(routes);
-  expect(layout.backends).toHaveLength(2 + SPARES);
+  const routes = [proxyRoute(FULL, ["10.210.1.2", "10.210.2.2"]), proxyRoute(plain, ["10.210.1.3"])];
+  const layout = backendPoolOf(routes);
+  expect(layout.backends).toHaveLength(2 + SPARE_BACKENDS);
   const shown = { ...layout, backends: layout.backends.slice(0, 3) };
   const text = renderConfig({
     paths: { directory: DIRECTORY, runtimeDirectory: "/run/davit-ingress" },
-    layout: shown,
+    pool: shown,
     routes,
     hash,
   });
@@ -74,19 +82,19 @@ test("the HAProxy config for an SNI route, with its TCP frontend and passthrough
     tunnelTimeoutMs: 600_000,
     allow: ["10.0.0.0/8"],
   };
-  const routes = [wanted(tcp, ["10.210.1.2"])];
-  const layout = layoutOf(routes);
+  const routes = [proxyRoute(tcp, ["10.210.1.2"])];
+  const layout = backendPoolOf(routes);
   const shown = { ...layout, backends: layout.backends.slice(0, 1) };
   const paths = { directory: DIRECTORY, runtimeDirectory: "/run/davit-ingress" };
-  const text = renderConfig({ paths, layout: shown, routes, hash });
+  const text = renderConfig({ paths, pool: shown, routes, hash });
   await expect(text).toMatchFileSnapshot(join(import.meta.dirname, "../../golden/haproxy-tcp.cfg"));
 });
 
 test("directives that HAProxy 2.4 of Ubuntu 22.04 does not support appear only inside version conditions", () => {
-  const routes = [wanted(FULL, ["10.210.1.2"])];
+  const routes = [proxyRoute(FULL, ["10.210.1.2"])];
   const text = renderConfig({
     paths: { directory: DIRECTORY, runtimeDirectory: "/run/davit-ingress" },
-    layout: layoutOf(routes),
+    pool: backendPoolOf(routes),
     routes,
     hash,
   });
@@ -98,7 +106,7 @@ test("directives that HAProxy 2.4 of Ubuntu 22.04 does not support appear only i
 test("an allow list that exceeds HAProxy's argument limit is split over several lines, and timeouts are rounded to integers", () => {
   const allow = Array.from({ length: 120 }, (_, at) => `10.0.0.${at}`);
   const spec: IngressSpec = { ...FULL, allow, responseTimeoutMs: 10.4 };
-  const lines = renderBackendBody(backendInput(wanted(spec, [])), hash);
+  const lines = renderBackendBody(backendInput(proxyRoute(spec, [])), hash);
   expect(Math.max(...lines.map((line) => line.split(" ").length))).toBeLessThanOrEqual(64);
   expect(lines.filter((line) => line.startsWith("acl allowed src"))).toHaveLength(3);
   expect(lines).toContain("http-request deny deny_status 403 unless allowed");
@@ -107,18 +115,18 @@ test("an allow list that exceeds HAProxy's argument limit is split over several 
 
 test("planning backends again for the same routes changes nothing, and a new route reuses the existing backends", () => {
   const [one, two] = [
-    wanted({ host: "a.test", path: "/", port: 1, tls: "off" }, []),
-    wanted({ host: "b.test", path: "/", port: 1, tls: "off" }, []),
+    proxyRoute({ host: "a.test", path: "/", port: 1, tls: "off" }, []),
+    proxyRoute({ host: "b.test", path: "/", port: 1, tls: "off" }, []),
   ];
-  const plan = (before: ReturnType<typeof layoutOf>, routes: readonly WantedRoute[]) =>
-    planLayout(
+  const plan = (before: ReturnType<typeof backendPoolOf>, routes: readonly ProxyRoute[]) =>
+    planBackendPool(
       before,
       routes.map((route) => ({ key: route.key, input: backendInput(route), servers: 0 })),
-      backendSignature(PLAIN, hash),
+      backendSignature(DEFAULT_BACKEND_INPUT, hash),
       (input) => backendSignature(input, hash),
-      frameOf(routes),
+      globalSettingsFor(routes),
     );
-  const first = plan(EMPTY_LAYOUT, [one]);
+  const first = plan(EMPTY_POOL, [one]);
   expect(plan(first, [one])).toEqual(first);
   const second = plan(first, [two]);
   expect(second.next).toBe(first.next);

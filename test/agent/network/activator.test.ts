@@ -22,7 +22,7 @@ afterEach(() => {
 });
 
 /** Plays the service: listens on its own port and echoes its input in upper case. */
-class Program {
+class EchoServer {
   readonly sockets = new Set<Socket>();
   /** Whether the server replies to its input. */
   isAnswering = true;
@@ -37,8 +37,8 @@ class Program {
     });
   }
 
-  static async start(): Promise<Program> {
-    const program = new Program();
+  static async start(): Promise<EchoServer> {
+    const program = new EchoServer();
     await new Promise<void>((resolve) => program.#server.listen({ host: "127.0.0.1", port: 0 }, resolve));
     cleanups.push(
       () => program.#server.close(),
@@ -54,7 +54,7 @@ class Program {
 }
 
 /** Starts an activator for one sleeping service on a local port. The loopback network plays the node's bridge. */
-async function asleep(port: number): Promise<{
+async function startActivator(port: number): Promise<{
   readonly clock: FakeClock;
   readonly waiting: (readonly ServiceId[])[];
   readonly activator: Activator;
@@ -73,10 +73,10 @@ async function asleep(port: number): Promise<{
       { waking: [port] },
     );
     const view = viewOf([sleeper]);
-    return activator.follow({ ...view, node: { ...view.node, subnet: "127.0.0.0/24" } });
+    return activator.update({ ...view, node: { ...view.node, subnet: "127.0.0.0/24" } });
   };
   const opened = new Promise<void>((resolve) =>
-    activator.begin({ onDoors: resolve, onWaiting: (services) => waiting.push(services) }),
+    activator.start({ onListenersChanged: resolve, onWaiting: (services) => waiting.push(services) }),
   );
   follow([]);
   await opened;
@@ -88,7 +88,7 @@ async function asleep(port: number): Promise<{
  * Connects a client. `heard` resolves with the received text when the other side closes the connection, or with "cut"
  * on a reset.
  */
-async function call(
+async function connectClient(
   at: number,
   says: string | undefined,
 ): Promise<{ readonly socket: Socket; readonly heard: Promise<string> }> {
@@ -113,9 +113,9 @@ async function until(isSo: () => boolean): Promise<void> {
 
 describe("connections to a sleeping service", () => {
   test("a connection to a sleeping service is held, reported, and then forwarded to an endpoint with all its buffered data", async () => {
-    const program = await Program.start();
-    const { follow, waiting, at, activator } = await asleep(program.port);
-    const { heard } = await call(at, "hello");
+    const program = await EchoServer.start();
+    const { follow, waiting, at, activator } = await startActivator(program.port);
+    const { heard } = await connectClient(at, "hello");
     await until(() => waiting.length > 0);
     expect(waiting[0]).toEqual(["s1"]);
     expect(activator.active).toEqual(["s1"]);
@@ -124,9 +124,9 @@ describe("connections to a sleeping service", () => {
   });
 
   test("the activator reports a held connection every second until it is forwarded", async () => {
-    const program = await Program.start();
-    const { follow, waiting, at, clock } = await asleep(program.port);
-    const { heard } = await call(at, "hello");
+    const program = await EchoServer.start();
+    const { follow, waiting, at, clock } = await startActivator(program.port);
+    const { heard } = await connectClient(at, "hello");
     await until(() => waiting.length === 1);
     await clock.advance(2_500);
     expect(waiting).toHaveLength(3);
@@ -137,29 +137,29 @@ describe("connections to a sleeping service", () => {
   });
 
   test("a connection that closes immediately without data does not wake the service, but a silent one that stays open does", async () => {
-    const { waiting, at, clock } = await asleep(1);
-    const { heard } = await call(at, "");
+    const { waiting, at, clock } = await startActivator(1);
+    const { heard } = await connectClient(at, "");
     await heard;
     await clock.advance(10_000);
     expect(waiting).toEqual([]);
-    await call(at, undefined);
+    await connectClient(at, undefined);
     await new Promise((resolve) => setTimeout(resolve, 20));
     await clock.advance(101);
     expect(waiting).toEqual([["s1"]]);
   });
 
   test("a held connection is reset when no endpoint appears within a minute", async () => {
-    const { at, waiting, clock } = await asleep(1);
-    const { heard } = await call(at, "hello");
+    const { at, waiting, clock } = await startActivator(1);
+    const { heard } = await connectClient(at, "hello");
     await until(() => waiting.length > 0);
     await clock.advance(60_001);
     expect(await heard).toBe("cut");
   });
 
   test("a held connection is forwarded to another endpoint when the first one refuses it", async () => {
-    const program = await Program.start();
-    const { follow, waiting, at } = await asleep(program.port);
-    const { heard } = await call(at, "hello");
+    const program = await EchoServer.start();
+    const { follow, waiting, at } = await startActivator(program.port);
+    const { heard } = await connectClient(at, "hello");
     await until(() => waiting.length > 0);
     follow(["127.0.0.2", "127.0.0.1"]);
     expect(await heard).toBe("HELLO");
@@ -167,10 +167,10 @@ describe("connections to a sleeping service", () => {
 });
 
 test("the activator forwards 32 of 50 held connections first, and the rest a second later if the service has not answered", async () => {
-  const program = await Program.start();
+  const program = await EchoServer.start();
   program.isAnswering = false;
-  const { follow, waiting, at, clock } = await asleep(program.port);
-  const calls = await Promise.all(Array.from({ length: 50 }, () => call(at, undefined)));
+  const { follow, waiting, at, clock } = await startActivator(program.port);
+  const calls = await Promise.all(Array.from({ length: 50 }, () => connectClient(at, undefined)));
   for (const { socket } of calls) socket.write("hello");
   await until(() => waiting.length > 0);
   await new Promise((resolve) => setTimeout(resolve, 50));
@@ -184,9 +184,9 @@ test("the activator forwards 32 of 50 held connections first, and the rest a sec
 });
 
 test("the activator stops listening for a service that no longer scales to zero", async () => {
-  const { at, activator } = await asleep(1);
+  const { at, activator } = await startActivator(1);
   const view = viewOf([service(1, "web", [])]);
-  expect(activator.follow({ ...view, node: { ...view.node, subnet: "127.0.0.0/24" } }).size).toBe(0);
+  expect(activator.update({ ...view, node: { ...view.node, subnet: "127.0.0.0/24" } }).size).toBe(0);
   const socket = connect({ host: "127.0.0.1", port: at });
   expect(
     await new Promise((resolve) => socket.once("error", (error: NodeJS.ErrnoException) => resolve(error.code))),

@@ -35,7 +35,7 @@ async function serve(address: string, code: number, port = 0): Promise<number> {
 
 async function codeFrom(port: number, servers: readonly string[]): Promise<number> {
   const forwarder = new Forwarder(new FakeClock(), "/no/such/file", () => new Set(), port);
-  const answer = await forwarder.ask(QUERY, "10.210.1.10", "udp", servers);
+  const answer = await forwarder.forward(QUERY, "10.210.1.10", "udp", servers);
   expect(Buffer.from(answer).readUInt16BE(0)).toBe(0x0102);
   return (answer[3] ?? 0) & 0x0f;
 }

@@ -3,8 +3,8 @@
 
 import { expect, test } from "vitest";
 import type { MeshRoutes } from "../../../src/core/model/routes.ts";
-import type { NodeWork } from "../../../src/core/model/work.ts";
-import { MeshPart } from "../../../workers/agent/network/mesh/mesh-part.ts";
+import type { NodeAssignment } from "../../../src/core/model/work.ts";
+import { MeshController } from "../../../workers/agent/network/mesh/mesh-part.ts";
 import { NODE } from "../agent-world.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { silentLog } from "../../fakes/silent-log.ts";
@@ -23,7 +23,7 @@ class Mesh {
   readonly clock = new FakeClock();
   isBroken = false;
   #programs = 0;
-  readonly #part = new MeshPart({
+  readonly #part = new MeshController({
     run: () => {
       this.#programs++;
       return Promise.resolve({ exitCode: this.isBroken ? 1 : 0, stdout: "[]", stderr: "broken" });
@@ -34,11 +34,11 @@ class Mesh {
     keyPath: "/nowhere/mesh.key",
     directory: "/nowhere/mesh",
     unitDirectory: "/nowhere",
-    lookAgainMs: 25_000,
+    recheckIntervalMs: 25_000,
   });
 
   /** Applies a view. Returns true if the controller ran any program on the host. */
-  async looksAt(mesh: MeshRoutes = MESH, node: NodeWork = NODE): Promise<boolean> {
+  async reconciles(mesh: MeshRoutes = MESH, node: NodeAssignment = NODE): Promise<boolean> {
     const before = this.#programs;
     await this.#part.apply({ mesh, node });
     return this.#programs > before;
@@ -47,27 +47,27 @@ class Mesh {
 
 test("an unchanged mesh is reconciled again only after the recheck interval", async () => {
   const mesh = new Mesh();
-  expect(await mesh.looksAt()).toBe(true);
-  expect(await mesh.looksAt(structuredClone(MESH), structuredClone(NODE))).toBe(false);
+  expect(await mesh.reconciles()).toBe(true);
+  expect(await mesh.reconciles(structuredClone(MESH), structuredClone(NODE))).toBe(false);
   await mesh.clock.advance(24_999);
-  expect(await mesh.looksAt()).toBe(false);
+  expect(await mesh.reconciles()).toBe(false);
   await mesh.clock.advance(1);
-  expect(await mesh.looksAt()).toBe(true);
+  expect(await mesh.reconciles()).toBe(true);
 });
 
 test("the mesh is reconciled immediately when the mesh or the node changes", async () => {
   const mesh = new Mesh();
-  await mesh.looksAt();
+  await mesh.reconciles();
   const changed = { ...MESH, port: 51_821 };
-  expect(await mesh.looksAt(changed)).toBe(true);
-  expect(await mesh.looksAt(changed, { ...NODE, subnet: "10.210.2.0/24" })).toBe(true);
+  expect(await mesh.reconciles(changed)).toBe(true);
+  expect(await mesh.reconciles(changed, { ...NODE, subnet: "10.210.2.0/24" })).toBe(true);
 });
 
 test("a failed mesh reconciliation is retried on the next call", async () => {
   const mesh = new Mesh();
-  await mesh.looksAt();
+  await mesh.reconciles();
   mesh.isBroken = true;
-  await expect(mesh.looksAt({ ...MESH, port: 51_821 })).rejects.toThrow("look at the mesh");
+  await expect(mesh.reconciles({ ...MESH, port: 51_821 })).rejects.toThrow("look at the mesh");
   mesh.isBroken = false;
-  expect(await mesh.looksAt()).toBe(true);
+  expect(await mesh.reconciles()).toBe(true);
 });

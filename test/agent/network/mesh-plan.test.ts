@@ -2,7 +2,7 @@
 // an existing state.
 
 import { describe, expect, test } from "vitest";
-import { changesTo, changesToNothing, differsFromPlan } from "../../../workers/agent/network/mesh/changes.ts";
+import { planMeshCommands, planMeshRemoval, differsFromPlan } from "../../../workers/agent/network/mesh/changes.ts";
 import { renderPacketRules } from "../../../workers/agent/network/mesh/packet-rules.ts";
 import {
   type MeshPlan,
@@ -47,7 +47,7 @@ function stateOf(plan: MeshPlan): MeshState {
 
 describe("the mesh with encryption", () => {
   test("the commands that set up an encrypted mesh from scratch match their golden file", async () => {
-    const changes = changesTo(planned(), EMPTY_STATE);
+    const changes = planMeshCommands(planned(), EMPTY_STATE);
     await expect(`${changes.ip.join("\n")}\n---\n${changes.bridge.join("\n")}\n`).toMatchFileSnapshot(
       "../../golden/mesh-wireguard.txt",
     );
@@ -67,7 +67,7 @@ describe("the mesh with encryption", () => {
     const mesh = meshOf(3, { nodes: [meshNode(1), keyless, meshNode(3)] });
     const endpoints = new Map([["n1", "192.0.2.1"]]);
     expect(planned(mesh, { ...underlay, endpoints }).wireguard?.peers).toEqual([
-      { publicKey: "key3=", allowed: ["10.210.0.3/32", "10.210.3.0/24"] },
+      { publicKey: "key3=", allowedIps: ["10.210.0.3/32", "10.210.3.0/24"] },
     ]);
   });
 
@@ -84,7 +84,7 @@ describe("the mesh with encryption", () => {
 
 describe("the mesh without encryption", () => {
   test("the commands that set up an unencrypted mesh from scratch match their golden file", async () => {
-    const changes = changesTo(planned(meshOf(3, { encryption: "off" })), EMPTY_STATE);
+    const changes = planMeshCommands(planned(meshOf(3, { encryption: "off" })), EMPTY_STATE);
     await expect(`${changes.ip.join("\n")}\n---\n${changes.bridge.join("\n")}\n`).toMatchFileSnapshot(
       "../../golden/mesh-off.txt",
     );
@@ -102,12 +102,12 @@ describe("changes to an existing mesh", () => {
   test("no mesh changes are planned when the kernel state matches the plan", () => {
     for (const encryption of ["wireguard", "off"] as const) {
       const plan = planned(meshOf(3, { encryption }));
-      expect(changesTo(plan, stateOf(plan))).toEqual({ ip: [], bridge: [] });
+      expect(planMeshCommands(plan, stateOf(plan))).toEqual({ ip: [], bridge: [] });
     }
   });
 
   test("removing a node from the mesh deletes its routes, rules and addresses and leaves those of other nodes alone", () => {
-    const changes = changesTo(planned(meshOf(2)), stateOf(planned()));
+    const changes = planMeshCommands(planned(meshOf(2)), stateOf(planned()));
     expect([...changes.ip, ...changes.bridge].every((line) => / del /.test(line) && !line.includes("10.210.2."))).toBe(
       true,
     );
@@ -118,14 +118,14 @@ describe("changes to an existing mesh", () => {
   test("a changed mesh route is replaced atomically instead of being deleted and added", () => {
     const plan = planned();
     const old = new Set([...plan.routes].map((route) => route.replace("src 10.210.0.1", "src 10.210.0.9")));
-    const lines = changesTo(plan, { ...stateOf(plan), routes: old }).ip;
+    const lines = planMeshCommands(plan, { ...stateOf(plan), routes: old }).ip;
     expect(lines.every((line) => line.startsWith("route replace"))).toBe(true);
     expect(lines.length).toBeGreaterThan(0);
   });
 
   test("an MTU change does not set the tunnel's MAC address again, which would drop its neighbour entries", () => {
     const smaller = planned(meshOf(3), { ...underlay, linkMtu: 1_400 });
-    expect(changesTo(smaller, stateOf(planned())).ip).toEqual([
+    expect(planMeshCommands(smaller, stateOf(planned())).ip).toEqual([
       "link set davit-vx mtu 1270 up",
       "link set davit-wg mtu 1320 up",
     ]);
@@ -133,7 +133,7 @@ describe("changes to an existing mesh", () => {
 
   test("changing the tunnel's MAC address adds its neighbour entries again and does not delete those that the kernel has dropped", () => {
     const tunnel = { mtu: 1_370, address: "02:00:00:00:00:09", isUp: true };
-    const lines = changesTo(planned(meshOf(2)), { ...stateOf(planned()), tunnel }).ip;
+    const lines = planMeshCommands(planned(meshOf(2)), { ...stateOf(planned()), tunnel }).ip;
     expect(lines.filter((line) => /^(link|neigh) /.test(line))).toEqual([
       "link set davit-vx address 02:64:76:00:00:01 mtu 1370 up",
       "neigh replace 10.210.0.2 lladdr 02:64:76:00:00:02 dev davit-vx nud permanent",
@@ -142,12 +142,12 @@ describe("changes to an existing mesh", () => {
 
   test("turning on mesh encryption keeps the tunnel's address, so its routes stay", () => {
     const off = planned(meshOf(3, { encryption: "off" }));
-    const lines = changesTo(planned(), stateOf(off)).ip;
+    const lines = planMeshCommands(planned(), stateOf(off)).ip;
     expect(lines.some((line) => line.startsWith("addr del"))).toBe(false);
   });
 
   test("removing the mesh deletes all of davit's rules, routes and links", () => {
-    const lines = changesToNothing(stateOf(planned()));
+    const lines = planMeshRemoval(stateOf(planned()));
     expect(lines.slice(-2)).toEqual(["link del davit-vx", "link del davit-wg"]);
     expect(lines.filter((line) => line.startsWith("rule del"))).toHaveLength(4);
   });
@@ -156,9 +156,9 @@ describe("changes to an existing mesh", () => {
     const wireguard = planned().wireguard;
     if (wireguard === undefined) throw new Error("no wireguard");
     const peers = new Map(
-      wireguard.peers.map(({ publicKey, allowed }) => [
+      wireguard.peers.map(({ publicKey, allowedIps }) => [
         publicKey,
-        { allowed: allowed.toSorted(), endpoint: "203.0.113.9:4000", handshakeAt: 0 },
+        { allowedIps: allowedIps.toSorted(), endpoint: "203.0.113.9:4000", handshakeAt: 0 },
       ]),
     );
     const there = { publicKey: "own=", port: 51_820, peers };
@@ -181,7 +181,7 @@ test("a node that is not in the mesh yet gets no mesh plan", () => {
 });
 
 test("the mesh's packet rules, systemd unit and setup script match their golden file", async () => {
-  const changes = changesTo(planned(meshOf(2)), EMPTY_STATE);
+  const changes = planMeshCommands(planned(meshOf(2)), EMPTY_STATE);
   const texts = [
     renderPacketRules(meshOf(3), "n1", underlay),
     renderPacketRules(meshOf(3, { encryption: "off" }), "n1", underlay),

@@ -2,11 +2,15 @@
 // one.
 
 import { expect, test } from "vitest";
-import { hasOwnResolvConf, nameserversIn, renderResolvConf } from "../../../workers/agent/network/dns/resolv-conf.ts";
-import { workOf } from "../agent-world.ts";
+import {
+  hasManagedResolvConf,
+  parseNameservers,
+  renderResolvConf,
+} from "../../../workers/agent/network/dns/resolv-conf.ts";
+import { taskAssignmentOf } from "../agent-world.ts";
 import { meshOf } from "./network-fixtures.ts";
 
-const task = workOf(1);
+const task = taskAssignmentOf(1);
 const withRuntime = (runtime: typeof task.container.runtime): typeof task => ({
   ...task,
   container: { ...task.container, runtime },
@@ -31,18 +35,18 @@ test("a task with custom DNS servers uses only its own node's resolver, and keep
 });
 
 test("a task that uses the host network or mounts its own resolv.conf gets no generated resolv.conf", () => {
-  expect(hasOwnResolvConf(task)).toBe(true);
-  expect(hasOwnResolvConf({ ...task, container: { ...task.container, networkMode: "host" } })).toBe(false);
+  expect(hasManagedResolvConf(task)).toBe(true);
+  expect(hasManagedResolvConf({ ...task, container: { ...task.container, networkMode: "host" } })).toBe(false);
   const mounts = [{ kind: "bind", source: "/srv/resolv", target: "/etc/resolv.conf", readOnly: true }] as const;
-  expect(hasOwnResolvConf({ ...task, container: { ...task.container, mounts } })).toBe(false);
+  expect(hasManagedResolvConf({ ...task, container: { ...task.container, mounts } })).toBe(false);
 });
 
 test("the host's name servers are read in order, without duplicates and without davit's own resolver", () => {
   const text =
     "# nameserver 9.9.9.9\nsearch corp\nnameserver 127.0.0.53\nnameserver 10.210.1.1\n nameserver 2001:db8::1 # x\nnameserver 127.0.0.53\n";
-  expect(nameserversIn(text, new Set(["10.210.1.1"]))).toEqual(["127.0.0.53", "2001:db8::1"]);
+  expect(parseNameservers(text, new Set(["10.210.1.1"]))).toEqual(["127.0.0.53", "2001:db8::1"]);
 });
 
 test("a link-local name server keeps its interface name", () => {
-  expect(nameserversIn("nameserver fe80::1%eth0\n", new Set())).toEqual(["fe80::1%eth0"]);
+  expect(parseNameservers("nameserver fe80::1%eth0\n", new Set())).toEqual(["fe80::1%eth0"]);
 });

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
-import { type Asker, Zone } from "../../../workers/agent/network/dns/zone.ts";
+import { type DnsClient, Zone } from "../../../workers/agent/network/dns/zone.ts";
 import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";
 
 const shopWeb = serviceRoutes("shop", "web", {
@@ -38,11 +38,11 @@ const zone = new Zone(
   { mesh: meshOf(3), services: [shopWeb, shopDb, blogWeb, gate], node: { nodeId: asId<"node">("n1") } as never },
   (items) => items,
 );
-const inShop = zone.askerAt("10.210.2.20");
-const inBlog = zone.askerAt("10.210.1.30");
-const inGate = zone.askerAt("10.210.3.40");
+const inShop = zone.clientAt("10.210.2.20");
+const inBlog = zone.clientAt("10.210.1.30");
+const inGate = zone.clientAt("10.210.3.40");
 
-function addresses(asker: Asker, name: string): readonly string[] | string {
+function addresses(asker: DnsClient, name: string): readonly string[] | string {
   const answer = zone.answer(asker, name, "A");
   return answer.kind === "found"
     ? answer.records.map((record) => (record.type === "A" ? record.address : "?"))
@@ -91,8 +91,8 @@ describe("name lookups", () => {
       },
       (items) => items,
     );
-    const [inMail, outside] = [named.askerAt("10.210.1.50"), named.askerAt("10.210.1.51")];
-    const found = (asker: Asker, name: string): unknown => {
+    const [inMail, outside] = [named.clientAt("10.210.1.50"), named.clientAt("10.210.1.51")];
+    const found = (asker: DnsClient, name: string): unknown => {
       const answer = named.answer(asker, name, "A");
       return answer.kind === "found"
         ? answer.records.map((record) => "address" in record && record.address)
@@ -120,9 +120,13 @@ describe("name lookups", () => {
       },
       (items) => items,
     );
-    const record = (asker: Asker): unknown => linked.answer(asker, "db", "A");
-    expect(record(linked.askerAt("10.210.1.50"))).toMatchObject({ records: [{ name: "db", address: "10.210.224.1" }] });
-    expect(record(linked.askerAt("10.210.1.51"))).toMatchObject({ records: [{ name: "db", address: "10.210.224.2" }] });
+    const record = (asker: DnsClient): unknown => linked.answer(asker, "db", "A");
+    expect(record(linked.clientAt("10.210.1.50"))).toMatchObject({
+      records: [{ name: "db", address: "10.210.224.1" }],
+    });
+    expect(record(linked.clientAt("10.210.1.51"))).toMatchObject({
+      records: [{ name: "db", address: "10.210.224.2" }],
+    });
   });
 
   test("tasks.NAME resolves to the service's ready tasks, and N.tasks.NAME to the ready task in slot N", () => {
@@ -173,7 +177,7 @@ describe("named ports", () => {
 
 describe("reverse lookups", () => {
   test("a reverse lookup returns the name of the service or task only to clients that share a network with it", () => {
-    const nameOf = (asker: Asker, name: string): unknown => {
+    const nameOf = (asker: DnsClient, name: string): unknown => {
       const answer = zone.answer(asker, `${name}.in-addr.arpa`, "PTR");
       return answer.kind === "found"
         ? answer.records.map((record) => record.type === "PTR" && record.target)
@@ -189,14 +193,14 @@ describe("reverse lookups", () => {
 
 describe("DNS clients", () => {
   test("a node's own address can resolve all service names, while other addresses without a task count as unknown or external clients", () => {
-    expect(addresses(zone.askerAt("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
-    expect(addresses(zone.askerAt("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
-    expect(zone.askerAt("10.210.1.77")).toEqual({ kind: "stranger" });
-    expect(zone.askerAt("192.0.2.9")).toEqual({ kind: "outside" });
+    expect(addresses(zone.clientAt("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
+    expect(addresses(zone.clientAt("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
+    expect(zone.clientAt("10.210.1.77")).toEqual({ kind: "stranger" });
+    expect(zone.clientAt("192.0.2.9")).toEqual({ kind: "outside" });
   });
 
   test("a task that is not ready or is draining can still resolve the names in its networks", () => {
-    expect(addresses(zone.askerAt("10.210.3.10"), "db")).toEqual(["10.210.2.20"]);
-    expect(addresses(zone.askerAt("10.210.3.11"), "db")).toEqual(["10.210.2.20"]);
+    expect(addresses(zone.clientAt("10.210.3.10"), "db")).toEqual(["10.210.2.20"]);
+    expect(addresses(zone.clientAt("10.210.3.11"), "db")).toEqual(["10.210.2.20"]);
   });
 });

@@ -15,11 +15,11 @@ function service(name: string, dependsOn: readonly Dependency[] = [], changes: S
   return { ...serviceOf("shop", name, changes), ...(dependsOn.length === 0 ? {} : { dependsOn }) };
 }
 
-function after(name: string, changes: Partial<Dependency> = {}): Dependency {
+function dependencyOn(name: string, changes: Partial<Dependency> = {}): Dependency {
   return { service: `shop_${name}`, condition: "service_started", required: true, restart: false, ...changes };
 }
 
-async function faultsOf(...services: readonly ServiceSpec[]): Promise<readonly string[]> {
+async function deployErrors(...services: readonly ServiceSpec[]): Promise<readonly string[]> {
   const { client } = await serve();
   try {
     await deploy(client, stackOf("shop", services));
@@ -32,17 +32,17 @@ async function faultsOf(...services: readonly ServiceSpec[]): Promise<readonly s
 
 describe("depends_on validation", () => {
   test("a circular depends_on is rejected, and the error shows the cycle", async () => {
-    const faults = await faultsOf(
-      service("web", [after("api")]),
-      service("api", [after("db")]),
-      service("db", [after("web")]),
+    const faults = await deployErrors(
+      service("web", [dependencyOn("api")]),
+      service("api", [dependencyOn("db")]),
+      service("db", [dependencyOn("web")]),
     );
     expect(faults).toEqual(["shop_web: depends_on is circular: shop_web → shop_api → shop_db → shop_web"]);
   });
 
   test("a dependency on an unknown service is rejected with a suggestion, unless it is optional", async () => {
-    const web = service("web", [after("dbb"), after("gone", { required: false })]);
-    expect(await faultsOf(web, service("db"))).toEqual([
+    const web = service("web", [dependencyOn("dbb"), dependencyOn("gone", { required: false })]);
+    expect(await deployErrors(web, service("db"))).toEqual([
       "shop_web: depends_on shop_dbb: the stack has no such service; did you mean shop_db?",
     ]);
   });
@@ -53,10 +53,10 @@ describe("depends_on validation", () => {
       job: JOB,
     };
     const web = service("web", [
-      after("db", { condition: "service_completed_successfully" }),
-      after("seed", { condition: "service_healthy" }),
+      dependencyOn("db", { condition: "service_completed_successfully" }),
+      dependencyOn("seed", { condition: "service_healthy" }),
     ]);
-    expect(await faultsOf(web, service("db"), seed)).toEqual([
+    expect(await deployErrors(web, service("db"), seed)).toEqual([
       "shop_web: depends_on shop_db: it never completes, because it is always restarted: set restart: on-failure or no, or make it a job",
       "shop_web: depends_on shop_seed: it is a job, and jobs are never healthy: use service_completed_successfully",
     ]);
@@ -64,16 +64,16 @@ describe("depends_on validation", () => {
 });
 
 describe("depends_on with restart: true", () => {
-  const withDb = after("db", { restart: true });
+  const withDb = dependencyOn("db", { restart: true });
   const stack = (image: string) =>
     stackOf("shop", [
       service("db", [], { image }),
       service("web", [withDb]),
-      service("worker", [after("web", { restart: true })]),
-      service("other", [after("db")]),
+      service("worker", [dependencyOn("web", { restart: true })]),
+      service("other", [dependencyOn("db")]),
     ]);
 
-  async function forces(backend: TestBackend): Promise<Readonly<Record<string, number>>> {
+  async function forceCounters(backend: TestBackend): Promise<Readonly<Record<string, number>>> {
     return Object.fromEntries([...backend.world().state.service.values()].map(({ name, force }) => [name, force]));
   }
 
@@ -85,33 +85,33 @@ describe("depends_on with restart: true", () => {
     const { result } = await backend.mutate(deployStack({ ...before, services }));
     const updates = result.steps.filter(({ kind }) => kind === "update");
     expect(updates.map(({ replacesTasks }) => replacesTasks)).toEqual([false, false, false, false]);
-    expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
+    expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
   });
 
   test("a deploy that replaces the tasks of a dependency restarts direct and indirect dependents with restart: true exactly once", async () => {
     const backend = await createTestBackend();
     await backend.mutate(deployStack(stack("db:1")));
-    expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
+    expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
     const { result } = await backend.mutate(deployStack(stack("db:2")));
-    expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
+    expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
     expect(result.steps.find(({ subject }) => subject.name === "shop_web")).toMatchObject({
       kind: "update",
       description: "restarted with a service that it depends on",
       replacesTasks: true,
     });
     await backend.mutate(deployStack(stack("db:2")));
-    expect(await forces(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
+    expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 1, shop_worker: 1, shop_other: 0 });
   });
 
   test("dependents with restart: true are restarted when their dependency is updated or restarted, but not when only its replicas or parallelism change", async () => {
     const backend = await createTestBackend();
     await backend.mutate(deployStack(stack("db:1")));
     await backend.mutate(updateService({ ref: "shop_db", patch: { image: "db:2" } }));
-    expect(await forces(backend)).toMatchObject({ shop_web: 1, shop_worker: 1, shop_other: 0 });
+    expect(await forceCounters(backend)).toMatchObject({ shop_web: 1, shop_worker: 1, shop_other: 0 });
     await backend.mutate(updateService({ ref: "shop_db", patch: { replicas: 3, update: { parallelism: 2 } } }));
-    expect(await forces(backend)).toMatchObject({ shop_web: 1, shop_worker: 1 });
+    expect(await forceCounters(backend)).toMatchObject({ shop_web: 1, shop_worker: 1 });
     await backend.mutate(restartService({ ref: "shop_db" }));
-    expect(await forces(backend)).toMatchObject({ shop_db: 1, shop_web: 2, shop_worker: 2, shop_other: 0 });
+    expect(await forceCounters(backend)).toMatchObject({ shop_db: 1, shop_web: 2, shop_worker: 2, shop_other: 0 });
   });
 });
 
@@ -122,7 +122,7 @@ test("changing only depends_on updates the service without replacing any task", 
   await deploy(client, stackOf("shop", [db, service("web")]));
   backend.run(15_000);
   const before = (await client("GET /v1/services/{ref}/tasks", { ref: "shop_web" })).map(({ id }) => id);
-  const { steps } = await deploy(client, stackOf("shop", [db, service("web", [after("db")])]));
+  const { steps } = await deploy(client, stackOf("shop", [db, service("web", [dependencyOn("db")])]));
   expect(steps.find(({ subject }) => subject.name === "shop_web")).toMatchObject({
     description: "depends_on",
     replacesTasks: false,

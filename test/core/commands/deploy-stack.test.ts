@@ -17,7 +17,7 @@ import { createCalendar } from "../../../src/system/calendar.ts";
 import { plan } from "../../../src/core/plan/plan.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { networkOf, serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { begunState, template, WorldModel } from "../../fakes/world-model.ts";
+import { initialState, template, WorldModel } from "../../fakes/world-model.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>) {
   const outcome = command(state, commandContext(1_000));
@@ -25,7 +25,7 @@ function run<Result>(state: MutableState, command: Command<Result>) {
   return outcome;
 }
 
-function refusal(act: () => unknown): DavitError {
+function thrownError(act: () => unknown): DavitError {
   try {
     act();
   } catch (error) {
@@ -58,7 +58,7 @@ describe("stack deploy", () => {
   test("a second deploy of the same stack changes nothing, regardless of earlier deploys", () => {
     fc.assert(
       fc.property(fc.array(anyStack, { minLength: 1, maxLength: 5 }), (stacks) => {
-        const state = begunState();
+        const state = initialState();
         for (const stack of stacks) run(state, deployStack(stack));
         const again = run(state, deployStack(stacks.at(-1) as StackSpec));
         expect(again.changes).toEqual([]);
@@ -71,7 +71,7 @@ describe("stack deploy", () => {
   test("a dry run lists exactly the events that the deploy emits, in order", () => {
     fc.assert(
       fc.property(fc.array(anyStack, { minLength: 1, maxLength: 5 }), (stacks) => {
-        const state = begunState();
+        const state = initialState();
         for (const stack of stacks) {
           const { steps } = deployStack(stack)(state, commandContext(1_000)).result;
           const outcome = run(state, deployStack(stack));
@@ -88,7 +88,7 @@ describe("stack deploy", () => {
   test("a deploy does not rewrite the records of services that it reports as unchanged", () => {
     fc.assert(
       fc.property(anyStack, anyStack, (first, second) => {
-        const state = begunState();
+        const state = initialState();
         run(state, deployStack(first));
         const before = new Map([...state.service.values()].map((service) => [service.name, service]));
         const { steps } = run(state, deployStack(second)).result;
@@ -102,7 +102,7 @@ describe("stack deploy", () => {
   });
 
   test("the deploy plan describes a service update without showing the values of environment variables", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { env: { KEY: "hidden" } })])));
     const { result } = run(
       state,
@@ -116,7 +116,7 @@ describe("stack deploy", () => {
   });
 
   test("changing a service's labels creates a new version but replaces no task", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     const { result } = run(
       state,
@@ -127,7 +127,7 @@ describe("stack deploy", () => {
   });
 
   test("changing only the number of replicas creates no new version", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, scaleService({ ref: "shop_web", replicas: 5 }));
     const { result } = run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
@@ -136,7 +136,7 @@ describe("stack deploy", () => {
   });
 
   test("a service keeps ten versions, including the current, the previous and the last stable one", () => {
-    const state = begunState();
+    const state = initialState();
     for (let at = 1; at <= 15; at++) {
       run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { image: `web:v${at}` })])));
       const first = state.serviceVersion.get([...state.serviceVersion.keys()][0] ?? "");
@@ -148,7 +148,7 @@ describe("stack deploy", () => {
   });
 
   test("a deploy removes services that are no longer in the file, but keeps their volumes and warns about them", () => {
-    const state = begunState();
+    const state = initialState();
     run(
       state,
       deployStack(stackOf("shop", [serviceOf("shop", "web"), serviceOf("shop", "store", { volume: "shop_data" })])),
@@ -218,7 +218,7 @@ describe("deploy validation", () => {
   ];
   for (const { what, service, code, says } of cases) {
     test(`a deploy with ${what} is rejected with a specific error`, () => {
-      const error = refusal(() => deployStack(stackOf("shop", [service]))(begunState(), commandContext(1)));
+      const error = thrownError(() => deployStack(stackOf("shop", [service]))(initialState(), commandContext(1)));
       expect(error.code).toBe(code);
       expect(error.message).toContain(says);
     });
@@ -230,7 +230,7 @@ describe("deploy validation", () => {
       serviceOf("shop", "api", { mode: { kind: "global-job" } }),
       serviceOf("shop", "api"),
     ]);
-    const error = refusal(() => deployStack(faulty)(begunState(), commandContext(1)));
+    const error = thrownError(() => deployStack(faulty)(initialState(), commandContext(1)));
     expect(error.code).toBe("invalid_input");
     expect(error.details.map((detail) => detail.where)).toEqual(["services.shop_api", "shop_web", "shop_api"]);
   });
@@ -246,7 +246,7 @@ describe("deploy validation", () => {
       ]),
       volumes: [],
     };
-    const error = refusal(() => deployStack(mountsNothing)(begunState(), commandContext(1)));
+    const error = thrownError(() => deployStack(mountsNothing)(initialState(), commandContext(1)));
     expect(error.details.map((detail) => detail.message)).toEqual([
       "mounts volume 'shop_data', which is not defined in the stack",
       "is on network 'shop_back', which is not defined in the stack",
@@ -254,9 +254,9 @@ describe("deploy validation", () => {
   });
 
   test("a deploy is rejected if a volume name already belongs to another stack", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "store", { volume: "data" })])));
-    const error = refusal(() =>
+    const error = thrownError(() =>
       deployStack(stackOf("blog", [serviceOf("blog", "store", { volume: "data" })]))(state, commandContext(1)),
     );
     expect(error).toMatchObject({
@@ -268,15 +268,15 @@ describe("deploy validation", () => {
   test("a port published by a global service cannot be published by another service", () => {
     const api = serviceOf("shop", "api", { mode: { kind: "global" }, template: { ports: [port(80, 7_000)] } });
     const web = serviceOf("shop", "web", { template: { ports: [port(80, 7_000)] } });
-    const error = refusal(() => deployStack(stackOf("shop", [api, web]))(begunState(), commandContext(1)));
+    const error = thrownError(() => deployStack(stackOf("shop", [api, web]))(initialState(), commandContext(1)));
     expect(error).toMatchObject({ code: "conflict" });
     expect(error.message).toContain("port 7000/tcp is also published by shop_api");
   });
 
   test("a deploy cannot change the mode of an existing service", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
-    const error = refusal(() =>
+    const error = thrownError(() =>
       deployStack(stackOf("shop", [serviceOf("shop", "web", { mode: { kind: "global" } })]))(state, commandContext(1)),
     );
     expect(error).toMatchObject({
@@ -288,7 +288,7 @@ describe("deploy validation", () => {
 
 describe("stack removal", () => {
   test("removing a stack removes its services and networks, and its volumes only on request", () => {
-    const state = begunState();
+    const state = initialState();
     run(
       state,
       deployStack(stackOf("shop", [serviceOf("shop", "store", { volume: "shop_data" })], [networkOf("shop", "back")])),
@@ -302,9 +302,9 @@ describe("stack removal", () => {
   });
 
   test("removing an unknown stack fails with not_found", () => {
-    expect(refusal(() => removeStack({ name: "shop", volumes: true })(begunState(), commandContext(1))).code).toBe(
-      "not_found",
-    );
+    expect(
+      thrownError(() => removeStack({ name: "shop", volumes: true })(initialState(), commandContext(1))).code,
+    ).toBe("not_found");
   });
 });
 
@@ -327,21 +327,21 @@ describe("configs", () => {
   };
 
   test("configs are stored once, and a deploy with the same contents writes nothing", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(mounting(contents("a"), contents("b"))));
     expect([...state.configFile.keys()].sort()).toEqual([contents("a").id, contents("b").id].sort());
     expect(run(state, deployStack(mounting(contents("a"), contents("b")))).changes).toEqual([]);
   });
 
   test("a changed config is named in the deploy plan and replaces the tasks", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(mounting(contents("a"), contents("b"))));
     const [step] = run(state, deployStack(mounting(contents("a"), contents("c")))).result.steps;
     expect(step).toMatchObject({ kind: "update", description: "config c1 changed", replacesTasks: true });
   });
 
   test("a config is deleted only when no retained service version mounts it", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(mounting(contents("a"))));
     run(state, deployStack(mounting(contents("b"))));
     const planned = (): readonly string[] => {
@@ -364,7 +364,7 @@ describe("configs", () => {
       services,
       configs: [...(spec.configs ?? []), { id: contents("e").id, data: "%" }, contents("f")],
     };
-    const { details } = refusal(() => run(begunState(), deployStack(wrong)));
+    const { details } = thrownError(() => run(initialState(), deployStack(wrong)));
     const text = details.map(({ where, message }) => `${where} ${message}`).join("\n");
     expect(text).toMatch(/configs\[0\] its id is not the SHA-256/);
     expect(text).toMatch(/configs\[1\] is larger than 500 KB/);
@@ -383,5 +383,5 @@ test.each([
   const { probe, ...rest } = { probe: plain.health.probe, ...more };
   const changed = { container: { ...plain.container, ...container }, health: { ...plain.health, probe }, ...rest };
   const stack = stackOf("shop", [serviceOf("shop", "web", { template: changed })], [networkOf("shop", "back")]);
-  expect(refusal(() => run(begunState(), deployStack(stack))).message).toMatch(/network mode (host|none)/);
+  expect(thrownError(() => run(initialState(), deployStack(stack))).message).toMatch(/network mode (host|none)/);
 });

@@ -9,7 +9,7 @@ import type { StackSpec, VolumeSpec } from "../../../src/core/model/service-spec
 import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf, volumeOf } from "../../fakes/stacks.ts";
-import { begunState } from "../../fakes/world-model.ts";
+import { initialState } from "../../fakes/world-model.ts";
 
 function deploy(state: MutableState, spec: StackSpec) {
   const outcome = deployStack(spec)(state, commandContext(1_000));
@@ -30,7 +30,7 @@ function mounted(state: MutableState): readonly string[] {
 }
 
 test("a folder keeps the volume from its first deploy, even if a later deploy uses another volume name", () => {
-  const state = begunState();
+  const state = initialState();
   expect(deploy(state, stack("shop_data"))).toEqual(["create shop_data", "create shop_web"]);
   expect(deploy(state, stack("shop_data"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
   expect(deploy(state, stack("shop_data-1234"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
@@ -38,7 +38,7 @@ test("a folder keeps the volume from its first deploy, even if a later deploy us
 });
 
 test("a folder does not reuse a formerly declared volume whose data is still kept", () => {
-  const state = begunState();
+  const state = initialState();
   deploy(state, stack("shop_data", {}));
   deploy(state, stack("shop_data"));
   const [declared, folder] = mounted(state);
@@ -47,7 +47,7 @@ test("a folder does not reuse a formerly declared volume whose data is still kep
 });
 
 test("a declared volume cannot take over the data of a folder volume", () => {
-  const state = begunState();
+  const state = initialState();
   deploy(state, stack("shop_data"));
   expect(() => deploy(state, stack("shop_data", {}))).toThrow(
     "cannot deploy shop: volume shop_data already has the data of the folder './data'",
@@ -55,14 +55,14 @@ test("a declared volume cannot take over the data of a folder volume", () => {
 });
 
 test("after a stack is removed with its volumes, a declared volume can use the name of a former folder volume", () => {
-  const state = begunState();
+  const state = initialState();
   deploy(state, stack("shop_data"));
   applyChanges(state, removeStack({ name: "shop", volumes: true })(state, commandContext(2_000)).changes);
   expect(deploy(state, stack("shop_data", {}))).toEqual(["create shop_data", "create shop_web"]);
 });
 
 test("a folder volume keeps the initial files of its first deploy when a later deploy brings other files", () => {
-  const state = begunState();
+  const state = initialState();
   const withFile = (text: string): StackSpec => {
     const data = Buffer.from(encodeFolder([{ kind: "file", path: "a", mode: 0o644, data: btoa(text) }]));
     const id = createHash("sha256").update(data).digest("hex");
@@ -80,14 +80,14 @@ test("a deploy is rejected if the files of a folder volume are missing or have p
   const data = Buffer.from(JSON.stringify([{ kind: "file", path: "../a", mode: 0o644, data: "" }]));
   const id = createHash("sha256").update(data).digest("hex");
   const spec = stack("shop_data", { folder: { path: "./data", parts: [id] } });
-  expect(() => deploy(begunState(), { ...spec, configs: [{ id, data: data.toString("base64") }] })).toThrow(
+  expect(() => deploy(initialState(), { ...spec, configs: [{ id, data: data.toString("base64") }] })).toThrow(
     "they are not what davit writes",
   );
-  expect(() => deploy(begunState(), spec)).toThrow("not all of its files came with the stack");
+  expect(() => deploy(initialState(), spec)).toThrow("not all of its files came with the stack");
 });
 
 test("an existing volume that binds a device on a node stays unchanged when a later deploy describes it as a folder volume", () => {
-  const state = begunState();
+  const state = initialState();
   const driverOpts = { type: "none", o: "bind", device: "/home/ann/shop/data" };
   deploy(state, stack("shop_data", { driverOpts }));
   const now = stack("shop_data", { folder: { path: "./data", isDevice: true } });

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
 import { updateService } from "../../../src/core/commands/services.ts";
-import { followRuntime } from "../../../src/core/commands/function-runtime.ts";
+import { syncFunctionRuntime } from "../../../src/core/commands/function-runtime.ts";
 import { FUNCTION_IMAGE } from "../../../src/core/model/function.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
@@ -14,16 +14,16 @@ import { WorldModel } from "../../fakes/world-model.ts";
 function cluster(protocolOfSecond = 4) {
   const world = new WorldModel();
   const [n1, n2] = [world.node("n1"), world.node("n2")];
-  world.hasOldAgent(n1, 4);
-  world.hasOldAgent(n2, protocolOfSecond);
+  world.useOldAgent(n1, 4);
+  world.useOldAgent(n2, protocolOfSecond);
   /** Reports the function runtime of a node and returns the resulting events. */
   const report = (id: NodeId, functionRuntime: string): readonly string[] => {
     const status = world.state.nodeStatus.get(id);
     if (status !== undefined)
       applyChanges(world.state, [{ op: "put", kind: "nodeStatus", record: { ...status, functionRuntime } }]);
-    const { changes, events } = followRuntime(world.state, 2_000);
+    const { changes, events } = syncFunctionRuntime(world.state, 2_000);
     applyChanges(world.state, changes);
-    expect(followRuntime(world.state, 2_000).changes).toEqual([]);
+    expect(syncFunctionRuntime(world.state, 2_000).changes).toEqual([]);
     return events.map(({ type, subject }) => `${type} ${subject.name}`);
   };
   for (const id of [n1, n2]) report(id, "old");

@@ -2,13 +2,13 @@
 
 import { describe, expect, test } from "vitest";
 import {
-  certificateFaults,
+  validateCertificateReferences,
   putCertificate,
   removeCertificate,
   renewCertificate,
   setMaintenance,
 } from "../../../src/core/commands/certificates.ts";
-import { ingressClashes, ingressFaults } from "../../../src/core/commands/check-ingress.ts";
+import { findIngressConflicts, validateIngress } from "../../../src/core/commands/check-ingress.ts";
 import type { CommandContext } from "../../../src/core/commands/command.ts";
 import { joinDifferences, describeSpecChange } from "../../../src/core/commands/describe-change.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
@@ -29,7 +29,7 @@ function spec(name: string, ingress: readonly Partial<IngressSpec>[], more: Part
   return { ...serviceOf("shop", "web"), name, ingress: routes, ...more };
 }
 
-const told = (faults: readonly { readonly message: string }[]): readonly string[] =>
+const messagesOf = (faults: readonly { readonly message: string }[]): readonly string[] =>
   faults.map(({ message }) => message);
 
 describe("ingress routes", () => {
@@ -49,35 +49,37 @@ describe("ingress routes", () => {
     [{ tunnelTimeoutMs: 2_592_000_000 }, "tunnel_timeout: 2592000000 is not from 10 to 2073600000"],
     [{ rateLimit: { requests: 0, perMs: 1_000 } }, "rate_limit.requests: 0"],
   ] as const)("the ingress route %o is rejected with a clear message", (route, fault) => {
-    expect(told(ingressFaults(spec("web", [route]))).join()).toContain(fault);
+    expect(messagesOf(validateIngress(spec("web", [route]))).join()).toContain(fault);
   });
 
   test("two services cannot route the same host and path, whether or not they are in the same stack", () => {
     const [web, api] = [spec("shop_web", [{}]), spec("shop_api", [{}, { path: "/api" }])];
-    expect(told(ingressClashes([web, api], [], false))).toEqual([
+    expect(messagesOf(findIngressConflicts([web, api], [], false))).toEqual([
       "ingress a.example.com/: shop_web already has this route",
     ]);
-    expect(told(ingressClashes([api], [web], false))).toEqual([
+    expect(messagesOf(findIngressConflicts([api], [web], false))).toEqual([
       "ingress a.example.com/: shop_web already has this route",
     ]);
-    expect(ingressClashes([spec("shop_api", [{ path: "/api" }])], [web], false)).toEqual([]);
+    expect(findIngressConflicts([spec("shop_api", [{ path: "/api" }])], [web], false)).toEqual([]);
   });
 
   test("a host that is routed by SNI cannot also have path routes of another service", () => {
     const tcp = spec("shop_db", [{ protocol: "tcp", tls: "off" }]);
-    expect(ingressFaults(tcp)).toEqual([]);
+    expect(validateIngress(tcp)).toEqual([]);
     const message = "ingress a.example.com/api: shop_db already gets all connections to a.example.com (protocol tcp)";
-    expect(told(ingressClashes([tcp], [spec("shop_api", [{ path: "/api" }])], false))).toEqual([message]);
-    expect(told(ingressClashes([spec("shop_api", [{ path: "/api" }])], [tcp], false))).toEqual([message]);
-    expect(ingressClashes([spec("shop_api", [{ host: "b.example.com", path: "/api" }])], [tcp], false)).toEqual([]);
+    expect(messagesOf(findIngressConflicts([tcp], [spec("shop_api", [{ path: "/api" }])], false))).toEqual([message]);
+    expect(messagesOf(findIngressConflicts([spec("shop_api", [{ path: "/api" }])], [tcp], false))).toEqual([message]);
+    expect(findIngressConflicts([spec("shop_api", [{ host: "b.example.com", path: "/api" }])], [tcp], false)).toEqual(
+      [],
+    );
   });
 
   test("a wildcard host needs the ACME challenge dns-01 or an internal certificate", () => {
-    expect(told(ingressClashes([spec("web", [{ host: "*.example.org" }])], [], false)).join()).toContain(
+    expect(messagesOf(findIngressConflicts([spec("web", [{ host: "*.example.org" }])], [], false)).join()).toContain(
       "needs the ACME challenge dns-01",
     );
-    expect(ingressClashes([spec("web", [{ host: "*.example.org" }])], [], true)).toEqual([]);
-    expect(ingressClashes([spec("web", [{ host: "*.example.org", tls: "internal" }])], [], false)).toEqual([]);
+    expect(findIngressConflicts([spec("web", [{ host: "*.example.org" }])], [], true)).toEqual([]);
+    expect(findIngressConflicts([spec("web", [{ host: "*.example.org", tls: "internal" }])], [], false)).toEqual([]);
   });
 
   test("an ingress route conflicts with a service that publishes port 443, whichever was deployed first", () => {
@@ -92,11 +94,11 @@ describe("ingress routes", () => {
       },
     } as ServiceSpec;
     const { ingress: _ingress, ...without } = taker;
-    expect(told(ingressClashes([without], [web], false)).join()).toContain(
+    expect(messagesOf(findIngressConflicts([without], [web], false)).join()).toContain(
       "publishes tcp port 443, which the ingress routes of shop_web need",
     );
-    expect(told(ingressClashes([web], [without], false)).join()).toContain("publishes tcp port 443");
-    expect(ingressClashes([without], [], false)).toEqual([]);
+    expect(messagesOf(findIngressConflicts([web], [without], false)).join()).toContain("publishes tcp port 443");
+    expect(findIngressConflicts([without], [], false)).toEqual([]);
   });
 
   test("the deploy plan lists added, changed and removed ingress routes and says when the proxies reload", () => {
@@ -129,7 +131,7 @@ describe("certificates", () => {
   test("a route can only use a certificate that exists and covers its host", () => {
     const state = stateWith([]);
     const faults = (host: string, certificate: string) =>
-      told(certificateFaults([spec("web", [{ host, tls: { certificate } }])], state)).join();
+      messagesOf(validateCertificateReferences([spec("web", [{ host, tls: { certificate } }])], state)).join();
     expect(faults("a.example.com", "mine")).toContain("there is no certificate 'mine'");
     applyChanges(state, putCertificate("mine", sealed)(state, CONTEXT).changes);
     expect(faults("a.example.com", "mine")).toBe("");

@@ -16,11 +16,15 @@ function world(): WorldModel {
   return model;
 }
 
-function said(placement: Partial<PlacementSpec>, reserved: Partial<ResourceAmounts> = {}): readonly string[] {
+function warningsFor(placement: Partial<PlacementSpec>, reserved: Partial<ResourceAmounts> = {}): readonly string[] {
   return placementWarnings(world().state, [serviceOf("shop", "web", { template: placing(placement, reserved) })]);
 }
 
-function one(attribute: string, value: string, operator: Constraint["operator"] = "=="): Partial<PlacementSpec> {
+function singleConstraint(
+  attribute: string,
+  value: string,
+  operator: Constraint["operator"] = "==",
+): Partial<PlacementSpec> {
   return { constraints: [{ attribute, operator, value }] };
 }
 
@@ -28,20 +32,24 @@ describe("placement warnings", () => {
   test.each([
     [
       "of a label that no node has, with the nearest",
-      one("node.labels.dsk", "ssd"),
+      singleConstraint("node.labels.dsk", "ssd"),
       "no node meets 'node.labels.dsk == ssd'; did you mean label disk?",
     ],
     [
       "of a value that no node has, with the nearest",
-      one("node.labels.disk", "sdd"),
+      singleConstraint("node.labels.disk", "sdd"),
       "no node meets 'node.labels.disk == sdd'; did you mean ssd?",
     ],
     [
       "of a node that there is not",
-      one("node.hostname", "n3"),
+      singleConstraint("node.hostname", "n3"),
       "no node meets 'node.hostname == n3'; did you mean n1?",
     ],
-    ["of a label without any near", one("node.labels.gpu", "", "exists"), "no node meets 'node.labels.gpu exists'"],
+    [
+      "of a label without any near",
+      singleConstraint("node.labels.gpu", "", "exists"),
+      "no node meets 'node.labels.gpu exists'",
+    ],
     [
       "of what to spread over",
       { spreadOver: ["node.labels.zon"] },
@@ -49,26 +57,28 @@ describe("placement warnings", () => {
     ],
     ["of a platform", { platforms: ["linux/arm64"] }, "no node can run linux/arm64"],
   ] as const)("a deploy warns %s", (_, placement, sentence) => {
-    expect(said(placement)).toEqual([`shop_web: ${sentence}`]);
+    expect(warningsFor(placement)).toEqual([`shop_web: ${sentence}`]);
   });
 
   test("a deploy warns of a generic resource that no node has, and shows the command that adds it", () => {
-    expect(said({}, { generic: { gpu: 2 } })).toEqual([
+    expect(warningsFor({}, { generic: { gpu: 2 } })).toEqual([
       "shop_web: no node has 2 gpu: davit node update NODE --generic gpu=2",
     ]);
   });
 
   test("a deploy gives no placement warning if some node matches or if the cluster has no nodes yet", () => {
-    expect(said(one("node.labels.disk", "ssd"))).toEqual([]);
-    expect(said(one("node.labels.disk", "hdd", "!="))).toEqual([]);
-    const nowhere = serviceOf("shop", "web", { template: placing(one("node.labels.gpu", "1")) });
+    expect(warningsFor(singleConstraint("node.labels.disk", "ssd"))).toEqual([]);
+    expect(warningsFor(singleConstraint("node.labels.disk", "hdd", "!="))).toEqual([]);
+    const nowhere = serviceOf("shop", "web", { template: placing(singleConstraint("node.labels.gpu", "1")) });
     expect(placementWarnings(new WorldModel().state, [nowhere])).toEqual([]);
   });
 
   test("placement warnings appear both in a dry run and in the real deploy", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
-    const stack = stackOf("shop", [serviceOf("shop", "web", { template: placing(one("node.labels.gpu", "1")) })]);
+    const stack = stackOf("shop", [
+      serviceOf("shop", "web", { template: placing(singleConstraint("node.labels.gpu", "1")) }),
+    ]);
     const sentence = "shop_web: no node meets 'node.labels.gpu == 1'";
     expect((await deploy(client, stack, { dryRun: true })).warnings).toEqual([sentence]);
     expect((await deploy(client, stack)).warnings).toEqual([sentence]);

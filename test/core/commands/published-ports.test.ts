@@ -2,9 +2,9 @@
 // with a clear message if it is in use.
 
 import { describe, expect, test } from "vitest";
-import { publishedPorts } from "../../../src/core/commands/published-ports.ts";
+import { assignPublishedPorts } from "../../../src/core/commands/published-ports.ts";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
-import { publishedOf } from "../../../src/core/model/published-port.ts";
+import { publishedPortsOf } from "../../../src/core/model/published-port.ts";
 import type { DavitError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Listener } from "../../../src/core/model/records.ts";
@@ -12,7 +12,7 @@ import type { PortSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { begunState, WorldModel } from "../../fakes/world-model.ts";
+import { initialState, WorldModel } from "../../fakes/world-model.ts";
 
 function port(from: number, to = from, more: Partial<PortSpec> = {}): PortSpec {
   return { target: 80, published: { from, to }, protocol: "tcp", mode: "ingress", ...more };
@@ -32,7 +32,7 @@ function published(state: MutableState, name: string): readonly number[] {
 
 describe("published ports", () => {
   test("a service gets the first free port of its range, the plan reports it, and later deploys keep it", () => {
-    const state = begunState();
+    const state = initialState();
     deploy(state, "one", { web: [port(8_000, 8_002)] });
     const outcome = deploy(state, "two", { web: [port(8_000, 8_002)], api: [port(8_001)] });
     expect(published(state, "one_web")).toEqual([8_000]);
@@ -45,7 +45,7 @@ describe("published ports", () => {
   });
 
   test("a port that another service publishes is rejected with that service's name, and nothing changes", () => {
-    const state = begunState();
+    const state = initialState();
     deploy(state, "one", { web: [port(443)] });
     const before = state.service.size;
     expect(() => deploy(state, "two", { web: [port(443)] })).toThrow(
@@ -61,34 +61,39 @@ describe("published ports", () => {
   });
 
   test("one deploy can move a published port from one service of a stack to another", () => {
-    const state = begunState();
+    const state = initialState();
     deploy(state, "shop", { old: [port(80)], new: [] });
     deploy(state, "shop", { old: [], new: [port(80)] });
     expect([published(state, "shop_old"), published(state, "shop_new")]).toEqual([[], [80]]);
   });
 
   test("the same port number can be published for another protocol or another host address", () => {
-    const state = begunState();
+    const state = initialState();
     deploy(state, "one", { web: [port(53), port(53, 53, { protocol: "udp" })] });
     deploy(state, "two", { a: [port(5_432, 5_432, { hostIp: "127.0.0.1" })] });
     deploy(state, "three", { a: [port(5_432, 5_432, { hostIp: "10.0.0.1" })] });
     expect(() => deploy(state, "four", { a: [port(5_432)] })).toThrow("5432/tcp is already published by");
-    expect(publishedPorts(state, "five", []).size).toBe(0);
+    expect(assignPublishedPorts(state, "five", []).size).toBe(0);
   });
 
   test("host-mode ports are not published cluster-wide, and a rollback publishes the single ports of the restored version", () => {
-    const state = begunState();
+    const state = initialState();
     deploy(state, "one", { web: [port(80, 80, { mode: "host" }), port(81)] });
     expect(published(state, "one_web")).toEqual([81]);
-    expect(publishedOf([port(82), port(90, 99)], [{ published: 81, target: 80, protocol: "tcp" }])).toEqual([
+    expect(publishedPortsOf([port(82), port(90, 99)], [{ published: 81, target: 80, protocol: "tcp" }])).toEqual([
       { published: 82, target: 80, protocol: "tcp" },
     ]);
   });
 
   test("a port in use on any host is rejected with the node and process named, and port ranges skip it", () => {
-    const state = begunState();
-    listens(state, "n1", { protocol: "tcp", port: 22, process: "sshd (pid 4)" });
-    listens(state, "n2", { protocol: "tcp", port: 5_432, address: "127.0.0.1" }, { protocol: "tcp", port: 22 });
+    const state = initialState();
+    addNodeWithListeners(state, "n1", { protocol: "tcp", port: 22, process: "sshd (pid 4)" });
+    addNodeWithListeners(
+      state,
+      "n2",
+      { protocol: "tcp", port: 5_432, address: "127.0.0.1" },
+      { protocol: "tcp", port: 22 },
+    );
     const refused = (spec: PortSpec) => {
       try {
         deploy(state, "one", { web: [spec] });
@@ -114,17 +119,22 @@ describe("published ports", () => {
   });
 
   test("a service keeps its published port when a process later listens on it, and listeners inside davit's address pool are ignored", () => {
-    const state = begunState();
+    const state = initialState();
     deploy(state, "one", { web: [port(80)] });
-    listens(state, "n1", { protocol: "tcp", port: 80 }, { protocol: "udp", port: 53, address: "10.210.1.1" });
+    addNodeWithListeners(
+      state,
+      "n1",
+      { protocol: "tcp", port: 80 },
+      { protocol: "udp", port: 53, address: "10.210.1.1" },
+    );
     deploy(state, "one", { web: [port(80), port(53, 53, { protocol: "udp" })] });
     expect(published(state, "one_web")).toEqual([80, 53]);
     expect(() => deploy(state, "two", { web: [port(80)] })).toThrow("published by one_web");
   });
 
   test("listeners on a node that was confirmed dead do not block a published port", () => {
-    const state = begunState();
-    listens(state, "n1", { protocol: "tcp", port: 80 });
+    const state = initialState();
+    addNodeWithListeners(state, "n1", { protocol: "tcp", port: 80 });
     const node = state.node.get(asId("n1"));
     if (node !== undefined) state.node.set(node.id, { ...node, confirmedDeadAtMs: 1 });
     deploy(state, "one", { web: [port(80)] });
@@ -132,14 +142,14 @@ describe("published ports", () => {
   });
 
   test("a host-mode port cannot also be published by another service of the same stack", () => {
-    const state = begunState();
+    const state = initialState();
     expect(() => deploy(state, "one", { a: [port(80, 80, { mode: "host" })], b: [port(80)] })).toThrow(
       "port 80/tcp is also published by one_a",
     );
   });
 });
 
-function listens(state: MutableState, name: string, ...listeners: readonly Listener[]): void {
+function addNodeWithListeners(state: MutableState, name: string, ...listeners: readonly Listener[]): void {
   const world = new WorldModel();
   const id = world.node(name);
   const [node, status] = [world.state.node.get(id), world.state.nodeStatus.get(id)];

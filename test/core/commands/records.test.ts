@@ -6,17 +6,17 @@ import { describe, expect, test } from "vitest";
 import { type Command, withAudit } from "../../../src/core/commands/command.ts";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
 import { removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
-import { registryHost } from "../../../src/core/commands/registries.ts";
-import { resolveRef, resolveTask } from "../../../src/core/commands/resolve.ts";
+import { parseRegistryHost } from "../../../src/core/commands/registries.ts";
+import { findByNameOrId, resolveTask } from "../../../src/core/commands/resolve.ts";
 import { restartService, rollbackService, scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { createToken, revokeToken } from "../../../src/core/commands/tokens.ts";
 import { removeVolume } from "../../../src/core/commands/volumes.ts";
-import { isSame } from "../../../src/core/model/canonical.ts";
+import { deepEqual } from "../../../src/core/model/canonical.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { begunState, WorldModel } from "../../fakes/world-model.ts";
+import { initialState, WorldModel } from "../../fakes/world-model.ts";
 
 function run<Result>(state: MutableState, command: Command<Result>, nowMs = 1_000) {
   const outcome = command(state, commandContext(nowMs));
@@ -35,22 +35,22 @@ describe("record lookup", () => {
     { id: "efgh1", name: "abcd1" },
   ];
   test("a record is looked up by full ID first, then by name, then by ID prefix", () => {
-    expect(resolveRef("service", records, "abcd2").name).toBe("api");
-    expect(resolveRef("service", records, "web").id).toBe("abcd1");
-    expect(resolveRef("service", records, "efgh").id).toBe("efgh1");
+    expect(findByNameOrId("service", records, "abcd2").name).toBe("api");
+    expect(findByNameOrId("service", records, "web").id).toBe("abcd1");
+    expect(findByNameOrId("service", records, "efgh").id).toBe("efgh1");
   });
   test("looking up a short Compose name or a mistyped name suggests the full name", () => {
     const stacks = [
       { id: "1", name: "shop_db" },
       { id: "2", name: "shop_night" },
     ];
-    expect(() => resolveRef("service", stacks, "db")).toThrow("there is no service 'db'; did you mean shop_db?");
-    expect(() => resolveRef("job", stacks, "shop_nigth")).toThrow("did you mean shop_night?");
-    expect(() => resolveRef("job", stacks, "nosuch")).toThrow(/^there is no job 'nosuch'$/);
+    expect(() => findByNameOrId("service", stacks, "db")).toThrow("there is no service 'db'; did you mean shop_db?");
+    expect(() => findByNameOrId("job", stacks, "shop_nigth")).toThrow("did you mean shop_night?");
+    expect(() => findByNameOrId("job", stacks, "nosuch")).toThrow(/^there is no job 'nosuch'$/);
   });
   test("an ID prefix of three characters is too short, and a prefix that matches two records is ambiguous", () => {
-    expect(() => resolveRef("service", records, "efg")).toThrow(withCode("not_found"));
-    expect(() => resolveRef("service", records, "abcd")).toThrow(withCode("ambiguous"));
+    expect(() => findByNameOrId("service", records, "efg")).toThrow(withCode("not_found"));
+    expect(() => findByNameOrId("service", records, "abcd")).toThrow(withCode("ambiguous"));
   });
   test("a task name resolves to the task of that slot whose desired state is running", () => {
     const model = new WorldModel();
@@ -68,7 +68,7 @@ describe("record index", () => {
   test("a record's index grows by one with each change, is a precondition of the write, and stays the same when nothing changes", () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 4 }), { minLength: 1, maxLength: 10 }), (counts) => {
-        const state = begunState();
+        const state = initialState();
         run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 0 })])));
         let [index, replicas] = [1, 0];
         for (const count of counts) {
@@ -99,7 +99,7 @@ describe("record index", () => {
 
 describe("services", () => {
   test("a second rollback returns the service to the newer version", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
     run(state, rollbackService({ ref: "shop_web" }));
@@ -112,7 +112,7 @@ describe("services", () => {
   });
   test("a manual rollback or a restart clears the mark of an earlier automatic rollback", () => {
     for (const command of [rollbackService({ ref: "shop_web", to: 1 }), restartService({ ref: "shop_web" })]) {
-      const state = begunState();
+      const state = initialState();
       run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
       run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
       const service = [...state.service.values()][0] ?? expect.fail("there is no service");
@@ -122,7 +122,7 @@ describe("services", () => {
     }
   });
   test("an update after a rollback gets a version number that was never used", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
     run(state, rollbackService({ ref: "shop_web" }));
@@ -133,13 +133,13 @@ describe("services", () => {
     });
   });
   test("the number of replicas cannot be set on a global service", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "api", { mode: { kind: "global" } })])));
     expect(() => run(state, scaleService({ ref: "shop_api", replicas: 2 }))).toThrow(withCode("conflict"));
     expect(() => run(state, updateService({ ref: "shop_api", patch: { replicas: 2 } }))).toThrow(withCode("conflict"));
   });
   test("an update that would make a service invalid is rejected", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     expect(() => run(state, updateService({ ref: "shop_web", patch: { update: { maxFailureRatio: 2 } } }))).toThrow(
       withCode("invalid_input"),
@@ -189,7 +189,7 @@ describe("nodes and volumes", () => {
 
 describe("tokens and registries", () => {
   test("tokens have unique names and a limited lifetime, and an expired token is deleted after a month", () => {
-    const state = begunState();
+    const state = initialState();
     run(state, createToken({ name: "ci", role: "viewer", expiresInSeconds: 60 }));
     expect(() => run(state, createToken({ name: "ci", role: "viewer" }))).toThrow(withCode("already_exists"));
     expect(() => run(state, createToken({ name: "x", role: "viewer", expiresInSeconds: 1e12 }))).toThrow(
@@ -205,19 +205,16 @@ describe("tokens and registries", () => {
     expect(run(state, revokeToken("ci"), afterMonthMs).changes).toEqual([]);
   });
   test("registry hosts are normalised to the form used in image names", () => {
-    expect(["https://index.docker.io/v1/", "Docker.io", "10.0.0.1:5000", "ghcr.io/owner"].map(registryHost)).toEqual([
-      "docker.io",
-      "docker.io",
-      "10.0.0.1:5000",
-      "ghcr.io",
-    ]);
-    expect(() => registryHost("not a host")).toThrow(withCode("invalid_input"));
+    expect(
+      ["https://index.docker.io/v1/", "Docker.io", "10.0.0.1:5000", "ghcr.io/owner"].map(parseRegistryHost),
+    ).toEqual(["docker.io", "docker.io", "10.0.0.1:5000", "ghcr.io"]);
+    expect(() => parseRegistryHost("not a host")).toThrow(withCode("invalid_input"));
   });
 });
 
 describe("audit trail", () => {
   test("the audit trail gets one entry for a command that changes something, and none for a command that does not", () => {
-    const state = begunState();
+    const state = initialState();
     const command = withAudit("ann", "stack.deploy", deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     expect(run(state, command).audit).toEqual([
       {
@@ -234,8 +231,8 @@ describe("audit trail", () => {
 
 describe("deep equality", () => {
   test("deep equality ignores the order of keys and treats an undefined value as an absent key", () => {
-    expect(isSame({ a: 1, b: [{ c: undefined }] }, { b: [{}], a: 1 })).toBe(true);
-    expect([isSame([1, 2], [2, 1]), isSame({ a: null }, {}), isSame([], {}), isSame(0, false)]).toEqual([
+    expect(deepEqual({ a: 1, b: [{ c: undefined }] }, { b: [{}], a: 1 })).toBe(true);
+    expect([deepEqual([1, 2], [2, 1]), deepEqual({ a: null }, {}), deepEqual([], {}), deepEqual(0, false)]).toEqual([
       false,
       false,
       false,

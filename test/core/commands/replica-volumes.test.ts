@@ -10,12 +10,12 @@ import { removeVolume } from "../../../src/core/commands/volumes.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
-import { taskWork } from "../../../src/core/work/work-of.ts";
-import { volumesMade } from "../../../src/core/work/volumes-made.ts";
+import { taskAssignment } from "../../../src/core/work/work-of.ts";
+import { recordCreatedVolumes } from "../../../src/core/work/volumes-made.ts";
 import { commandContext } from "../../fakes/command-context.ts";
-import { serviceOf, stackOf, withOwnVolumes } from "../../fakes/stacks.ts";
+import { serviceOf, stackOf, withPerReplicaVolumes } from "../../fakes/stacks.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
-import { anyEvent, Story } from "../plan/story.ts";
+import { anyEvent, RandomScenario } from "../plan/story.ts";
 
 class Shop {
   readonly world = new WorldModel();
@@ -27,18 +27,18 @@ class Shop {
   run<Result>(command: Command<Result>): Result {
     const outcome = command(this.world.state, commandContext(this.world.nowMs));
     applyChanges(this.world.state, outcome.changes);
-    this.go();
+    this.settle();
     return outcome.result;
   }
 
-  go(): void {
+  settle(): void {
     this.world.run(20_000);
-    applyChanges(this.world.state, volumesMade(this.world.state));
+    applyChanges(this.world.state, recordCreatedVolumes(this.world.state));
     this.world.run(1_000);
   }
 
   /** The node that has the data of each per-replica volume, by volume name. */
-  get homes(): Readonly<Record<string, string>> {
+  get volumeNodes(): Readonly<Record<string, string>> {
     const { volume, volumePin } = this.world.state;
     const own = [...volume.values()].filter(({ replica }) => replica !== undefined);
     return Object.fromEntries(own.map(({ id, name }) => [name, volumePin.get(id)?.nodeIds.join() ?? ""]).sort());
@@ -53,7 +53,7 @@ class Shop {
 }
 
 function db(replicas: number, image = "db:v1"): ServiceSpec {
-  return withOwnVolumes(serviceOf("shop", "db", { replicas, image, volume: "shop_data" }));
+  return withPerReplicaVolumes(serviceOf("shop", "db", { replicas, image, volume: "shop_data" }));
 }
 
 function stack(replicas: number, image?: string): StackSpec {
@@ -64,16 +64,16 @@ describe("per-replica volumes", () => {
   test("per-replica volumes are spread over the nodes, tasks return to them after an update, and agents see ordinary volumes", () => {
     const shop = new Shop(3);
     expect(shop.run(deployStack(stack(3))).warnings).toEqual([]);
-    const { homes } = shop;
-    expect(Object.keys(homes)).toEqual(["shop_data.1", "shop_data.2", "shop_data.3"]);
-    expect(new Set(Object.values(homes)).size).toBe(3);
-    const expected = Object.entries(homes).map(([name, node]) => `${name} ${node}`);
+    const { volumeNodes } = shop;
+    expect(Object.keys(volumeNodes)).toEqual(["shop_data.1", "shop_data.2", "shop_data.3"]);
+    expect(new Set(Object.values(volumeNodes)).size).toBe(3);
+    const expected = Object.entries(volumeNodes).map(([name, node]) => `${name} ${node}`);
     expect(shop.running).toEqual(expected);
     shop.run(deployStack(stack(3, "db:v2")));
-    expect([shop.running, shop.homes]).toEqual([expected, homes]);
+    expect([shop.running, shop.volumeNodes]).toEqual([expected, volumeNodes]);
     const task = [...shop.world.state.task.values()].find(({ slot, desired }) => slot === 2 && desired === "running");
     if (task === undefined) expect.fail("there is no second replica");
-    const work = taskWork(shop.world.state, task);
+    const work = taskAssignment(shop.world.state, task);
     expect(work.container.mounts).toEqual([
       { kind: "volume", volume: "shop_data.2", target: "/data", readOnly: false },
     ]);
@@ -83,10 +83,10 @@ describe("per-replica volumes", () => {
   test("when the node of one per-replica volume is lost, its replica waits while the others keep running", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(2)));
-    const home = shop.homes["shop_data.1"] ?? "";
+    const home = shop.volumeNodes["shop_data.1"] ?? "";
     shop.world.lose(shop.world.state.node.get(home)?.id ?? expect.fail("no home"));
-    shop.go();
-    expect(shop.running).toEqual([`shop_data.2 ${shop.homes["shop_data.2"]}`]);
+    shop.settle();
+    expect(shop.running).toEqual([`shop_data.2 ${shop.volumeNodes["shop_data.2"]}`]);
     const waiting = [...shop.world.state.task.values()].find(({ slot }) => slot === 1)?.waiting;
     expect(waiting).toBe(`volume shop_data.1: its data is on ${home}, which is down`);
   });
@@ -94,17 +94,17 @@ describe("per-replica volumes", () => {
   test("per-replica volumes keep their data after a scale-down, are reused after a scale-up, and are deleted only explicitly", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(3)));
-    const { homes } = shop;
+    const { volumeNodes } = shop;
     const { warnings } = shop.run(deployStack(stack(1)));
     expect(warnings).toEqual([
       "shop_db: shop_data.2, shop_data.3 keep their data for when you scale up again; davit volume rm deletes it",
     ]);
-    expect(shop.homes).toEqual(homes);
+    expect(shop.volumeNodes).toEqual(volumeNodes);
     shop.run(scaleService({ ref: "shop_db", replicas: 2 }));
-    expect(shop.running).toEqual([1, 2].map((slot) => `shop_data.${slot} ${homes[`shop_data.${slot}`]}`));
+    expect(shop.running).toEqual([1, 2].map((slot) => `shop_data.${slot} ${volumeNodes[`shop_data.${slot}`]}`));
     expect(() => shop.run(removeVolume("shop_data.2", true))).toThrow("shop_db mounts it");
     shop.run(removeVolume("shop_data.3", true));
-    expect(Object.keys(shop.homes)).toEqual(["shop_data.1", "shop_data.2"]);
+    expect(Object.keys(shop.volumeNodes)).toEqual(["shop_data.1", "shop_data.2"]);
     shop.run(removeStack({ name: "shop", volumes: false }));
     for (const { name } of [...shop.world.state.volume.values()].filter(({ replica }) => replica !== undefined))
       shop.run(removeVolume(name, true));
@@ -115,7 +115,7 @@ describe("per-replica volumes", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(2)));
     const worldOf = (state: typeof shop.world.state) => ({ ...shop.world.world(), state });
-    const free = [...shop.world.state.node.keys()].find((id) => !Object.values(shop.homes).includes(id)) ?? "";
+    const free = [...shop.world.state.node.keys()].find((id) => !Object.values(shop.volumeNodes).includes(id)) ?? "";
     const move = (ref: string) => moveVolume({ ref, node: free, worldOf: worldOf as never });
     expect(() => shop.run(move("shop_data"))).toThrow("each replica has a volume of its own");
     shop.run(move("shop_data.2"));
@@ -162,19 +162,19 @@ test("under random node and task events, a per-replica volume stays on its node 
   );
   fc.assert(
     fc.property(events, (happening) => {
-      const story = new Story();
+      const story = new RandomScenario();
       const { model } = story;
       model.volume("own");
       const declared = model.state.volume.get("own");
       if (declared !== undefined) model.state.volume.set("own", { ...declared, perReplica: true });
-      const own = withOwnVolumes({ template: template({ volume: "own" }) });
+      const own = withPerReplicaVolumes({ template: template({ volume: "own" }) });
       model.deploy("store", { kind: "replicated", replicas: 3 }, own.template);
       story.step(1_000);
-      const homes = new Map([...model.state.volumePin].map(([id, { nodeIds }]) => [id, nodeIds]));
-      expect(homes.size).toBe(3);
-      for (const event of happening) story.tell(event);
+      const volumeNodes = new Map([...model.state.volumePin].map(([id, { nodeIds }]) => [id, nodeIds]));
+      expect(volumeNodes.size).toBe(3);
+      for (const event of happening) story.apply(event);
       story.heal();
-      for (const [id, nodeIds] of homes) expect(model.state.volumePin.get(id)?.nodeIds).toEqual(nodeIds);
+      for (const [id, nodeIds] of volumeNodes) expect(model.state.volumePin.get(id)?.nodeIds).toEqual(nodeIds);
       for (const { slot, volumes } of model.tasks("store")) expect(volumes).toEqual([`own.${slot}`]);
     }),
     { seed: 23, numRuns: 40 },

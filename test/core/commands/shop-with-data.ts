@@ -10,7 +10,7 @@ import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { volumesMade } from "../../../src/core/work/volumes-made.ts";
+import { recordCreatedVolumes } from "../../../src/core/work/volumes-made.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
@@ -20,7 +20,7 @@ const REMOVED = { isCleaned: false, deleted: new Set<string>() };
 /** Two nodes and a database that has written to its volume. */
 export class Shop {
   readonly world = new WorldModel();
-  readonly home: NodeId;
+  readonly dataNode: NodeId;
   readonly other: NodeId;
 
   readonly #mode: { readonly kind: "global" } | undefined;
@@ -31,15 +31,15 @@ export class Shop {
     this.deploy();
     const [task] = this.world.state.task.values();
     if (task?.nodeId === undefined) expect.fail("the database has no node");
-    this.home = task.nodeId;
-    this.other = [...this.world.state.node.values()].find(({ id }) => id !== this.home)?.id ?? this.home;
+    this.dataNode = task.nodeId;
+    this.other = [...this.world.state.node.values()].find(({ id }) => id !== this.dataNode)?.id ?? this.dataNode;
   }
 
   deploy(): void {
     const mode = this.#mode === undefined ? {} : { mode: this.#mode };
     const db = serviceOf("shop", "db", { replicas: 1, volume: "data", ...mode });
     this.run(deployStack(stackOf("shop", [db])));
-    this.go();
+    this.settle();
   }
 
   join(name: string, hostKey = `key of ${name}`): NodeId {
@@ -57,23 +57,23 @@ export class Shop {
     return outcome.result;
   }
 
-  go(): void {
+  settle(): void {
     this.world.run(4_000);
-    applyChanges(this.world.state, volumesMade(this.world.state));
+    applyChanges(this.world.state, recordCreatedVolumes(this.world.state));
     this.world.run(1_000);
   }
 
   remove(id: NodeId, deleted: readonly string[] = []): readonly string[] {
     this.world.presence.delete(id);
     const { staying } = this.run(removeNode(id, { ...REMOVED, deleted: new Set(deleted) }));
-    this.go();
+    this.settle();
     return staying.map(({ name }) => name);
   }
 
   forget(node?: string): void {
     const isInContact = (id: NodeId): boolean => this.world.presence.get(id) === "ready";
-    this.run(forgetData({ ref: "data", node, isInContact }));
-    this.go();
+    this.run(forgetData({ ref: "data", node, isConnected: isInContact }));
+    this.settle();
   }
 
   get pin(): VolumePin | undefined {

@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/deploy-stack.ts";
-import { backupPlace } from "../../../src/core/commands/due-backups.ts";
+import { repositoryStage } from "../../../src/core/commands/due-backups.ts";
 import { putSecret } from "../../../src/core/commands/secrets.ts";
 import { restoreVolume } from "../../../src/core/commands/volume-backups.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -64,7 +64,7 @@ function mounting(volume: string, declaration: string): string {
   return `services: {app: {image: web, volumes: ["${volume}:/data"]}}\nvolumes: {${volume}: {${declaration}}}`;
 }
 
-function described({ steps }: DeployResult, kind: string): readonly string[] {
+function stepDescriptions({ steps }: DeployResult, kind: string): readonly string[] {
   return steps.filter(({ subject }) => subject.kind === kind).map((step) => `${step.kind} ${step.description}`.trim());
 }
 
@@ -83,7 +83,7 @@ describe("volume of another stack", () => {
     const cluster = shopWithData();
     const before = cluster.volume("shop_data");
     const result = cluster.deploy("ci", mounting("shop_data", EXTERNAL));
-    expect([described(result, "volume"), result.warnings]).toEqual([["unchanged"], []]);
+    expect([stepDescriptions(result, "volume"), result.warnings]).toEqual([["unchanged"], []]);
     cluster.remove("ci", true);
     expect(cluster.volume("shop_data")).toEqual(before);
   });
@@ -167,7 +167,7 @@ describe("external volume without an owning stack", () => {
     expect(cluster.deploy("first", mounting("nas", EXTERNAL)).warnings).toEqual([
       expect.stringContaining("volume nas keeps its backups"),
     ]);
-    expect(described(cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`)), "volume")).toEqual([
+    expect(stepDescriptions(cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`)), "volume")).toEqual([
       "unchanged",
     ]);
     expect(cluster.deploy("first", mounting("nas", EXTERNAL)).warnings).toEqual([]);
@@ -181,7 +181,7 @@ describe("removal of a volume's backup and replica settings", () => {
     ["", "update its backups end, its second copy ends"],
     [KEEP_ONE, "update its scheduled backups end, its second copy ends"],
   ])("the deploy plan says which backups and replicas end when a volume's settings become {%s}", (settings, step) => {
-    expect(described(shopWithData().deploy("shop", mounting("data", settings)), "volume")).toEqual([step]);
+    expect(stepDescriptions(shopWithData().deploy("shop", mounting("data", settings)), "volume")).toEqual([step]);
   });
 
   test("after a volume's backup settings are removed, its backups can still be restored with the former repository and password", () => {
@@ -190,9 +190,9 @@ describe("removal of a volume's backup and replica settings", () => {
     cluster.deploy("shop", mounting("data", ""));
     cluster.world.run(2_000);
     const worldOf = () => cluster.world.world();
-    cluster.run(restoreVolume({ ref: "shop_data", snapshot: "latest", worldOf, isInContact: () => true }));
+    cluster.run(restoreVolume({ ref: "shop_data", snapshot: "latest", worldOf, isConnected: () => true }));
     const record = cluster.state.volumeBackup.get(cluster.volume("shop_data").id) ?? expect.fail("no backups");
-    expect(backupPlace(worldOf(), record, cluster.node, "read")).toMatchObject({
+    expect(repositoryStage(worldOf(), record, cluster.node, "read")).toMatchObject({
       repository: { node: "n1" },
       volume: { backup: { password: "old_password" } },
     });
@@ -212,7 +212,7 @@ describe("network shared by two stacks", () => {
 
   test("a shared network stays internal when its owning stack is removed, and is removed with the last stack that uses it", () => {
     const cluster = shared();
-    expect(described(cluster.remove("shop"), "network")).toEqual(["update it stays, because it is used by ci"]);
+    expect(stepDescriptions(cluster.remove("shop"), "network")).toEqual(["update it stays, because it is used by ci"]);
     cluster.deploy("ci", on(EXTERNAL));
     expect(cluster.named("network", "back")).toMatchObject({ internal: true });
     cluster.remove("ci");
@@ -256,7 +256,7 @@ describe("secret of a stack", () => {
     const stays = ["secret key stays, because it is used by ci_app"];
     expect(cluster.deploy("shop", "services: {app: {image: web}}").warnings).toEqual(stays);
     expect(cluster.remove("shop").warnings).toEqual(stays);
-    expect(described(cluster.deploy("ci", using(EXTERNAL)), "service")).toEqual(["unchanged"]);
+    expect(stepDescriptions(cluster.deploy("ci", using(EXTERNAL)), "service")).toEqual(["unchanged"]);
   });
 
   test("a stack's secret can be taken over by another stack, or become shared, only after its stack has released it", () => {

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
-import { leftOut } from "../../../src/core/commands/left-out.ts";
+import { findIgnoredSettings } from "../../../src/core/commands/left-out.ts";
 import type { DavitError } from "../../../src/core/model/errors.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { bindablePorts } from "../../../src/core/model/published-port.ts";
@@ -13,7 +13,7 @@ import { ingressRoutes } from "../../../src/core/routes/ingress-routes.ts";
 import { serviceRoutes } from "../../../src/core/routes/service-routes.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { networkOf, serviceOf, stackOf } from "../../fakes/stacks.ts";
-import { begunState } from "../../fakes/world-model.ts";
+import { initialState } from "../../fakes/world-model.ts";
 
 const ROUTE: IngressSpec = { host: "a.example.com", path: "/", port: 80, tls: "off" };
 const INJECTED = "503 content-type text/html string x\nbackend evil";
@@ -32,9 +32,9 @@ function withContainer(container: Partial<ContainerSpec>): ServiceSpec {
 }
 
 /** Returns the message with which a deploy rejects the service, or "" if it is accepted. */
-function refusal(spec: ServiceSpec): string {
+function deployError(spec: ServiceSpec): string {
   try {
-    deployStack(stackOf("shop", [spec]))(begunState(), commandContext(1_000));
+    deployStack(stackOf("shop", [spec]))(initialState(), commandContext(1_000));
     return "";
   } catch (error) {
     return (error as DavitError).message;
@@ -74,27 +74,27 @@ describe("validation of strings that reach nodes", () => {
       "port 70000 is not from 1 to 65535",
     ],
   ])("the API rejects %s with a clear message", (_, spec, message) => {
-    expect(refusal(spec)).toContain(message);
+    expect(deployError(spec)).toContain(message);
   });
 
   test("the API rejects a network name that contains an escape sequence", () => {
     const networks = [networkOf("shop", "a\u001b[2J")];
-    expect(() => deployStack(stackOf("shop", [], networks))(begunState(), commandContext(1_000))).toThrow(
+    expect(() => deployStack(stackOf("shop", [], networks))(initialState(), commandContext(1_000))).toThrow(
       "is not a network name",
     );
   });
 });
 
 test("an empty host address, 0.0.0.0 and :: all mean every address of the host, and nodes get :: as 0.0.0.0", () => {
-  for (const hostIp of ["", "0.0.0.0", "::"]) expect(refusal(withTemplate({ ports: [port(hostIp)] }))).toBe("");
+  for (const hostIp of ["", "0.0.0.0", "::"]) expect(deployError(withTemplate({ ports: [port(hostIp)] }))).toBe("");
   expect(bindablePorts([port("::")])).toEqual([port("0.0.0.0")]);
-  expect(refusal(withTemplate({ ports: [port("::"), { ...port("127.0.0.1"), target: 81 }] }))).toContain("twice");
+  expect(deployError(withTemplate({ ports: [port("::"), { ...port("127.0.0.1"), target: 81 }] }))).toContain("twice");
 });
 
 describe("values stored by an earlier release", () => {
   /** Returns a state with a service that was stored without validation. */
   function stored(template: Partial<TaskTemplate>, ingress: readonly IngressSpec[]): MutableState {
-    const state = begunState();
+    const state = initialState();
     applyChanges(state, deployStack(stackOf("shop", [withTemplate({})]))(state, commandContext(1_000)).changes);
     const [version] = state.serviceVersion.values();
     if (version === undefined) throw new Error("nothing was deployed");
@@ -114,7 +114,7 @@ describe("values stored by an earlier release", () => {
       { published: 81, target: 80, protocol: "tcp", hostIp: "0.0.0.0" },
     ]);
     expect(ingressRoutes(state, service.id)?.routes).toEqual([{ ...ROUTE, errorPages: { "503": "<p>sorry</p>" } }]);
-    expect(leftOut(state).map(({ service: name, reason }) => `${name}: ${reason.slice(0, 40)}`)).toEqual([
+    expect(findIgnoredSettings(state).map(({ service: name, reason }) => `${name}: ${reason.slice(0, 40)}`)).toEqual([
       "shop_web: port 8080: host address '::1' is IPv6, a",
       "shop_web: ingress a.example.com/: '503 content-typ",
     ]);
@@ -124,6 +124,6 @@ describe("values stored by an earlier release", () => {
     const ports = [port("127.0.0.1")];
     const state = stored({ ports }, [ROUTE]);
     expect(bindablePorts(ports)).toEqual(ports);
-    expect(leftOut(state)).toEqual([]);
+    expect(findIgnoredSettings(state)).toEqual([]);
   });
 });

@@ -3,11 +3,11 @@
 import { expect, test } from "vitest";
 import { nextDueMs, stageOfBackup, startDueBackups } from "../../../src/core/commands/due-backups.ts";
 import {
-  backupArrived,
-  backupMade,
+  recordRestoreStaged,
+  recordBackup,
   backUpVolume,
   restoreVolume,
-  runFailed,
+  recordRunFailure,
   verifyBackup,
 } from "../../../src/core/commands/volume-backups.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -21,7 +21,7 @@ const HOUR_MS = 3_600_000;
 const HOURLY = { cron: "0 * * * *", timezone: "UTC" };
 
 /** A shop whose data is backed up to its other node. */
-class SafeShop extends Shop {
+class ShopWithBackups extends Shop {
   readonly events: string[] = [];
 
   constructor(backup: Partial<BackupSpec> = {}) {
@@ -31,7 +31,7 @@ class SafeShop extends Shop {
     const other = this.world.state.node.get(this.other)?.name ?? "";
     const repository = `${other}:/srv/backups`;
     this.world.state.volume.set(volume.id, { ...volume, backup: { repository, ...backup } });
-    this.look();
+    this.startDue();
   }
 
   worldOf = (state: State): World => ({ ...this.world.world(), state });
@@ -46,11 +46,11 @@ class SafeShop extends Shop {
     const { run } = this.record;
     if (run === undefined) return "none";
     const stage = stageOfBackup(this.world.world(), this.record, run);
-    return stage.kind === "go" ? run.kind : `${stage.kind}: ${stage.why}`;
+    return stage.kind === "go" ? run.kind : `${stage.kind}: ${stage.reason}`;
   }
 
   /** Advances the clock and starts the backups that are due, as the coordinator does periodically. */
-  look(laterMs = 0): void {
+  startDue(laterMs = 0): void {
     this.world.nowMs += laterMs;
     const input = { worldOf: this.worldOf, ...commandContext(this.world.nowMs) };
     this.run((state) => {
@@ -65,106 +65,124 @@ class SafeShop extends Shop {
   }
 
   /** Marks the current run as successful. */
-  made(snapshot: string): void {
+  completeBackup(snapshot: string): void {
     this.run(() =>
-      backupMade({ ...this.ending, used: { repository: "x", password: "x" }, snapshot, bytes: 5, description: "" })(
-        this.world.state,
-      ),
+      recordBackup({
+        ...this.currentRun,
+        used: { repository: "x", password: "x" },
+        snapshot,
+        bytes: 5,
+        description: "",
+      })(this.world.state),
     );
   }
 
-  get ending(): Parameters<typeof runFailed>[0] {
+  get currentRun(): Parameters<typeof recordRunFailure>[0] {
     const { id, run } = this.record;
     return { id, runId: run?.id ?? expect.fail("nothing is under way"), nowMs: this.world.nowMs };
   }
 }
 
 test("a backup schedule starts at its deploy, and several missed times cause only one backup", () => {
-  const shop = new SafeShop({ schedule: HOURLY });
+  const shop = new ShopWithBackups({ schedule: HOURLY });
   expect(shop.record.run).toBeUndefined();
   expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.due?.backup?.atMs);
-  shop.look(HOUR_MS);
+  shop.startDue(HOUR_MS);
   expect(shop.stage).toBe("backup");
   const first = shop.record.run;
-  shop.look(5 * HOUR_MS);
+  shop.startDue(5 * HOUR_MS);
   expect(shop.record.run?.id).toBe(first?.id);
-  shop.made("aa");
-  shop.look();
+  shop.completeBackup("aa");
+  shop.startDue();
   expect(shop.record.run?.id).not.toBe(first?.id);
-  shop.made("bb");
-  shop.look();
+  shop.completeBackup("bb");
+  shop.startDue();
   expect([shop.stage, shop.record.last?.snapshot]).toEqual(["none", "bb"]);
   expect(shop.record.due?.backup?.atMs).toBeGreaterThan(shop.world.nowMs);
 });
 
 test("a backup time that a wrong clock has put far in the future is corrected", () => {
-  const shop = new SafeShop({ schedule: HOURLY });
-  shop.look(1_000 * HOUR_MS);
-  shop.made("aa");
-  shop.look(-999 * HOUR_MS);
+  const shop = new ShopWithBackups({ schedule: HOURLY });
+  shop.startDue(1_000 * HOUR_MS);
+  shop.completeBackup("aa");
+  shop.startDue(-999 * HOUR_MS);
   expect(shop.record.due?.backup?.atMs).toBeLessThanOrEqual(shop.world.nowMs + HOUR_MS);
 });
 
 test("a backup waits for a lost node, and one overdue event is sent after more than an hour", () => {
-  const shop = new SafeShop({ schedule: HOURLY });
+  const shop = new ShopWithBackups({ schedule: HOURLY });
   shop.world.lose(shop.other);
-  shop.look(HOUR_MS);
+  shop.startDue(HOUR_MS);
   expect(shop.stage).toMatch(/^wait: .*, which has its backups, does not answer$/);
-  shop.look(HOUR_MS);
-  shop.look(HOUR_MS);
+  shop.startDue(HOUR_MS);
+  shop.startDue(HOUR_MS);
   expect([shop.record.run?.isOverdue, shop.events]).toEqual([true, ["volume.backup_overdue"]]);
 });
 
 test("a failed backup run is tried three times in total, and a permanent failure is not retried", () => {
-  const shop = new SafeShop();
+  const shop = new ShopWithBackups();
   shop.backUp();
-  const { ending } = shop;
+  const { currentRun } = shop;
   for (const left of ["backup", "backup", "none"]) {
-    shop.run(() => runFailed(ending, "no room", false)(shop.world.state));
+    shop.run(() => recordRunFailure(currentRun, "no room", false)(shop.world.state));
     expect(shop.stage).toBe(left);
   }
   expect(shop.record.failed?.backup?.message).toBe("no room");
   shop.backUp();
-  shop.run(() => runFailed(shop.ending, "no password", true)(shop.world.state));
+  shop.run(() => recordRunFailure(shop.currentRun, "no password", true)(shop.world.state));
   expect([shop.stage, shop.record.failed?.backup?.message]).toEqual(["none", "no password"]);
   shop.backUp();
-  shop.made("aa");
+  shop.completeBackup("aa");
   expect(shop.record.failed).toBeUndefined();
 });
 
 test("a restore replaces a running backup, but a backup cannot replace a running restore", () => {
-  const shop = new SafeShop();
+  const shop = new ShopWithBackups();
   shop.backUp();
-  const { ending } = shop;
+  const { currentRun } = shop;
   const { worldOf, isInContact } = shop;
-  const restore = restoreVolume({ ref: "data", snapshot: "latest", worldOf, isInContact });
+  const restore = restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: isInContact });
   shop.run(restore);
   shop.run(restore);
   expect(shop.stage).toBe("restore");
   expect(() => shop.backUp()).toThrow("a restore of it is under way");
   // The backup had already started, and it completes.
   shop.run(() =>
-    backupMade({ ...ending, used: { repository: "x", password: "x" }, snapshot: "aa", bytes: 5, description: "" })(
-      shop.world.state,
-    ),
+    recordBackup({
+      ...currentRun,
+      used: { repository: "x", password: "x" },
+      snapshot: "aa",
+      bytes: 5,
+      description: "",
+    })(shop.world.state),
   );
   expect([shop.stage, shop.record.last?.snapshot]).toEqual(["restore", "aa"]);
-  shop.run((_state, context) => backupArrived(shop.ending, { worldOf, isInContact }, context)(shop.world.state));
+  shop.run((_state, context) =>
+    recordRestoreStaged(shop.currentRun, { worldOf, isConnected: isInContact }, context)(shop.world.state),
+  );
   expect([shop.stage, shop.world.state.volumeTransfer.size]).toEqual(["none", 1]);
 });
 
 test("a volume whose node is lost can be restored to another node, and is then pinned there", () => {
-  const shop = new SafeShop({ repository: "s3:https://s3.example/bucket" });
+  const shop = new ShopWithBackups({ repository: "s3:https://s3.example/bucket" });
   const { worldOf, isInContact } = shop;
-  const restore = restoreVolume({ ref: "data", snapshot: "latest", node: shop.other, worldOf, isInContact });
+  const restore = restoreVolume({
+    ref: "data",
+    snapshot: "latest",
+    node: shop.other,
+    worldOf,
+    isConnected: isInContact,
+  });
   expect(() => shop.run(restore)).toThrow("uses it on");
-  shop.world.lose(shop.home);
+  shop.world.lose(shop.dataNode);
   shop.run(restore);
-  expect([shop.stage, shop.pin?.nodeIds]).toEqual(["restore", [shop.home]]);
-  shop.run((_state, context) => backupArrived(shop.ending, { worldOf, isInContact }, context)(shop.world.state));
-  expect(shop.pin).toMatchObject({ nodeIds: [shop.other], old: [shop.home] });
+  expect([shop.stage, shop.pin?.nodeIds]).toEqual(["restore", [shop.dataNode]]);
+  shop.run((_state, context) =>
+    recordRestoreStaged(shop.currentRun, { worldOf, isConnected: isInContact }, context)(shop.world.state),
+  );
+  expect(shop.pin).toMatchObject({ nodeIds: [shop.other], old: [shop.dataNode] });
   // Meanwhile no task starts on an empty volume.
-  shop.go();
+  shop.settle();
   expect(shop.place).toBe("volume data gets new data");
 });
 
@@ -176,7 +194,7 @@ test("backup commands are rejected with a clear message if the repository is mis
     "is no place for backups",
   );
   expect(() => shop.run(verifyBackup({ ref: "data", worldOf }))).toThrow("it has no backup yet");
-  const safe = new SafeShop();
+  const safe = new ShopWithBackups();
   expect(() => safe.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf: safe.worldOf }))).toThrow(
     "its Compose file says that backups go to",
   );

@@ -4,12 +4,12 @@
 import { describe, expect, test } from "vitest";
 import {
   endTransfer,
-  holdTransfer,
+  beginCutover,
   importVolume,
   moveVolume,
-  stageOf,
-  transferArrived,
-  transferFailed,
+  transferStage,
+  completeTransfer,
+  recordTransferFailure,
 } from "../../../src/core/commands/volume-transfers.ts";
 import type { VolumeTransfer } from "../../../src/core/model/volume-transfer.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
@@ -24,7 +24,7 @@ function move(shop: Shop, node: string): VolumeTransfer | undefined {
   return [...shop.world.state.volumeTransfer.values()][0];
 }
 
-function moving(shop: Shop): VolumeTransfer {
+function startMove(shop: Shop): VolumeTransfer {
   const transfer = move(shop, shop.other);
   if (transfer === undefined) expect.fail("nothing moves");
   return transfer;
@@ -32,60 +32,60 @@ function moving(shop: Shop): VolumeTransfer {
 
 function stage(shop: Shop): string {
   const [transfer] = shop.world.state.volumeTransfer.values();
-  return transfer === undefined ? "none" : stageOf(shop.world.world(), transfer).kind;
+  return transfer === undefined ? "none" : transferStage(shop.world.world(), transfer).kind;
 }
 
 function hold(shop: Shop, { id }: VolumeTransfer): void {
-  shop.run(holdTransfer(id, worldOf(shop), shop.world.nowMs));
-  shop.go();
+  shop.run(beginCutover(id, worldOf(shop), shop.world.nowMs));
+  shop.settle();
 }
 
 describe("volume move", () => {
   test("a volume move keeps the service running during the first copy, stops it for the final sync, and starts it on the target node", () => {
     const shop = new Shop();
-    const transfer = moving(shop);
-    shop.go();
-    expect([stage(shop), shop.place]).toEqual(["copy", shop.home]);
-    shop.run(holdTransfer(transfer.id, worldOf(shop), shop.world.nowMs));
+    const transfer = startMove(shop);
+    shop.settle();
+    expect([stage(shop), shop.place]).toEqual(["copy", shop.dataNode]);
+    shop.run(beginCutover(transfer.id, worldOf(shop), shop.world.nowMs));
     expect(stage(shop)).toBe("wait");
-    shop.go();
+    shop.settle();
     expect([stage(shop), shop.place]).toEqual(["place", `volume data moves to ${shop.other}`]);
-    shop.run(transferArrived(transfer.id));
-    shop.go();
+    shop.run(completeTransfer(transfer.id));
+    shop.settle();
     expect([stage(shop), shop.place]).toEqual(["none", shop.other]);
-    expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.home] });
+    expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.dataNode] });
   });
 
   test("when a volume move fails after the service has stopped, the service resumes on the source node", () => {
     const shop = new Shop();
-    const transfer = moving(shop);
+    const transfer = startMove(shop);
     hold(shop, transfer);
-    shop.run(transferFailed(transfer.id, "no answer"));
-    shop.go();
-    expect([stage(shop), shop.place]).toEqual(["copy", shop.home]);
+    shop.run(recordTransferFailure(transfer.id, "no answer"));
+    shop.settle();
+    expect([stage(shop), shop.place]).toEqual(["copy", shop.dataNode]);
     expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ failure: "no answer" });
   });
 
   test("a volume move releases the service and waits when its target is lost, and ends when the volume is no longer pinned", () => {
     const shop = new Shop();
-    const transfer = moving(shop);
+    const transfer = startMove(shop);
     hold(shop, transfer);
     shop.world.lose(shop.other);
     expect(stage(shop)).toBe("release");
-    shop.run(transferFailed(transfer.id, "away"));
+    shop.run(recordTransferFailure(transfer.id, "away"));
     expect(stage(shop)).toBe("wait");
-    shop.forget(shop.home);
+    shop.forget(shop.dataNode);
     shop.world.state.volumePin.clear();
     expect(stage(shop)).toBe("end");
   });
 
   test("repeating a volume move continues it, and moving to the node that has the data cancels it", () => {
     const shop = new Shop();
-    const transfer = moving(shop);
+    const transfer = startMove(shop);
     expect(move(shop, shop.other)).toBe(transfer);
-    move(shop, shop.home);
+    move(shop, shop.dataNode);
     expect(stage(shop)).toBe("none");
-    expect(shop.pin).toMatchObject({ nodeIds: [shop.home] });
+    expect(shop.pin).toMatchObject({ nodeIds: [shop.dataNode] });
   });
 
   test("a volume move is rejected if the service cannot run on the target node or that node does not answer", () => {
@@ -104,18 +104,18 @@ test("imported data replaces the data of a volume while its service is stopped",
   const shop = new Shop();
   shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }));
   expect(stage(shop)).toBe("wait");
-  shop.go();
+  shop.settle();
   expect([stage(shop), shop.place]).toEqual(["place", "volume data gets new data"]);
   const [transfer] = shop.world.state.volumeTransfer.values();
   if (transfer === undefined) expect.fail("nothing arrives");
-  shop.run(transferFailed(transfer.id, "no answer"));
+  shop.run(recordTransferFailure(transfer.id, "no answer"));
   expect(stage(shop)).toBe("place");
-  shop.run(transferArrived(transfer.id));
-  shop.go();
-  expect(shop.place).toBe(shop.home);
+  shop.run(completeTransfer(transfer.id));
+  shop.settle();
+  expect(shop.place).toBe(shop.dataNode);
   expect(() => shop.run(importVolume({ ref: "data", node: shop.other, worldOf: worldOf(shop) }))).toThrow(
-    `its data is on ${shop.home}`,
+    `its data is on ${shop.dataNode}`,
   );
   shop.run(endTransfer(transfer.id, "twice"));
-  expect(shop.place).toBe(shop.home);
+  expect(shop.place).toBe(shop.dataNode);
 });

@@ -5,13 +5,13 @@ import { describe, expect, test } from "vitest";
 import type { Dependency, ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { progressView } from "../../../src/api/progress.ts";
 import { template, UNTIL_DONE, WorldModel } from "../../fakes/world-model.ts";
-import { nodeId, nodes, waits } from "../place/placing.ts";
+import { nodeId, nodes, waitReasons } from "../place/placing.ts";
 
 const two = { kind: "replicated", replicas: 2 } as const;
 const one = { kind: "replicated", replicas: 1 } as const;
 const job = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
 
-function after(service: string, changes: Partial<Dependency> = {}): Dependency {
+function dependencyOn(service: string, changes: Partial<Dependency> = {}): Dependency {
   return { service, condition: "service_healthy", required: true, restart: false, ...changes };
 }
 
@@ -52,10 +52,10 @@ describe("depends_on at the first start", () => {
   test("a new service waits for the first healthy task of its dependency and reports why it waits", () => {
     const world = nodes(2);
     deploy(world, "db", "db:1", [], one, { settleMs: 5_000 });
-    deploy(world, "web", "web:1", [after("db")]);
+    deploy(world, "web", "web:1", [dependencyOn("db")]);
     world.run(3_000);
     expect(placed(world, "web")).toBe(0);
-    expect(waits(world, "web")).toEqual(Array(2).fill("db comes first: none of its tasks is healthy yet"));
+    expect(waitReasons(world, "web")).toEqual(Array(2).fill("db comes first: none of its tasks is healthy yet"));
     expect(progressView(world.world(), "web", false)).toMatchObject({
       state: "converging",
       done: false,
@@ -74,7 +74,7 @@ describe("depends_on at the first start", () => {
   test("a service with the condition service_started does not wait for its dependency to be healthy", () => {
     const world = nodes(1);
     deploy(world, "db", "db:1", [], one, { settleMs: 60_000 });
-    deploy(world, "web", "web:1", [after("db", { condition: "service_started" })]);
+    deploy(world, "web", "web:1", [dependencyOn("db", { condition: "service_started" })]);
     world.run(2_000);
     expect(placed(world, "web")).toBe(2);
     expect(world.plan()).toEqual([]);
@@ -83,17 +83,17 @@ describe("depends_on at the first start", () => {
   test("a new service waits for a job to succeed, while the job waits for its own dependency", () => {
     const world = nodes(2);
     deploy(world, "db", "db:1", [], one, { settleMs: 3_000 });
-    deploy(world, "migrate", "m:1", [after("db")], job);
-    deploy(world, "web", "web:1", [after("migrate", { condition: "service_completed_successfully" })]);
+    deploy(world, "migrate", "m:1", [dependencyOn("db")], job);
+    deploy(world, "web", "web:1", [dependencyOn("migrate", { condition: "service_completed_successfully" })]);
     world.run(2_000);
     expect(world.tasks("migrate")).toEqual([]);
     expect(progressView(world.world(), "migrate", false).message).toBe(
       "db comes first: none of its tasks is healthy yet",
     );
-    expect(waits(world, "web")[0]).toBe("migrate comes first: its run is still to be made");
+    expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run is still to be made");
     world.run(3_000);
     expect(placed(world, "migrate")).toBe(1);
-    expect(waits(world, "web")[0]).toBe("migrate comes first: its run 1 is under way");
+    expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run 1 is under way");
     endRun(world, "migrate", "complete");
     world.run(2_000);
     expect(placed(world, "web")).toBe(2);
@@ -103,12 +103,14 @@ describe("depends_on at the first start", () => {
   test("a new service fails when the job that it depends on fails, and starts when a later run succeeds", () => {
     const world = nodes(1);
     deploy(world, "migrate", "m:1", [], job);
-    deploy(world, "web", "web:1", [after("migrate", { condition: "service_completed_successfully" })]);
+    deploy(world, "web", "web:1", [dependencyOn("migrate", { condition: "service_completed_successfully" })]);
     world.run(1_000);
     endRun(world, "migrate", "failed");
     world.run(2_000);
     expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: false });
-    expect(waits(world, "web")[0]).toBe("migrate comes first: its run 1 failed: migrate.run-1.1 on n1: exit code 1");
+    expect(waitReasons(world, "web")[0]).toBe(
+      "migrate comes first: its run 1 failed: migrate.run-1.1 on n1: exit code 1",
+    );
     deploy(world, "migrate", "m:2", [], job);
     world.run(1_000);
     endRun(world, "migrate", "complete");
@@ -130,7 +132,7 @@ describe("depends_on at the first start", () => {
     endRun(world, "migrate", "failed");
     world.run(1_000);
     expect([...world.state.run.values()].map(({ state }) => state)).toEqual(["succeeded", "failed"]);
-    deploy(world, "web", "web:1", [after("migrate", { condition: "service_completed_successfully" })]);
+    deploy(world, "web", "web:1", [dependencyOn("migrate", { condition: "service_completed_successfully" })]);
     world.run(2_000);
     expect(placed(world, "web")).toBe(2);
     expect(world.plan()).toEqual([]);
@@ -139,13 +141,13 @@ describe("depends_on at the first start", () => {
   test("a new service waits until all tasks of a one-off dependency complete, and they do not run again when their node is drained or lost", () => {
     const world = nodes(2);
     deploy(world, "init", "i:1", [], two, { restart: UNTIL_DONE });
-    deploy(world, "web", "web:1", [after("init", { condition: "service_completed_successfully" })], one);
+    deploy(world, "web", "web:1", [dependencyOn("init", { condition: "service_completed_successfully" })], one);
     world.run(2_000);
     const [first, second] = world.live("init");
     if (first === undefined || second === undefined) expect.fail("init has no tasks");
     world.status(first.id, { state: "complete", exhausted: true, exitCode: 0 });
     world.run(1_000);
-    expect(waits(world, "web")).toEqual(["init comes first: 1 of its 2 tasks have completed"]);
+    expect(waitReasons(world, "web")).toEqual(["init comes first: 1 of its 2 tasks have completed"]);
     world.status(second.id, { state: "complete", exhausted: true, exitCode: 0 });
     world.run(3_000);
     expect(placed(world, "web")).toBe(1);
@@ -161,7 +163,10 @@ describe("depends_on at the first start", () => {
     const world = nodes(1);
     world.broken.add("cache:1");
     deploy(world, "cache", "cache:1", [], one);
-    deploy(world, "web", "web:1", [after("cache", { required: false }), after("gone", { required: false })]);
+    deploy(world, "web", "web:1", [
+      dependencyOn("cache", { required: false }),
+      dependencyOn("gone", { required: false }),
+    ]);
     world.run(3_000);
     expect(placed(world, "web")).toBe(2);
     expect(world.plan()).toEqual([]);
@@ -182,7 +187,7 @@ describe("depends_on at the first start", () => {
   ])("a new service does not wait for a dependency that %s", (_, prepare) => {
     const world = nodes(1);
     prepare(world);
-    deploy(world, "web", "web:1", [after("db", { condition: "service_completed_successfully" })]);
+    deploy(world, "web", "web:1", [dependencyOn("db", { condition: "service_completed_successfully" })]);
     world.run(2_000);
     expect(placed(world, "web")).toBe(2);
     expect(world.plan()).toEqual([]);
@@ -193,7 +198,7 @@ describe("depends_on after the first start", () => {
   function running(): WorldModel {
     const world = nodes(3);
     deploy(world, "db", "db:1", [], one);
-    deploy(world, "web", "web:1", [after("db")]);
+    deploy(world, "web", "web:1", [dependencyOn("db")]);
     world.run(15_000);
     expect(placed(world, "web")).toBe(2);
     return world;
@@ -219,7 +224,7 @@ describe("depends_on after the first start", () => {
     const slowly = { delayMs: 60_000 };
     const change = (version: number): void => {
       world.deploy("db", two, template({ image: `db:${version}` }), slowly);
-      world.deploy("web", two, template({ image: `web:${version}` }), slowly, {}, [after("db")]);
+      world.deploy("web", two, template({ image: `web:${version}` }), slowly, {}, [dependencyOn("db")]);
     };
     change(1);
     world.run(15_000);
@@ -229,7 +234,7 @@ describe("depends_on after the first start", () => {
     if (first?.nodeId === undefined) expect.fail("nothing has changed");
     for (const { id } of world.live("db")) world.status(id, { healthy: false });
     world.state.node.delete(first.nodeId);
-    world.rest();
+    world.planUntilIdle();
     for (let minutes = 0; minutes < 4; minutes++) world.run(60_000);
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);
   });
@@ -237,7 +242,7 @@ describe("depends_on after the first start", () => {
   test("a service is updated only after the new version of its dependency has a healthy task", () => {
     const world = running();
     deploy(world, "db", "db:2", [], one, { settleMs: 6_000 });
-    deploy(world, "web", "web:2", [after("db")]);
+    deploy(world, "web", "web:2", [dependencyOn("db")]);
     world.run(5_000);
     expect(images(world, "web")).toEqual(["web:1", "web:1"]);
     expect(world.state.rollout.get("web")?.message).toBe("db comes first: none of its tasks is healthy yet");
@@ -251,7 +256,7 @@ describe("depends_on after the first start", () => {
   test("a service is updated immediately if its dependency is unchanged, even if that is unhealthy", () => {
     const world = running();
     world.status(world.live("db")[0]?.id ?? expect.fail(), { healthy: false });
-    deploy(world, "web", "web:2", [after("db")]);
+    deploy(world, "web", "web:2", [dependencyOn("db")]);
     world.run(10_000);
     expect(images(world, "web")).toEqual(["web:2", "web:2"]);
     expect(world.plan()).toEqual([]);
@@ -261,7 +266,7 @@ describe("depends_on after the first start", () => {
     const world = running();
     world.broken.add("db:2");
     deploy(world, "db", "db:2", [], one);
-    deploy(world, "web", "web:2", [after("db")]);
+    deploy(world, "web", "web:2", [dependencyOn("db")]);
     world.run(8_000);
     expect(world.state.rollout.get("db")?.state).toBe("paused");
     expect(images(world, "web")).toEqual(["web:1", "web:1"]);
@@ -276,7 +281,7 @@ describe("depends_on after the first start", () => {
     const world = running();
     deploy(world, "db", "db:2", [], one, { settleMs: 60_000 });
     const web = world.state.service.get("web");
-    deploy(world, "web", "web:2", [after("db")]);
+    deploy(world, "web", "web:2", [dependencyOn("db")]);
     world.run(2_000);
     const now = world.state.service.get("web");
     if (web === undefined || now === undefined) expect.fail("no web");

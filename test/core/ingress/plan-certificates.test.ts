@@ -2,8 +2,13 @@
 // which are removed.
 
 import { describe, expect, test } from "vitest";
-import { failed, forgotten, issued, proving } from "../../../src/core/ingress/changes.ts";
-import { planCertificates, renewalAt, retryAfter } from "../../../src/core/ingress/plan-certificates.ts";
+import {
+  certificateFailed,
+  certificatesRemoved,
+  certificateIssued,
+  challengeStarted,
+} from "../../../src/core/ingress/changes.ts";
+import { planCertificates, renewalAt, retryDelayMs } from "../../../src/core/ingress/plan-certificates.ts";
 import type { Certificate } from "../../../src/core/model/certificate.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { applyChanges, emptyState, type MutableState } from "../../../src/core/model/world.ts";
@@ -36,7 +41,7 @@ describe("certificate plan", () => {
       { host: "plain.example.com", tls: "off" },
       { host: "mine.example.com", tls: { certificate: "mine" } },
     ]);
-    expect(planCertificates(state, NOW, half).get).toEqual([
+    expect(planCertificates(state, NOW, half).toObtain).toEqual([
       { name: "shop.internal", source: "internal" },
       { name: "wiki.example.com", source: "internal" },
       { name: "shop.example.com", source: "acme" },
@@ -46,60 +51,63 @@ describe("certificate plan", () => {
   test("a certificate is renewed when a third of its lifetime is left, with jitter by name, and not earlier", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, issued(state, need, sealed(NOW, 90)).changes);
+    applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
     const plan = planCertificates(state, NOW + DAY, half);
-    expect(plan.get).toEqual([]);
-    expect(plan.nextMs).toBe(renewalAt(NOW, NOW + 90 * DAY, 0.5));
-    expect(planCertificates(state, plan.nextMs ?? 0, half).get).toEqual([need]);
+    expect(plan.toObtain).toEqual([]);
+    expect(plan.nextCheckAtMs).toBe(renewalAt(NOW, NOW + 90 * DAY, 0.5));
+    expect(planCertificates(state, plan.nextCheckAtMs ?? 0, half).toObtain).toEqual([need]);
     expect(renewalAt(0, 90 * DAY, 0)).toBeGreaterThan(renewalAt(0, 90 * DAY, 1));
   });
 
   test("certificate renewal follows the window that the CA suggests, but leaves a tenth of the lifetime for retries", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, issued(state, need, sealed(NOW, 90)).changes);
+    applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
     const nextBy = (fromDay: number, untilDay: number): number | undefined => {
       const advice = { fromMs: NOW + fromDay * DAY, untilMs: NOW + untilDay * DAY };
-      return planCertificates(state, NOW + DAY, half, () => advice).nextMs;
+      return planCertificates(state, NOW + DAY, half, () => advice).nextCheckAtMs;
     };
     expect(nextBy(10, 12)).toBe(NOW + 11 * DAY);
     expect(nextBy(88, 90)).toBe(NOW + 81 * DAY);
     const revoked = { fromMs: NOW - 2 * DAY, untilMs: NOW - DAY };
-    expect(planCertificates(state, NOW + DAY, half, () => revoked).get).toEqual([need]);
+    expect(planCertificates(state, NOW + DAY, half, () => revoked).toObtain).toEqual([need]);
   });
 
   test("a failed certificate request waits as long as the server asks, but at most one week", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, failed(state, need, "too many", NOW, 2 * DAY).changes);
-    expect(planCertificates(state, NOW, half).nextMs).toBe(NOW + 2 * DAY);
-    applyChanges(state, failed(state, need, "too many", NOW, 99 * DAY).changes);
-    expect(planCertificates(state, NOW, half).nextMs).toBe(NOW + 7 * DAY);
+    applyChanges(state, certificateFailed(state, need, "too many", NOW, 2 * DAY).changes);
+    expect(planCertificates(state, NOW, half).nextCheckAtMs).toBe(NOW + 2 * DAY);
+    applyChanges(state, certificateFailed(state, need, "too many", NOW, 99 * DAY).changes);
+    expect(planCertificates(state, NOW, half).nextCheckAtMs).toBe(NOW + 7 * DAY);
   });
 
   test("failed certificate requests back off and keep the current certificate, and a manual renewal skips the backoff", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, failed(state, need, "no such name", NOW).changes);
+    applyChanges(state, certificateFailed(state, need, "no such name", NOW).changes);
     expect(planCertificates(state, NOW + 59_000, half)).toMatchObject({ get: [], nextMs: NOW + 60_000 });
-    expect(planCertificates(state, NOW + 60_000, half).get).toEqual([need]);
-    expect([1, 2, 9].map((failures) => retryAfter(failures) / 60_000)).toEqual([1, 5, 240]);
-    applyChanges(state, issued(state, need, sealed(NOW, 90)).changes);
-    applyChanges(state, proving(state, need, { token: "t", answer: "t.x" }).changes);
-    applyChanges(state, failed(state, need, "no", NOW).changes);
+    expect(planCertificates(state, NOW + 60_000, half).toObtain).toEqual([need]);
+    expect([1, 2, 9].map((failures) => retryDelayMs(failures) / 60_000)).toEqual([1, 5, 240]);
+    applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
+    applyChanges(state, challengeStarted(state, need, { token: "t", answer: "t.x" }).changes);
+    applyChanges(state, certificateFailed(state, need, "no", NOW).changes);
     const record = state.certificate.get("shop.example.com");
     expect(record).toMatchObject({ sealedPem: "v1.x", failures: 1, trouble: "no" });
     expect(record?.challenges).toBeUndefined();
     state.certificate.set("shop.example.com", { ...(record as Certificate), isAsked: true });
-    expect(planCertificates(state, NOW, half).get).toEqual([need]);
+    expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
   });
 
   test("when a certificate's source changes, the new one is requested immediately and the old one stays in use until it arrives", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
-    applyChanges(state, issued(state, { name: "shop.example.com", source: "internal" }, sealed(NOW, 90)).changes);
+    applyChanges(
+      state,
+      certificateIssued(state, { name: "shop.example.com", source: "internal" }, sealed(NOW, 90)).changes,
+    );
     const need = { name: "shop.example.com", source: "acme" } as const;
-    expect(planCertificates(state, NOW, half).get).toEqual([need]);
-    applyChanges(state, failed(state, need, "no", NOW).changes);
+    expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
+    applyChanges(state, certificateFailed(state, need, "no", NOW).changes);
     expect(state.certificate.get("shop.example.com")).toMatchObject({ source: "internal", sealedPem: "v1.x" });
     expect(planCertificates(state, NOW, half)).toMatchObject({ get: [], nextMs: NOW + 60_000 });
   });
@@ -109,8 +117,8 @@ describe("certificate plan", () => {
     const record = (id: string, source: Certificate["source"]): Certificate => ({ id, index: 1, source, hosts: [id] });
     state.certificate.set("gone.example.com", record("gone.example.com", "acme"));
     state.certificate.set("mine", record("mine", "own"));
-    const { forget } = planCertificates(state, NOW, half);
-    applyChanges(state, forgotten(state, forget).changes);
+    const { toDelete } = planCertificates(state, NOW, half);
+    applyChanges(state, certificatesRemoved(state, toDelete).changes);
     expect([...state.certificate.keys()]).toEqual(["mine"]);
     expect(planCertificates(state, NOW, half)).toEqual({ get: [], forget: [], nextMs: undefined });
   });

@@ -16,7 +16,7 @@ import type { Presence } from "../../../src/core/model/world.ts";
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((name) => asId<"node">(name)) as [NodeId, NodeId, NodeId];
 const all = [n1, n2, n3];
-const nobody: ReadonlySet<NodeId> = new Set();
+const noNodes: ReadonlySet<NodeId> = new Set();
 
 /**
  * Advances time in steps of 250 ms. The nodes in `alive` send a heartbeat every interval. Indirect probes fail
@@ -27,7 +27,7 @@ function run(
   fromMs: number,
   forMs: number,
   alive: readonly NodeId[],
-  dead = nobody,
+  dead = noNodes,
 ): { table: LeaseTable; presence: ReadonlyMap<NodeId, Presence> } {
   let now = table;
   let presence: ReadonlyMap<NodeId, Presence> = new Map();
@@ -54,7 +54,7 @@ describe("node leases on the coordinator", () => {
   test("a node that never sent a heartbeat counts as connecting for one lease only, even if more than half of the nodes are silent", () => {
     const table = startLeases(all, 0);
     heartbeatReceived(table, n1, 100);
-    const at = (bootMs: number) => tickLeases({ ...table, tickedMs: bootMs }, all, new Set([n3]), bootMs);
+    const at = (bootMs: number) => tickLeases({ ...table, lastTickMs: bootMs }, all, new Set([n3]), bootMs);
     expect([...at(200).connecting]).toEqual([n2]);
     expect([...at(LEASE_MS - 1).connecting]).toEqual([n2]);
     expect([...at(LEASE_MS).connecting]).toEqual([]);
@@ -76,7 +76,7 @@ describe("node leases on the coordinator", () => {
     let table = startLeases(all, 0);
     const at = (ms: number): Presence | undefined => {
       for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
-      const tick = tickLeases(table, all, nobody, ms);
+      const tick = tickLeases(table, all, noNodes, ms);
       table = tick.table;
       return tick.presence.get(n3);
     };
@@ -91,7 +91,7 @@ describe("node leases on the coordinator", () => {
     let { table } = started;
     for (let ms = 4_250; ms < 4_000 + LEASE_MS; ms += 250) {
       for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
-      const tick = tickLeases(table, all, nobody, ms);
+      const tick = tickLeases(table, all, noNodes, ms);
       ({ table } = tick);
       if (tick.toProbe.includes(n3)) looks += 1;
     }
@@ -111,7 +111,7 @@ describe("node leases on the coordinator", () => {
     table = heartbeatReceived(table, n2, 1_000);
     table = heartbeatReceived(table, n3, 2_000);
     for (let ms = 2_000; ms <= 30_000; ms += 250) {
-      const tick = tickLeases(table, all, nobody, ms);
+      const tick = tickLeases(table, all, noNodes, ms);
       ({ table } = tick);
       for (const id of tick.toProbe) table = indirectProbeFailed(table, id);
       expect([...tick.presence.values()]).not.toContain("lost");
@@ -137,7 +137,7 @@ describe("node leases on the coordinator", () => {
 
   test("when the coordinator's loop stalls for longer than a heartbeat interval, every node gets a full lease, because heartbeats may have been missed", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
-    const tick = tickLeases(started.table, all, nobody, 4_000 + 3_600_000);
+    const tick = tickLeases(started.table, all, noNodes, 4_000 + 3_600_000);
     expect([...tick.presence.values()]).toEqual(["silent", "silent", "silent"]);
     expect(run(tick.table, 3_604_250, 2_000, all).presence.get(n2)).toBe("ready");
   });
@@ -151,7 +151,7 @@ describe("node leases on the coordinator", () => {
 
   test("a node whose session is lost becomes silent immediately, but its lease does not expire", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
-    const tick = tickLeases(contactLost(started.table, n2), all, nobody, 4_250);
+    const tick = tickLeases(contactLost(started.table, n2), all, noNodes, 4_250);
     expect(tick.presence.get(n2)).toBe("silent");
   });
 });

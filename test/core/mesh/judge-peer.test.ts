@@ -1,7 +1,7 @@
 // Tests how the connection between two nodes is rated from measurements. Each problem comes with a hint.
 
 import { expect, test } from "vitest";
-import { judgePeer, type PeerMeasurement } from "../../../src/core/mesh/judge-peer.ts";
+import { evaluatePeer, type PeerMeasurement } from "../../../src/core/mesh/judge-peer.ts";
 
 const good: PeerMeasurement = {
   nodeId: "n2",
@@ -22,8 +22,8 @@ function without<Key extends keyof PeerMeasurement>(key: Key): Omit<PeerMeasurem
 }
 
 test("a peer connection that loses at most one packet in ten is rated good", () => {
-  expect(judgePeer("n1", good)).toEqual({ verdict: "good", problem: "", wayOut: "" });
-  expect(judgePeer("n1", { ...good, small: { sent: 10, back: 9 } }).verdict).toBe("good");
+  expect(evaluatePeer("n1", good)).toEqual({ verdict: "good", problem: "", wayOut: "" });
+  expect(evaluatePeer("n1", { ...good, small: { sent: 10, back: 9 } }).verdict).toBe("good");
 });
 
 test.each([
@@ -48,20 +48,20 @@ test.each([
     "lower the MTU",
   ],
 ] as const)("a peer connection with %s is rated bad, with a hint", (_what, measured, problem, wayOut) => {
-  const verdict = judgePeer("n1", measured);
+  const verdict = evaluatePeer("n1", measured);
   expect(verdict.verdict).toBe("bad");
   expect(verdict.problem).toContain(problem);
   expect(verdict.wayOut).toContain(wayOut);
 });
 
 test("a peer connection that loses three packets in ten is rated poor", () => {
-  expect(judgePeer("n1", { ...good, small: { sent: 10, back: 7 } })).toMatchObject({
+  expect(evaluatePeer("n1", { ...good, small: { sent: 10, back: 7 } })).toMatchObject({
     verdict: "poor",
     problem: "30 % of the packets from n1 to n2 are lost",
   });
 });
 
 test("without encryption, a missing handshake is not reported as the cause of a connection problem", () => {
-  const { problem } = judgePeer("n1", { ...without("handshakeAgoS"), ...silent, encryption: "off" });
+  const { problem } = evaluatePeer("n1", { ...without("handshakeAgoS"), ...silent, encryption: "off" });
   expect(problem).toBe("n1 gets no answer from n2 through the mesh");
 });

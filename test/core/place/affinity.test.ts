@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { planRebalance } from "../../../src/core/place/rebalance.ts";
 import { template } from "../../fakes/world-model.ts";
-import { expectRest, nodeId, nodes, placeOf, placesOf, placing, replicated, waits } from "./placing.ts";
+import { expectSteadyState, nodeId, nodes, placeOf, placesOf, placing, replicated, waitReasons } from "./placing.ts";
 
 const near = (service: string, required: boolean) => ({ affinity: [{ service, required }] });
 const apart = (service: string, required: boolean) => ({ antiAffinity: [{ service, required }] });
@@ -14,11 +14,11 @@ describe("affinity", () => {
     const world = nodes(3);
     world.deploy("web", replicated(2), placing(near("cache", true)));
     world.run(2_000);
-    expect(waits(world, "web")).toEqual(["3 nodes have no task of cache", "3 nodes have no task of cache"]);
+    expect(waitReasons(world, "web")).toEqual(["3 nodes have no task of cache", "3 nodes have no task of cache"]);
     world.deploy("cache", replicated(1), placing({ constraints: [on("n3")] }));
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n3", "n3"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("preferred affinity outranks even spreading, and tasks use another node when the preferred one is full", () => {
@@ -28,7 +28,7 @@ describe("affinity", () => {
     world.deploy("web", replicated(5), placing(near("cache", false), { cpus: 1 }));
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n2", "n2", "n2", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("with required affinity to its own service, the first task is placed anywhere and the others on the same node", () => {
@@ -36,7 +36,7 @@ describe("affinity", () => {
     world.deploy("web", replicated(3), placing(near("web", true)));
     world.run(3_000);
     expect(new Set(placesOf(world, "web")).size).toBe(1);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("tasks with required affinity to their own service move together when their node is lost or drained", () => {
@@ -49,7 +49,7 @@ describe("affinity", () => {
     world.availability(nodeId("n2"), "drain");
     world.run(5_000, () => expect(placesOf(world, "web").length).toBeGreaterThan(1));
     expect(placesOf(world, "web")).toEqual(["n3", "n3"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("services whose required affinities form a cycle are all placed on one node", () => {
@@ -58,12 +58,12 @@ describe("affinity", () => {
     world.deploy("web", replicated(2), placing(near("cache", true)));
     world.deploy("cache", replicated(2), placing(near("queue", true)));
     world.run(2_000);
-    expect(waits(world, "web")).toHaveLength(2);
+    expect(waitReasons(world, "web")).toHaveLength(2);
     world.deploy("queue", replicated(1), placing(near("web", true)));
     world.run(5_000);
     const places = ["web", "cache", "queue"].flatMap((name) => placesOf(world, name));
     expect([places.length, new Set(places).size]).toEqual([5, 1]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test.each(["by an earlier plan", "by the same plan"])(
@@ -76,8 +76,8 @@ describe("affinity", () => {
       world.scale("cache", 0);
       if (when === "by an earlier plan") world.plan();
       world.deploy("web", replicated(1), placing(near("cache", true)));
-      world.rest();
-      expect(waits(world, "web")).toEqual(["2 nodes have no task of cache"]);
+      world.planUntilIdle();
+      expect(waitReasons(world, "web")).toEqual(["2 nodes have no task of cache"]);
     },
   );
 });
@@ -92,10 +92,10 @@ describe("anti-affinity", () => {
     expect(placesOf(world, "web")).toEqual(["n2", "n2"]);
     world.deploy("late", replicated(1), placing({ ...apart("web", true), constraints: [on("n2")] }));
     world.run(3_000);
-    expect(waits(world, "late")).toEqual([
+    expect(waitReasons(world, "late")).toEqual([
       "1 node lacks node.hostname=n2; 1 node runs web, which anti-affinity excludes",
     ]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a task blocked by another service's anti-affinity names that service in its wait reason", () => {
@@ -104,8 +104,8 @@ describe("anti-affinity", () => {
     world.run(2_000);
     world.deploy("web", replicated(1), template());
     world.run(2_000);
-    expect(waits(world, "web")).toEqual(["1 node runs noisy, which anti-affinity excludes"]);
-    expectRest(world);
+    expect(waitReasons(world, "web")).toEqual(["1 node runs noisy, which anti-affinity excludes"]);
+    expectSteadyState(world);
   });
 
   test("with required anti-affinity to its own service, each node gets one task and the remaining task waits", () => {
@@ -113,8 +113,8 @@ describe("anti-affinity", () => {
     world.deploy("web", replicated(3), placing(apart("web", true)));
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n2"]);
-    expect(waits(world, "web")).toEqual(["2 nodes run web, which anti-affinity excludes"]);
-    expectRest(world);
+    expect(waitReasons(world, "web")).toEqual(["2 nodes run web, which anti-affinity excludes"]);
+    expectSteadyState(world);
   });
 
   test("preferred anti-affinity is ignored when the task fits on no other node", () => {
@@ -124,7 +124,7 @@ describe("anti-affinity", () => {
     world.deploy("web", replicated(3), placing(apart("noisy", false), { cpus: 2 }));
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n2", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -141,7 +141,7 @@ describe("scarce nodes of services with anti-affinity", () => {
       world.run(4_000);
       expect(placesOf(world, "backup")).toEqual(["n1", "n1", "n3", "n3"]);
       expect(placesOf(world, "db")).toEqual(["n2", "n2"]);
-      expectRest(world);
+      expectSteadyState(world);
     },
   );
 
@@ -154,11 +154,11 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.deploy("db", replicated(1), onSecond, {}, {}, [first]);
     world.run(4_000);
     expect(placesOf(world, "backup")).toEqual(["n1", "n1"]);
-    expect(waits(world, "db")).toEqual(["schema comes first: none of its tasks is healthy yet"]);
+    expect(waitReasons(world, "db")).toEqual(["schema comes first: none of its tasks is healthy yet"]);
     world.broken.clear();
     world.run(20_000);
     expect(placesOf(world, "db")).toEqual(["n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test.each([
@@ -171,7 +171,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.run(4_000);
     expect(new Set(placesOf(world, "backup")).size).toBe(2);
     expect(new Set(placesOf(world, "db")).size).toBe(3);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("anti-affinity keeps the eligible nodes of a global service free if other nodes are available", () => {
@@ -185,7 +185,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.run(4_000);
     expect(placesOf(world, "batch")).toEqual(["n3", "n3"]);
     expect(placesOf(world, "store")).toEqual(["n1", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a task that fits nowhere else takes another service's only node, and that service reports the anti-affinity as its wait reason", () => {
@@ -194,10 +194,10 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.deploy("db", replicated(1), onSecond);
     world.run(3_000);
     expect(placesOf(world, "backup")).toEqual(["n2"]);
-    expect(waits(world, "db")).toEqual([
+    expect(waitReasons(world, "db")).toEqual([
       "1 node lacks node.hostname=n2; 1 node runs backup, which anti-affinity excludes",
     ]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance moves a task with anti-affinity off the only node that a later service can use", () => {
@@ -206,7 +206,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.run(10_000);
     world.deploy("db", replicated(1), onSecond);
     world.run(3_000);
-    expect(waits(world, "db")).toHaveLength(1);
+    expect(waitReasons(world, "db")).toHaveLength(1);
     const { moves } = planRebalance(world.world(), world.nowMs);
     expect(moves.map(({ nodeId: to, why }) => [to, why])).toEqual([
       ["n1", "services without another node: 1 beside it on n2, 0 on n1"],
@@ -219,12 +219,12 @@ describe("x-davit.with", () => {
     const world = nodes(3);
     world.deploy("side", replicated(4), placing({ with: "web" }));
     world.run(2_000);
-    expect(new Set(waits(world, "side"))).toEqual(new Set(["it must run next to web, which does not exist"]));
+    expect(new Set(waitReasons(world, "side"))).toEqual(new Set(["it must run next to web, which does not exist"]));
     world.deploy("web", replicated(3), template({ image: "web:v1" }));
     world.run(4_000);
     for (const slot of [1, 2, 3]) expect(placeOf(world, "side", slot)).toBe(placeOf(world, "web", slot));
-    expect(waits(world, "side")).toEqual(["it must run next to web.4, and web has only 3 replicas"]);
-    expectRest(world);
+    expect(waitReasons(world, "side")).toEqual(["it must run next to web.4, and web has only 3 replicas"]);
+    expectSteadyState(world);
   });
 
   test("a co-located task that does not fit names its partner's node and the missing resource", () => {
@@ -233,8 +233,8 @@ describe("x-davit.with", () => {
     world.run(2_000);
     world.deploy("side", replicated(1), placing({ with: "web" }, { cpus: 2 }));
     world.run(2_000);
-    expect(waits(world, "side")).toEqual(["n1, where web.1 is, lacks 2 CPUs free"]);
-    expectRest(world);
+    expect(waitReasons(world, "side")).toEqual(["n1, where web.1 is, lacks 2 CPUs free"]);
+    expectSteadyState(world);
   });
 
   test("a co-located task follows its partner off a draining node, and every slot keeps a running task", () => {
@@ -254,7 +254,7 @@ describe("x-davit.with", () => {
       expect(placeOf(world, "side", slot)).toBe(placeOf(world, "web", slot));
     }
     expect(world.told.some((line) => line.includes("side.1") && line.includes("now"))).toBe(true);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("co-located tasks of a lost node are replaced together on one node", () => {
@@ -266,7 +266,7 @@ describe("x-davit.with", () => {
     world.run(5_000);
     expect(placeOf(world, "side", 1)).toBe(placeOf(world, "web", 1));
     expect(placeOf(world, "web", 1)).not.toBe("nowhere");
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test.each(["start-first", "stop-first"] as const)(
@@ -282,7 +282,7 @@ describe("x-davit.with", () => {
       world.run(60_000);
       for (const slot of [1, 2, 3]) expect(placeOf(world, "side", slot)).toBe(placeOf(world, "web", slot));
       expect(world.state.rollout.get("side")?.state).toBe("completed");
-      expectRest(world);
+      expectSteadyState(world);
     },
   );
 });

@@ -68,7 +68,7 @@ describe("cached candidate nodes", () => {
               weight: 100,
               ...answer.placed,
             };
-            cluster.take(task, answer.placed.nodeId);
+            cluster.allocate(task, answer.placed.nodeId);
             placed.push(task);
           }
         }

@@ -6,20 +6,24 @@ import { CONSTRAINT_OPERATORS } from "../../../src/core/model/service-spec.ts";
 import {
   describeUnmet,
   matcherOf,
-  meets,
+  meetsConstraint,
   parseConstraint,
   renderConstraint,
 } from "../../../src/core/place/constraint.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
-function holds(text: string, labels: Record<string, string> = {}): boolean {
+function isMet(text: string, labels: Record<string, string> = {}): boolean {
   const world = new WorldModel();
   const id = world.node("Web-1", labels);
   const parsed = parseConstraint(text);
   const node = world.state.node.get(id);
   if ("problem" in parsed || node === undefined) expect.fail(JSON.stringify(parsed));
   const status = world.state.nodeStatus.get(id);
-  return meets(parsed.constraint, node, status === undefined ? undefined : { ...status, engineLabels: { gpu: "yes" } });
+  return meetsConstraint(
+    parsed.constraint,
+    node,
+    status === undefined ? undefined : { ...status, engineLabels: { gpu: "yes" } },
+  );
 }
 
 function problem(text: string): string {
@@ -72,7 +76,7 @@ describe("constraint evaluation", () => {
     ["node.ip in (192.168.0.0/16, 10.0.0.8/29)", true],
     ["node.ip == 10.0.*", true],
   ])("the constraint %s evaluates to %s", (text, expected) => {
-    expect(holds(text, labels)).toBe(expected);
+    expect(isMet(text, labels)).toBe(expected);
   });
 });
 

@@ -4,18 +4,18 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { Node, Task } from "../../../src/core/model/records.ts";
-import { taskWork } from "../../../src/core/work/work-of.ts";
+import { taskAssignment } from "../../../src/core/work/work-of.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
 let world: WorldModel;
 afterEach(() => expect(world.plan(), "planning again changes nothing").toEqual([]));
 
-function has(id: NodeId, generic: NonNullable<Node["generic"]>): void {
+function setGenericResources(id: NodeId, generic: NonNullable<Node["generic"]>): void {
   const node = world.state.node.get(id);
   if (node !== undefined) world.state.node.set(id, { ...node, generic });
 }
 
-function asking(gpu: number, image = "web:v1"): ReturnType<typeof template> {
+function reservingGpus(gpu: number, image = "web:v1"): ReturnType<typeof template> {
   const base = template({ image });
   const reservations = { ...base.resources.reservations, generic: { gpu } };
   return { ...base, resources: { ...base.resources, reservations } };
@@ -25,23 +25,23 @@ function idsOf(tasks: readonly Task[]): readonly string[] {
   return tasks.flatMap((task) => task.generic?.["gpu"] ?? []).toSorted();
 }
 
-function started(generic: NonNullable<Node["generic"]>, replicas: number, gpu = 1): void {
+function startService(generic: NonNullable<Node["generic"]>, replicas: number, gpu = 1): void {
   world = new WorldModel();
-  has(world.node("n1"), generic);
-  world.deploy("ml", { kind: "replicated", replicas }, asking(gpu));
+  setGenericResources(world.node("n1"), generic);
+  world.deploy("ml", { kind: "replicated", replicas }, reservingGpus(gpu));
   world.run(12_000);
 }
 
 describe("IDs of generic resources", () => {
   test("each generic resource ID is held by one task, and a task that finds too few free IDs waits", () => {
-    started({ gpu: ["a", "b", "c"] }, 2, 2);
+    startService({ gpu: ["a", "b", "c"] }, 2, 2);
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
     expect(world.live("ml").find((task) => task.nodeId === undefined)?.waiting).toBe("1 node lacks 2 gpu");
   });
 
   test("a task holds its generic resource IDs until it has stopped, also during an update", () => {
-    started({ gpu: ["a", "b"] }, 2);
-    world.deploy("ml", { kind: "replicated", replicas: 2 }, asking(1, "web:v2"));
+    startService({ gpu: ["a", "b"] }, 2);
+    world.deploy("ml", { kind: "replicated", replicas: 2 }, reservingGpus(1, "web:v2"));
     for (let at = 0; at < 80; at++) {
       world.run(500);
       const up = world.tasks("ml").filter((task) => world.state.taskStatus.get(task.id)?.state === "running");
@@ -52,18 +52,18 @@ describe("IDs of generic resources", () => {
   });
 
   test("a generic resource ID that the user removed stays with its task and is not given to another", () => {
-    started({ gpu: ["a", "b"] }, 1);
-    has(asId("n1"), { gpu: ["b", "c"] });
+    startService({ gpu: ["a", "b"] }, 1);
+    setGenericResources(asId("n1"), { gpu: ["b", "c"] });
     world.scale("ml", 2);
     world.run(3_000);
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
   });
 
   test("generic resource IDs are set in the container's environment, and device paths and CDI names are passed as devices", () => {
-    started({ gpu: ["nvidia.com/gpu=0", "/dev/dri/renderD128", "GPU-7"] }, 1, 3);
+    startService({ gpu: ["nvidia.com/gpu=0", "/dev/dri/renderD128", "GPU-7"] }, 1, 3);
     const [task] = world.running("ml");
     if (task === undefined) return expect.fail("nothing runs");
-    const { env, runtime } = taskWork(world.state, task).container;
+    const { env, runtime } = taskAssignment(world.state, task).container;
     expect(env).toEqual({ DOCKER_RESOURCE_GPU: "nvidia.com/gpu=0,/dev/dri/renderD128,GPU-7" });
     expect(runtime.devices).toEqual([
       { source: "/dev/dri/renderD128", target: "/dev/dri/renderD128", permissions: "rwm" },
@@ -74,10 +74,10 @@ describe("IDs of generic resources", () => {
   });
 
   test("a task gets no generic resource IDs when its node only declares a count", () => {
-    started({ gpu: 2 }, 2);
+    startService({ gpu: 2 }, 2);
     expect(idsOf(world.running("ml"))).toEqual([]);
     const [task] = world.running("ml");
     if (task === undefined) return expect.fail("nothing runs");
-    expect(taskWork(world.state, task).container.env).toEqual({ DOCKER_RESOURCE_GPU: "1" });
+    expect(taskAssignment(world.state, task).container.env).toEqual({ DOCKER_RESOURCE_GPU: "1" });
   });
 });

@@ -11,7 +11,7 @@ import { template, WorldModel } from "../../fakes/world-model.ts";
 
 const WEB = asId<"service">("web");
 
-function wanted(from: TaskTemplate, changes: Partial<PlacementRequest> = {}): PlacementRequest {
+function requestFor(from: TaskTemplate, changes: Partial<PlacementRequest> = {}): PlacementRequest {
   const templateKey = templateKeyOf(WEB, JSON.stringify(from), 0);
   return {
     serviceId: WEB,
@@ -24,15 +24,15 @@ function wanted(from: TaskTemplate, changes: Partial<PlacementRequest> = {}): Pl
   };
 }
 
-function ask(world: WorldModel, from: TaskTemplate, changes: Partial<PlacementRequest> = {}): Placement {
-  return place(world.world(), new ClusterUsage(world.state, false), world.nowMs, wanted(from, changes));
+function tryPlace(world: WorldModel, from: TaskTemplate, changes: Partial<PlacementRequest> = {}): Placement {
+  return place(world.world(), new ClusterUsage(world.state, false), world.nowMs, requestFor(from, changes));
 }
 
 function reason(answer: Placement): string {
   return "reason" in answer ? answer.reason : `placed on ${answer.placed.nodeId}`;
 }
 
-function three(): WorldModel {
+function threeNodes(): WorldModel {
   const world = new WorldModel();
   for (const name of ["n1", "n2", "n3"]) world.node(name);
   return world;
@@ -79,7 +79,7 @@ describe("filters", () => {
     ],
     [
       "a node whose agent does not know folders",
-      (world, id) => world.hasOldAgent(id, 1),
+      (world, id) => world.useOldAgent(id, 1),
       template({
         container: {
           ...template().container,
@@ -102,18 +102,18 @@ describe("filters", () => {
     const world = new WorldModel();
     const id = world.node("n1");
     prepare(world, id);
-    expect(reason(ask(world, from))).toBe(`1 node ${why}`);
-    const [explanation] = explain(world.world(), new ClusterUsage(world.state, false), world.nowMs, wanted(from));
+    expect(reason(tryPlace(world, from))).toBe(`1 node ${why}`);
+    const [explanation] = explain(world.world(), new ClusterUsage(world.state, false), world.nowMs, requestFor(from));
     expect(explanation).toMatchObject({ takes: false, reason: why });
   });
 
   test("a platform requirement matches a node's architecture by its image name as well as its kernel name", () => {
-    expect(reason(ask(three(), placing({ platforms: ["linux/amd64"] })))).toBe("placed on n1");
+    expect(reason(tryPlace(threeNodes(), placing({ platforms: ["linux/amd64"] })))).toBe("placed on n1");
   });
 
   describe("nodes that are still connecting after the coordinator starts", () => {
     const starting = (...names: readonly string[]): WorldModel => {
-      const world = three();
+      const world = threeNodes();
       for (const name of names) {
         world.presence.set(asId(name), "silent");
         world.connecting.add(asId(name));
@@ -140,11 +140,11 @@ describe("filters", () => {
       const lost = starting("n2", "n3");
       lost.lose(asId("n2"));
       lost.availability(asId("n3"), "drain");
-      expect(reason(ask(lost, template()))).toBe("placed on n1");
+      expect(reason(tryPlace(lost, template()))).toBe("placed on n1");
       const labelled = starting("n2", "n3");
       const onN1 = placing({ constraints: [{ attribute: "node.hostname", operator: "==", value: "n1" }] });
-      expect(reason(ask(labelled, onN1))).toBe("placed on n1");
-      expect(reason(ask(labelled, template(), { onlyNode: asId("n1") }))).toBe("placed on n1");
+      expect(reason(tryPlace(labelled, onN1))).toBe("placed on n1");
+      expect(reason(tryPlace(labelled, template(), { onlyNode: asId("n1") }))).toBe("placed on n1");
     });
   });
 
@@ -156,11 +156,11 @@ describe("filters", () => {
     world.deploy("migration", { kind: "replicated", replicas: 1 }, once);
     world.run(2_000);
     const apart = placing({ antiAffinity: [{ service: "migration", required: true }] });
-    expect(reason(ask(world, asked))).toBe("1 node lacks 4 CPUs free");
-    expect(reason(ask(world, apart))).toBe("1 node runs migration, which anti-affinity excludes");
+    expect(reason(tryPlace(world, asked))).toBe("1 node lacks 4 CPUs free");
+    expect(reason(tryPlace(world, apart))).toBe("1 node runs migration, which anti-affinity excludes");
     for (const { id } of world.live("migration")) world.status(id, { state: "complete", exhausted: true });
-    expect(reason(ask(world, asked))).toBe("placed on n1");
-    expect(reason(ask(world, apart))).toBe("placed on n1");
+    expect(reason(tryPlace(world, asked))).toBe("placed on n1");
+    expect(reason(tryPlace(world, apart))).toBe("placed on n1");
     expect(world.live("migration")).toHaveLength(1);
     expect(world.plan()).toEqual([]);
   });
@@ -180,22 +180,24 @@ describe("filters", () => {
   });
 
   test("the reasons why nodes are not eligible are sorted by frequency", () => {
-    const world = three();
+    const world = threeNodes();
     world.node("n4", { disk: "ssd" });
     world.availability(asId("n3"), "drain");
     world.lose(asId("n4"));
     const from = placing({ constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] });
-    expect(reason(ask(world, from))).toBe("2 nodes lack label disk=ssd; 1 node is down; 1 node is draining");
+    expect(reason(tryPlace(world, from))).toBe("2 nodes lack label disk=ssd; 1 node is down; 1 node is draining");
   });
 
   test("in a cluster without nodes, the wait reason says how to add one", () => {
-    expect(reason(ask(new WorldModel(), template()))).toBe("there are no nodes; add one with davit node add user@host");
+    expect(reason(tryPlace(new WorldModel(), template()))).toBe(
+      "there are no nodes; add one with davit node add user@host",
+    );
   });
 
   test("the wait reason of a task that is bound to one node names that node", () => {
-    const world = three();
+    const world = threeNodes();
     world.availability(asId("n2"), "pause");
-    expect(reason(ask(world, template(), { onlyNode: asId("n2") }))).toBe("n2 is paused");
+    expect(reason(tryPlace(world, template(), { onlyNode: asId("n2") }))).toBe("n2 is paused");
   });
 });
 
@@ -221,7 +223,7 @@ describe("host ports", () => {
     world.state.service.set(service.id, { ...service, ports: [{ published: 80, target: 80, protocol: "tcp" }] });
     world.run(5_000);
     expect(world.running("web").map((task) => task.hostPorts)).toEqual([[], [], []]);
-    expect(reason(ask(world, template({ ports: [port(80)] })))).toBe(
+    expect(reason(tryPlace(world, template({ ports: [port(80)] })))).toBe(
       "1 node has port 80/tcp taken by web, on every node",
     );
   });
@@ -231,8 +233,8 @@ describe("host ports", () => {
     world.node("n1");
     world.deploy("a", { kind: "replicated", replicas: 1 }, template({ ports: [port(80, 80, "10.0.0.1")] }));
     world.run(2_000);
-    expect(reason(ask(world, template({ ports: [port(80, 80, "10.0.0.2")] })))).toBe("placed on n1");
-    expect(reason(ask(world, template({ ports: [port(80)] })))).toBe("1 node has port 80/tcp taken by a");
+    expect(reason(tryPlace(world, template({ ports: [port(80, 80, "10.0.0.2")] })))).toBe("placed on n1");
+    expect(reason(tryPlace(world, template({ ports: [port(80)] })))).toBe("1 node has port 80/tcp taken by a");
   });
 });
 
@@ -256,22 +258,22 @@ describe("host ports and other listeners on the host", () => {
   ])(
     "a host port requested %s is checked against the address of an existing listener",
     (_name, listens, hostIp, expected) => {
-      expect(reason(ask(withListener(listens), template({ ports: [port(5432, 5432, hostIp)] })))).toBe(expected);
+      expect(reason(tryPlace(withListener(listens), template({ ports: [port(5432, 5432, hostIp)] })))).toBe(expected);
     },
   );
 });
 
 describe("ranking", () => {
   test("nodes are ranked by fewest tasks of the service, then by least reserved resources, then by smallest ID", () => {
-    const world = three();
-    expect(reason(ask(world, template()))).toBe("placed on n1");
+    const world = threeNodes();
+    expect(reason(tryPlace(world, template()))).toBe("placed on n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
     world.run(2_000);
-    expect(reason(ask(world, template()))).toBe("placed on n2");
+    expect(reason(tryPlace(world, template()))).toBe("placed on n2");
     world.deploy("big", { kind: "replicated", replicas: 1 }, reserving(2));
     world.run(2_000);
     expect(world.running("big")[0]?.nodeId).toBe("n2");
-    expect(reason(ask(world, template()))).toBe("placed on n3");
+    expect(reason(tryPlace(world, template()))).toBe("placed on n3");
   });
 
   test("a spread preference outranks the number of tasks on a node", () => {
@@ -290,14 +292,14 @@ describe("ranking", () => {
   });
 
   test("a node that a task should avoid is chosen only when no other node is eligible", () => {
-    const world = three();
-    expect(reason(ask(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n2");
+    const world = threeNodes();
+    expect(reason(tryPlace(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n2");
     for (const id of ["n2", "n3"]) world.lose(asId(id));
-    expect(reason(ask(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n1");
+    expect(reason(tryPlace(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n1");
   });
 
   test("no node gets more tasks of a service than its maximum per node", () => {
-    const world = three();
+    const world = threeNodes();
     world.deploy("web", { kind: "replicated", replicas: 5 }, placing({ maxPerNode: 1 }));
     world.run(3_000);
     expect(world.running("web").length).toBe(3);
@@ -336,14 +338,14 @@ describe("addresses", () => {
     const ended = { ...task, id: asId<"task">("zz"), desired: "shutdown" as const };
     world.state.task.set(ended.id, ended);
     world.status(ended.id, { state: "shutdown" });
-    const placed = ask(world, template());
+    const placed = tryPlace(world, template());
     expect("placed" in placed ? placed.placed.address : "").not.toBe(task.address);
   });
 });
 
 describe("volumes", () => {
   test("replicas that share a volume are placed on the same node from the start", () => {
-    const world = three();
+    const world = threeNodes();
     world.volume("data");
     world.deploy("store", { kind: "replicated", replicas: 3 }, template({ volume: "data" }));
     world.run(3_000);
@@ -353,7 +355,7 @@ describe("volumes", () => {
   });
 
   test("the volume of a global service is pinned to each of its nodes", () => {
-    const world = three();
+    const world = threeNodes();
     world.volume("data");
     world.deploy("agent", { kind: "global" }, template({ volume: "data" }));
     world.run(3_000);

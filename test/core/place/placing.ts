@@ -42,7 +42,7 @@ export function placesOf(world: WorldModel, service: string): readonly string[] 
 }
 
 /** Returns the wait reasons of the service's tasks that have no node. */
-export function waits(world: WorldModel, service: string): readonly string[] {
+export function waitReasons(world: WorldModel, service: string): readonly string[] {
   return world.live(service).flatMap((task) => (task.nodeId === undefined ? [task.waiting ?? ""] : []));
 }
 
@@ -53,7 +53,7 @@ export function placeOf(world: WorldModel, service: string, slot: number): strin
 }
 
 /** Asserts the steady state: planning again changes nothing. */
-export function expectRest(world: WorldModel): void {
+export function expectSteadyState(world: WorldModel): void {
   expect(world.plan()).toEqual([]);
 }
 

@@ -4,11 +4,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { WorldModel } from "../../fakes/world-model.ts";
-import { expectRest, nodeId, nodes, placesOf, placing, replicated, waits } from "./placing.ts";
+import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated, waitReasons } from "./placing.ts";
 
 const urgent = { priority: 500, preempt: true } as const;
 
-function give(world: WorldModel): readonly string[] {
+function preemptions(world: WorldModel): readonly string[] {
   return world.told
     .filter((line) => line.startsWith("remove") && line.includes("gives way"))
     .map((line) => line.replace(/ from all routes/, ""));
@@ -23,11 +23,11 @@ describe("preemption", () => {
     world.deploy("web", replicated(1), placing(urgent, { cpus: 2 }));
     world.run(6_000);
     expect(placesOf(world, "web")).toEqual(["n1"]);
-    expect(give(world)).toEqual(["remove batch.3: gives way to web.1 of priority 500"]);
+    expect(preemptions(world)).toEqual(["remove batch.3: gives way to web.1 of priority 500"]);
     expect(placesOf(world, "better")).toEqual(["n2", "n2"]);
     expect(placesOf(world, "batch")).toEqual(["n1", "n1"]);
-    expect(waits(world, "batch")).toEqual(["1 node lacks 1 CPUs free; 1 node lacks node.hostname=n1"]);
-    expectRest(world);
+    expect(waitReasons(world, "batch")).toEqual(["1 node lacks 1 CPUs free; 1 node lacks node.hostname=n1"]);
+    expectSteadyState(world);
   });
 
   test("preemption stops one large task rather than two small ones", () => {
@@ -37,8 +37,8 @@ describe("preemption", () => {
     world.run(3_000);
     world.deploy("web", replicated(1), placing(urgent, { cpus: 2 }));
     world.run(6_000);
-    expect(give(world)).toEqual(["remove large.1: gives way to web.1 of priority 500"]);
-    expectRest(world);
+    expect(preemptions(world)).toEqual(["remove large.1: gives way to web.1 of priority 500"]);
+    expectSteadyState(world);
   });
 
   test("a high-priority service without preempt stops no task, but is placed first when resources become free", () => {
@@ -47,14 +47,14 @@ describe("preemption", () => {
     world.run(3_000);
     world.deploy("web", replicated(1), placing({ priority: 500 }, { cpus: 1 }));
     world.run(6_000);
-    expect(waits(world, "web")).toEqual(["1 node lacks 1 CPUs free"]);
-    expectRest(world);
+    expect(waitReasons(world, "web")).toEqual(["1 node lacks 1 CPUs free"]);
+    expectSteadyState(world);
     world.scale("batch", 3);
     world.deploy("another", replicated(1), placing({}, { cpus: 1 }));
     world.run(6_000);
     expect(placesOf(world, "web")).toEqual(["n1"]);
-    expect(give(world)).toEqual([]);
-    expectRest(world);
+    expect(preemptions(world)).toEqual([]);
+    expectSteadyState(world);
   });
 
   test("a task that writes to a volume, or has the same or a higher priority, is never preempted", () => {
@@ -67,9 +67,9 @@ describe("preemption", () => {
     world.run(3_000);
     world.deploy("web", replicated(1), placing(urgent, { cpus: 1 }));
     world.run(6_000);
-    expect(waits(world, "web")).toEqual(["1 node lacks 1 CPUs free"]);
-    expect(give(world)).toEqual([]);
-    expectRest(world);
+    expect(waitReasons(world, "web")).toEqual(["1 node lacks 1 CPUs free"]);
+    expect(preemptions(world)).toEqual([]);
+    expectSteadyState(world);
   });
 
   test("no task is preempted if that would not free enough resources or if constraints exclude the node", () => {
@@ -79,8 +79,8 @@ describe("preemption", () => {
     world.deploy("huge", replicated(1), placing(urgent, { cpus: 5 }));
     world.deploy("elsewhere", replicated(1), placing({ ...urgent, constraints: [on("n3")] }, { cpus: 1 }));
     world.run(6_000);
-    expect(give(world)).toEqual([]);
-    expectRest(world);
+    expect(preemptions(world)).toEqual([]);
+    expectSteadyState(world);
   });
 
   test("several preempting tasks stop no more tasks than necessary, and wait until those have stopped", () => {
@@ -89,16 +89,16 @@ describe("preemption", () => {
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));
     world.run(3_000);
     world.deploy("web", replicated(3), placing(urgent, { cpus: 2 }));
-    world.rest();
-    expect(give(world)).toHaveLength(6);
-    expect(new Set(waits(world, "web"))).toEqual(
+    world.planUntilIdle();
+    expect(preemptions(world)).toHaveLength(6);
+    expect(new Set(waitReasons(world, "web"))).toEqual(
       new Set(["room is made on n1: tasks there end first", "room is made on n2: tasks there end first"]),
     );
     world.run(15_000);
     expect(placesOf(world, "web")).toHaveLength(3);
-    expect(give(world)).toHaveLength(6);
+    expect(preemptions(world)).toHaveLength(6);
     expect(placesOf(world, "batch")).toHaveLength(2);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a task can be preempted to free a host port", () => {
@@ -109,8 +109,8 @@ describe("preemption", () => {
     world.deploy("web", replicated(1), { ...placing(urgent), ports });
     world.run(6_000);
     expect(placesOf(world, "web")).toEqual(["n1"]);
-    expect(waits(world, "batch")).toEqual(["1 node has port 80/tcp taken by web"]);
-    expectRest(world);
+    expect(waitReasons(world, "batch")).toEqual(["1 node has port 80/tcp taken by web"]);
+    expectSteadyState(world);
   });
 
   test("a task that keeps failing preempts no other task", () => {
@@ -125,7 +125,7 @@ describe("preemption", () => {
     world.run(1_500);
     expect(placesOf(world, "batch")).toEqual(["n1", "n1"]);
     world.run(10_000);
-    expect(give(world)).toEqual([]);
+    expect(preemptions(world)).toEqual([]);
   });
 
   test("a preempting task is still placed when the node chosen for it is lost during the preemption", () => {
@@ -133,12 +133,12 @@ describe("preemption", () => {
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));
     world.run(3_000);
     world.deploy("web", replicated(1), placing(urgent, { cpus: 4 }));
-    world.rest();
-    const [reason = ""] = waits(world, "web");
+    world.planUntilIdle();
+    const [reason = ""] = waitReasons(world, "web");
     world.lose(nodeId(/on (n\d)/.exec(reason)?.[1] ?? ""));
     world.run(20_000);
     expect(placesOf(world, "web")).toHaveLength(1);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("for any priorities, preemption reaches a steady state and only stops tasks of lower priority", () => {
@@ -165,12 +165,12 @@ describe("preemption", () => {
             world.run(1_000);
           }
           world.run(20_000);
-          expectRest(world);
-          for (const line of give(world)) {
+          expectSteadyState(world);
+          for (const line of preemptions(world)) {
             const [, victim = "", winner = ""] = /remove (s\d)\.\d+: gives way to (s\d)\./.exec(line) ?? [];
             expect(priorities.get(winner) ?? 0).toBeGreaterThan(priorities.get(victim) ?? 999);
           }
-          expect(give(world).length).toBeLessThanOrEqual(60);
+          expect(preemptions(world).length).toBeLessThanOrEqual(60);
         },
       ),
       { numRuns: 60 },

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { planRebalance } from "../../../src/core/place/rebalance.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
-import { expectRest, nodeId, nodes, placesOf, placing, replicated } from "./placing.ts";
+import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "./placing.ts";
 
 describe("spread preferences over several levels", () => {
   const zoneAndRack = { spreadOver: ["node.labels.zone", "node.labels.rack"] };
@@ -27,7 +27,7 @@ describe("spread preferences over several levels", () => {
     expect([inZone("a"), inZone("b")]).toEqual([4, 4]);
     expect(places.filter((name) => name === "n3")).toHaveLength(2);
     expect(places.filter((name) => name === "n1" || name === "n2")).toHaveLength(2);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("when one zone is full, the remaining tasks are placed in another zone", () => {
@@ -37,7 +37,7 @@ describe("spread preferences over several levels", () => {
     const places = placesOf(world, "web");
     expect(places.filter((name) => name === "n1")).toHaveLength(4);
     expect(places).toHaveLength(10);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("nodes without the spread label form their own group, separate from nodes whose label is empty", () => {
@@ -45,7 +45,7 @@ describe("spread preferences over several levels", () => {
     world.deploy("web", replicated(6), placing({ spreadOver: ["node.labels.zone"] }));
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n1", "n2", "n2", "n3", "n3"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -55,7 +55,7 @@ describe("strategies", () => {
     world.deploy("web", replicated(6), placing({ strategy: "binpack" }, { cpus: 1 }));
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n1", "n1", "n1", "n2", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("binpack prefers the node with the most reservations, but avoids a node with high measured CPU load", () => {
@@ -70,7 +70,7 @@ describe("strategies", () => {
     world.deploy("other", replicated(1), placing({ strategy: "binpack" }, { cpus: 1 }));
     world.run(2_000);
     expect(placesOf(world, "other")).toEqual(["n1"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("among otherwise equal nodes, spread chooses the one with the lowest measured CPU load", () => {
@@ -80,7 +80,7 @@ describe("strategies", () => {
     world.deploy("web", replicated(1), template());
     world.run(2_000);
     expect(placesOf(world, "web")).toEqual(["n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -91,7 +91,7 @@ test("among otherwise equal nodes, spread chooses the one with the most measured
   world.deploy("web", replicated(1), template());
   world.run(2_000);
   expect(placesOf(world, "web")).toEqual(["n2"]);
-  expectRest(world);
+  expectSteadyState(world);
 });
 
 describe("flapping nodes", () => {
@@ -106,7 +106,7 @@ describe("flapping nodes", () => {
     world.deploy("later", replicated(1), template());
     world.run(3_000);
     expect(placesOf(world, "later")).toEqual(["n1"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("when all nodes are flapping, a service is still spread over them", () => {
@@ -115,7 +115,7 @@ describe("flapping nodes", () => {
     world.deploy("web", replicated(3), template());
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n2", "n3"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("flapping nodes get their share of a service, so that not all replicas run on the only stable node", () => {
@@ -124,7 +124,7 @@ describe("flapping nodes", () => {
     world.deploy("web", replicated(4), template());
     world.run(3_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n2", "n3", "n4"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance does not move tasks off a flapping node, because the penalty is temporary", () => {
@@ -133,7 +133,7 @@ describe("flapping nodes", () => {
     world.run(3_000);
     loseTwice(world, "n1");
     expect(planRebalance(world.world(), world.nowMs).moves).toEqual([]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -153,7 +153,7 @@ test("a node where a version failed several times ranks last for the service's o
   world.scale("web", 4);
   world.run(3_000);
   expect(placesOf(world, "web")).toEqual(["n1", "n1", "n2", "n2"]);
-  expectRest(world);
+  expectSteadyState(world);
 });
 
 test("a node where a slot's task of the same version just failed ranks last, even with binpack", () => {
@@ -167,13 +167,13 @@ test("a node where a slot's task of the same version just failed ranks last, eve
   world.status(task.id, { state: "failed", exhausted: true, attempt: 2, reason: "exit code 1" });
   world.run(6_000);
   expect(placesOf(world, "web")).toEqual(["n2"]);
-  expectRest(world);
+  expectSteadyState(world);
 });
 
 function loseTwice(world: WorldModel, name: string): void {
   for (let loss = 0; loss < 2; loss++) {
     world.lose(nodeId(name));
-    world.comeBack(nodeId(name));
+    world.reconnect(nodeId(name));
   }
 }
 

@@ -6,7 +6,12 @@ import type { NodeId } from "../../../src/core/model/ids.ts";
 import { WorldModel, template } from "../../fakes/world-model.ts";
 
 /** Returns a cluster of two nodes, and a function that makes nodes acknowledge a new routes generation. */
-function routed(): { world: WorldModel; acknowledge: (...nodes: readonly NodeId[]) => void; n1: NodeId; n2: NodeId } {
+function twoNodeCluster(): {
+  world: WorldModel;
+  acknowledge: (...nodes: readonly NodeId[]) => void;
+  n1: NodeId;
+  n2: NodeId;
+} {
   const world = new WorldModel();
   world.routesGeneration = 10;
   const [n1, n2] = [world.node("n1"), world.node("n2")];
@@ -28,7 +33,7 @@ function onN1(image: string) {
 }
 
 /** Stops all tasks of the service. The nodes in `by` acknowledge each routes change. */
-function end(
+function stopService(
   world: WorldModel,
   name: string,
   acknowledge: (...nodes: readonly NodeId[]) => void,
@@ -36,83 +41,83 @@ function end(
 ): void {
   world.scale(name, 0);
   for (let turn = 0; turn < 4; turn++) {
-    world.rest();
+    world.planUntilIdle();
     acknowledge(...by);
-    world.rest();
-    world.agents();
+    world.planUntilIdle();
+    world.stepAgents();
   }
-  world.rest();
+  world.planUntilIdle();
 }
 
 describe("reuse of task addresses", () => {
   test("a freed address is reserved until every node, including a lost one, has acknowledged routes without it", () => {
-    const { world, acknowledge, n1, n2 } = routed();
+    const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
     const [task] = world.tasks("web");
     expect(task?.address).toBe("10.210.1.10");
     world.lose(n2);
-    end(world, "web", acknowledge, n1);
+    stopService(world, "web", acknowledge, n1);
     expect(world.tasks("web")).toEqual([]);
     const freed = world.state.freedAddress.get("10.210.1.10");
     expect(freed?.generation).toBeGreaterThan(11);
     acknowledge(n1);
-    world.rest();
+    world.planUntilIdle();
     expect(world.state.freedAddress.has("10.210.1.10")).toBe(true);
-    world.comeBack(n2);
-    world.rest();
+    world.reconnect(n2);
+    world.planUntilIdle();
     expect(world.state.freedAddress.has("10.210.1.10")).toBe(true);
     acknowledge(n2);
-    world.rest();
+    world.planUntilIdle();
     expect(world.state.freedAddress.has("10.210.1.10")).toBe(false);
     expect(world.plan()).toEqual([]);
   });
 
   test("the release of a freed address does not wait for a removed node", () => {
-    const { world, acknowledge, n1, n2 } = routed();
+    const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
     world.lose(n2);
-    end(world, "web", acknowledge, n1);
+    stopService(world, "web", acknowledge, n1);
     world.state.node.delete(n2);
-    world.rest();
+    world.planUntilIdle();
     expect(world.state.freedAddress.size).toBe(0);
   });
 
   test("a freed address stays reserved after its task's record is deleted", () => {
-    const { world, n1 } = routed();
+    const { world, n1 } = twoNodeCluster();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
     world.state.node.delete(n1);
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web").every((task) => task.nodeId !== n1)).toBe(true);
     expect(world.state.freedAddress.get("10.210.1.10")?.generation).toBe(world.routesGeneration + 1);
   });
 
   test("when all addresses are reserved, a new task waits as long as a connected node may still route to them", () => {
-    const { world, acknowledge, n1, n2 } = routed();
+    const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("many", { kind: "replicated", replicas: 241 }, onN1("many"));
     world.run(2_000);
     world.scale("many", 0);
-    world.rest();
+    world.planUntilIdle();
     acknowledge(n1, n2);
-    end(world, "many", acknowledge, n1);
+    stopService(world, "many", acknowledge, n1);
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web")[0]?.waiting).toContain("addresses stay reserved until all nodes have dropped them");
     acknowledge(n1, n2);
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web")[0]).toMatchObject({ nodeId: n1, address: expect.stringMatching(/^10\.210\.1\./) });
   });
 
   test("when all addresses are reserved only because of a lost node, the address that was freed first is reused", () => {
-    const { world, acknowledge, n1, n2 } = routed();
+    const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("first", { kind: "replicated", replicas: 1 }, onN1("first"));
     world.deploy("many", { kind: "replicated", replicas: 240 }, onN1("many"));
     world.run(2_000);
     world.lose(n2);
     const address = world.tasks("first")[0]?.address;
-    for (const name of ["first", "many"]) end(world, name, acknowledge, n1);
+    for (const name of ["first", "many"]) stopService(world, name, acknowledge, n1);
     acknowledge(n1);
     world.deploy("web", { kind: "replicated", replicas: 2 }, onN1("web"));
     world.run(2_000);

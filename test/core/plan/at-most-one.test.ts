@@ -5,13 +5,13 @@ import { afterEach, describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Task } from "../../../src/core/model/records.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
-import { goneAfterMs } from "../../../src/core/facts/tasks.ts";
+import { safeReplacementDelayMs } from "../../../src/core/facts/tasks.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
 const bounded = template({ onLeaseLost: "stop", leaseMs: 30_000 });
 /** (30 s lease + 10 s grace period) × 1.004 + 2 s. */
-const GONE_MS = 42_160;
+const SAFE_REPLACEMENT_DELAY_MS = 42_160;
 
 let world: WorldModel;
 afterEach(() => expect(world.plan(), "planning again changes nothing").toEqual([]));
@@ -32,17 +32,17 @@ function nodeOf(task: Task | undefined): string {
 }
 
 /** Advances time. As in the coordinator, each commit creates a new routes generation. */
-function pass(ms: number): void {
+function advance(ms: number): void {
   for (let passed = 0; passed < ms; passed += 500) {
     world.run(500);
     world.routesGeneration += 1;
     for (const id of world.state.node.keys())
       world.progress.set(asId(id), { routesApplied: world.routesGeneration, workApplied: 0 });
   }
-  world.rest();
+  world.planUntilIdle();
 }
 
-function patient(replaceAfterMs: number): void {
+function setReplaceAfter(replaceAfterMs: number): void {
   const key = versionKey("db", 1);
   const version = world.state.serviceVersion.get(key);
   if (version !== undefined)
@@ -51,20 +51,20 @@ function patient(replaceAfterMs: number): void {
 
 describe("at-most-one tasks", () => {
   test("the safe replacement delay is the task lease plus the grace period, with margins for clock drift and for the kill", () => {
-    expect(goneAfterMs(bounded)).toBeCloseTo(GONE_MS);
-    expect(goneAfterMs(template())).toBeUndefined();
+    expect(safeReplacementDelayMs(bounded)).toBeCloseTo(SAFE_REPLACEMENT_DELAY_MS);
+    expect(safeReplacementDelayMs(template())).toBeUndefined();
     running();
   });
 
   test("an at-most-one task is not replaced until its lost node has certainly stopped it, and its wait reason says so", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
-    pass(GONE_MS - 7_000);
+    advance(SAFE_REPLACEMENT_DELAY_MS - 7_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
     expect(world.live("db")[0]?.waiting).toBe(
       `${nodeOf(first)} is lost; the task is replaced 43 s after the node's last heartbeat`,
     );
-    pass(8_000);
+    advance(8_000);
     const [next] = world.live("db");
     expect(next?.replaces).toBe(first.id);
     expect(nodeOf(next)).not.toBe(nodeOf(first));
@@ -74,27 +74,27 @@ describe("at-most-one tasks", () => {
   test("an at-most-one task on a lost node is shut down in a separate commit before its replacement is placed", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
-    world.nowMs += GONE_MS;
-    world.rest();
+    world.nowMs += SAFE_REPLACEMENT_DELAY_MS;
+    world.planUntilIdle();
     const [next] = world.live("db");
     expect(world.state.task.get(first.id)).toMatchObject({ desired: "shutdown", endsFrom: world.routesGeneration + 1 });
     expect(next?.nodeId).toBeUndefined();
     expect(next?.waiting).toContain("it may run there until its lease is over");
     world.routesGeneration += 1;
-    world.rest();
+    world.planUntilIdle();
     expect(nodeOf(world.live("db")[0])).not.toBe("");
   });
 
   test("when a lost node returns after its at-most-one task was given up, the replacement waits until the node reports the task as stopped", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
-    world.nowMs += GONE_MS;
-    world.rest();
-    world.comeBack(asId(nodeOf(first)));
+    world.nowMs += SAFE_REPLACEMENT_DELAY_MS;
+    world.planUntilIdle();
+    world.reconnect(asId(nodeOf(first)));
     world.routesGeneration += 1;
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("db").map(nodeOf)).toEqual([""]);
-    pass(2_000);
+    advance(2_000);
     expect(world.live("db").map(nodeOf)).not.toContain("");
     expect(world.state.taskStatus.get(first.id)?.state).toBe("shutdown");
   });
@@ -102,9 +102,9 @@ describe("at-most-one tasks", () => {
   test("an at-most-one task is not replaced when its lost node returns in time", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
-    pass(20_000);
-    world.comeBack(asId(nodeOf(first)));
-    pass(60_000);
+    advance(20_000);
+    world.reconnect(asId(nodeOf(first)));
+    advance(60_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
     expect(world.live("db")[0]?.waiting).toBeUndefined();
   });
@@ -114,13 +114,13 @@ describe("at-most-one tasks", () => {
     const node = asId<"node">(nodeOf(first));
     world.lose(node);
     world.failoverSuspended = true;
-    pass(GONE_MS * 2);
+    advance(SAFE_REPLACEMENT_DELAY_MS * 2);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
     world.failoverSuspended = false;
     world.heardMs.set(node, world.nowMs);
-    pass(GONE_MS - 2_000);
+    advance(SAFE_REPLACEMENT_DELAY_MS - 2_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
-    pass(4_000);
+    advance(4_000);
     expect(nodeOf(world.live("db")[0])).not.toBe(nodeOf(first));
   });
 
@@ -130,7 +130,7 @@ describe("at-most-one tasks", () => {
     if (node === undefined) return expect.fail("no node");
     world.lose(node.id);
     world.state.node.set(node.id, { ...node, confirmedDeadAtMs: world.nowMs });
-    pass(1_000);
+    advance(1_000);
     expect(world.live("db").map(nodeOf)).not.toContain(node.id);
     expect(world.running("db").length).toBe(1);
   });
@@ -143,15 +143,15 @@ describe("at-most-one tasks", () => {
       { ...bounded, container: { ...bounded.container, image: "web:v2" } },
       { order: "start-first" },
     );
-    world.rest();
+    world.planUntilIdle();
     world.lose(asId(nodeOf(first)));
     let least = Number.POSITIVE_INFINITY;
     const lostAtMs = world.nowMs;
     for (let at = 0; at < 100; at++) {
-      pass(500);
+      advance(500);
       if (world.running("db").some((task) => task.specVersion === 2)) least = Math.min(least, world.nowMs - lostAtMs);
     }
-    expect(least).toBeGreaterThanOrEqual(GONE_MS - 6_000);
+    expect(least).toBeGreaterThanOrEqual(SAFE_REPLACEMENT_DELAY_MS - 6_000);
     expect(world.running("db").map((task) => task.specVersion)).toEqual([2]);
   });
 
@@ -159,7 +159,7 @@ describe("at-most-one tasks", () => {
     const { first } = running();
     world.availability(asId(nodeOf(first)), "drain");
     for (let at = 0; at < 60; at++) {
-      pass(500);
+      advance(500);
       const up = world.tasks("db").filter((task) => world.state.taskStatus.get(task.id)?.state === "running");
       expect(up.length).toBeLessThanOrEqual(1);
     }
@@ -170,25 +170,25 @@ describe("at-most-one tasks", () => {
 describe("replace_after", () => {
   test("a task on a lost node is replaced when replace_after has passed, and not earlier", () => {
     const { first } = running(template());
-    patient(60_000);
+    setReplaceAfter(60_000);
     world.lose(asId(nodeOf(first)));
-    pass(50_000);
+    advance(50_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
     expect(world.live("db")[0]?.waiting).toBe(
       `${nodeOf(first)} is lost; the task is replaced 60 s after the node's last heartbeat`,
     );
-    pass(6_000);
+    advance(6_000);
     expect(world.live("db").map(nodeOf)).toContainEqual(expect.not.stringMatching(nodeOf(first)));
-    pass(70_000);
+    advance(70_000);
   });
 
   test("an at-most-one task on a lost node waits for replace_after if that is longer than its safe replacement delay", () => {
     const { first } = running();
-    patient(90_000);
+    setReplaceAfter(90_000);
     world.lose(asId(nodeOf(first)));
-    pass(80_000);
+    advance(80_000);
     expect(world.live("db").map(({ id }) => id)).toEqual([first.id]);
-    pass(8_000);
+    advance(8_000);
     expect(nodeOf(world.live("db")[0])).not.toBe(nodeOf(first));
   });
 });

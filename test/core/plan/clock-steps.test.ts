@@ -18,11 +18,11 @@ class Machine {
   constructor() {
     this.world.node("n1");
     this.world.node("n2");
-    this.note();
+    this.recordClocks();
   }
 
   /** Records the clocks, as the control loop does before each plan. Returns the number of changed records. */
-  note(): number {
+  recordClocks(): number {
     const { world, bootId } = this;
     const changes = clockChanges(world.state, { bootId, wallMs: world.nowMs, bootMs: world.nowMs - this.aheadMs });
     applyChanges(world.state, changes);
@@ -32,12 +32,12 @@ class Machine {
   step(byMs: number): void {
     this.aheadMs += byMs;
     this.world.nowMs += byMs;
-    this.note();
+    this.recordClocks();
   }
 }
 
 /** Returns a machine with a canary that has been healthy for part of its hold time. */
-function onTrial(holdMs: number): Machine {
+function withHealthyCanary(holdMs: number): Machine {
   const machine = new Machine();
   const strategy = { kind: "canary", canaries: { tasks: 1 }, weight: 100, holdMs } as const;
   machine.world.deploy("web", one, template(), { strategy, monitorMs: 0 });
@@ -52,13 +52,13 @@ describe("wall clock steps", () => {
   test.each([HOUR_MS, -HOUR_MS])(
     "a wall clock step of %i ms neither shortens nor extends a canary's hold time",
     (byMs) => {
-      const machine = onTrial(60_000);
+      const machine = withHealthyCanary(60_000);
       machine.step(byMs);
       machine.world.run(40_000);
       expect(machine.world.state.rollout.get("web")?.state).toBe("trial");
       machine.world.run(20_000);
       expect(machine.world.state.rollout.get("web")?.state).toBe("completed");
-      expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
+      expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
     },
   );
 
@@ -76,40 +76,40 @@ describe("wall clock steps", () => {
     machine.step(-2 * HOUR_MS);
     machine.world.run(40_000);
     expect(machine.world.state.rollout.get("web")?.message).not.toBe("");
-    machine.world.rest();
-    expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
+    machine.world.planUntilIdle();
+    expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
   });
 
   test("elapsed time and a small slew of the wall clock are not treated as a clock step", () => {
-    const machine = onTrial(60_000);
+    const machine = withHealthyCanary(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.world.nowMs += 10_000;
     machine.aheadMs += 900;
-    expect(machine.note()).toBe(0);
+    expect(machine.recordClocks()).toBe(0);
     expect(machine.world.state.rollout.get("web")).toEqual(before);
-    machine.world.rest();
+    machine.world.planUntilIdle();
     expect(machine.world.plan()).toEqual([]);
   });
 
   test("a forward clock step across a reboot or a change of machine counts as elapsed time", () => {
-    const machine = onTrial(60_000);
+    const machine = withHealthyCanary(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.bootId = "second";
     machine.aheadMs += 99 * HOUR_MS;
-    expect(machine.note(), "only the clocks are noted").toBe(1);
+    expect(machine.recordClocks(), "only the clocks are noted").toBe(1);
     expect(machine.world.state.rollout.get("web")).toEqual(before);
     machine.step(HOUR_MS);
     expect(machine.world.state.rollout.get("web")?.healthySinceMs).toBe((before?.healthySinceMs ?? 0) + HOUR_MS);
-    machine.world.rest();
-    expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
+    machine.world.planUntilIdle();
+    expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
   });
 
   test("a backward clock step across a reboot is detected from timestamps in the future, and does not delay a rollout", () => {
-    const machine = onTrial(60_000);
+    const machine = withHealthyCanary(60_000);
     machine.bootId = "second";
     machine.step(-HOUR_MS);
     machine.world.run(70_000);
     expect(machine.world.state.rollout.get("web")?.state).toBe("completed");
-    expect([machine.world.plan(), machine.note()]).toEqual([[], 0]);
+    expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
   });
 });

@@ -11,7 +11,7 @@ function explained(world: WorldModel, name: string): ServiceExplanation {
   return explainService(world.world(), world.nowMs, service);
 }
 
-function told({ nodes: list }: ServiceExplanation): readonly (readonly [string, number, number | string])[] {
+function nodeRows({ nodes: list }: ServiceExplanation): readonly (readonly [string, number, number | string])[] {
   return list.map(({ node, tasks, rank, reason }) => [node.name, tasks, rank ?? reason]);
 }
 
@@ -21,14 +21,14 @@ describe("service explain", () => {
     world.deploy("web", replicated(4), placing({}, { cpus: 0.5 }));
     world.run(3_000);
     const before = explained(world, "web");
-    expect(told(before)).toEqual([
+    expect(nodeRows(before)).toEqual([
       ["n2", 1, 1],
       ["n3", 1, 2],
       ["n1", 2, 3],
     ]);
     world.scale("web", 5);
     world.run(3_000);
-    expect(told(explained(world, "web")).find(([name]) => name === "n2")?.[1]).toBe(2);
+    expect(nodeRows(explained(world, "web")).find(([name]) => name === "n2")?.[1]).toBe(2);
     expect(world.plan()).toEqual([]);
   });
 
@@ -40,8 +40,8 @@ describe("service explain", () => {
     );
     world.deploy("web", replicated(4), onSsd);
     world.run(3_000);
-    const { about, waiting, nodes: list } = explained(world, "web");
-    expect(about?.slot).toBe(3);
+    const { checkedTask, waiting, nodes: list } = explained(world, "web");
+    expect(checkedTask?.slot).toBe(3);
     expect(waiting).toEqual([
       { reason: "1 node lacks 2 CPUs free; 1 node lacks label disk=ssd", tasks: ["web.3", "web.4"] },
     ]);
@@ -71,8 +71,8 @@ describe("service explain", () => {
     world.availability(nodeId("n1"), "pause");
     world.deploy("cache", replicated(1), placing({ with: "db" }));
     world.run(1_000);
-    const { about, nodes: list } = explained(world, "cache");
-    expect(about?.waiting).toBe("n1, where db.1 is, is paused");
+    const { checkedTask, nodes: list } = explained(world, "cache");
+    expect(checkedTask?.waiting).toBe("n1, where db.1 is, is paused");
     expect(list.map(({ node, reason }) => [node.name, reason])).toEqual([
       ["n1", "is paused"],
       ["n2", "is not n1, where db.1 is"],

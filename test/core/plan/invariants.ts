@@ -4,16 +4,22 @@
 import { expect } from "vitest";
 import { isLost } from "../../../src/core/facts/nodes.ts";
 import { portOwner } from "../../../src/core/facts/ports.ts";
-import { hasFailed, isEnded, isHealthy, isOnLostNode, isOver } from "../../../src/core/facts/tasks.ts";
+import {
+  hasFailed,
+  hasTerminated,
+  isHealthy,
+  isOnLostNode,
+  hasReleasedResources,
+} from "../../../src/core/facts/tasks.ts";
 import type { NodeId, TaskId } from "../../../src/core/model/ids.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import { isPinnedVolume, type ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
-import { meets } from "../../../src/core/place/constraint.ts";
-import { WITHDRAWAL_DEADLINE_MS } from "../../../src/core/plan/plan-builder.ts";
+import { meetsConstraint } from "../../../src/core/place/constraint.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "../../../src/core/plan/plan-builder.ts";
 import { describeStep, type Step } from "../../../src/core/plan/step.ts";
-import { hasNothingToLose, isOnlyPrepared, placeTakenBy, reservedCpus } from "../../fakes/preparation.ts";
+import { areAllOldTasksBroken, isOnlyPrepared, predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 
 /** Fails with a message unless the condition holds. The message is only built on failure. */
@@ -35,7 +41,7 @@ export class Invariants {
   }
 
   /** Clears the recorded failures of a service, after a user has changed or resumed it. */
-  forgive(serviceId: string): void {
+  clearFailures(serviceId: string): void {
     for (const key of this.#failed) if (key.startsWith(`${serviceId}/`)) this.#failed.delete(key);
   }
 
@@ -43,18 +49,18 @@ export class Invariants {
     switch (step.kind) {
       case "create":
         this.#failedVersionStartsNothing(step, step.task);
-        if (step.task.nodeId !== undefined) this.#placedRightly(step, step.task, step.task.nodeId);
+        if (step.task.nodeId !== undefined) this.#checkPlacement(step, step.task, step.task.nodeId);
         this.#atMostParallelism(step, step.task);
         assertThat(
-          !this.#model.failoverSuspended || !step.why.includes("is lost"),
-          () => `failover is suspended: ${this.#tell(step)}`,
+          !this.#model.failoverSuspended || !step.reason.includes("is lost"),
+          () => `failover is suspended: ${this.#describe(step)}`,
         );
         return;
       case "place": {
         const task = this.#model.state.task.get(step.taskId);
         if (task === undefined) return;
         this.#failedVersionStartsNothing(step, task);
-        this.#placedRightly(
+        this.#checkPlacement(
           step,
           step.preparedFor === undefined ? task : { ...task, onlyPrepare: true, replaces: step.preparedFor },
           step.nodeId,
@@ -63,19 +69,19 @@ export class Invariants {
       }
       case "withdraw":
         this.#enoughStayHealthy(step);
-        this.#takesItsTurn(step);
+        this.#checkPreparedParallelism(step);
         return;
       case "stop":
         if (step.isLastServing === true) this.#enoughStayHealthy(step);
-        if (step.isLastServing === true) this.#takesItsTurn(step);
-        this.#outOfTheRoutes(step);
+        if (step.isLastServing === true) this.#checkPreparedParallelism(step);
+        this.#checkDeregistered(step);
         return;
       case "start":
         if (step.after === undefined) this.#startsAlone(step);
         else this.#followsStopping(step, step.after);
         return;
       case "rollback":
-        assertThat(!step.service.isRollback, () => `a rollback of a rollback: ${this.#tell(step)}`);
+        assertThat(!step.service.isRollback, () => `a rollback of a rollback: ${this.#describe(step)}`);
         this.#failed.add(`${step.service.id}/${step.service.version}/${step.service.force}`);
         return;
       case "rollout":
@@ -91,53 +97,59 @@ export class Invariants {
     }
   }
 
-  #tell(step: Step): string {
+  #describe(step: Step): string {
     return `${describeStep(step, this.#model.state)}\nafter ${this.#model.told.slice(-15).join("\n      ")}`;
   }
 
   /** S11: a failed version starts no more tasks. */
   #failedVersionStartsNothing(step: Step, task: Task): void {
     const key = `${task.serviceId}/${task.specVersion}/${task.force}`;
-    assertThat(!this.#failed.has(key), () => `a failed version starts a task: ${this.#tell(step)}`);
+    assertThat(!this.#failed.has(key), () => `a failed version starts a task: ${this.#describe(step)}`);
   }
 
   /** S13, and the part of S12 about pinned volumes: a task is only placed on an eligible node. */
-  #placedRightly(step: Step, task: Task, nodeId: NodeId): void {
+  #checkPlacement(step: Step, task: Task, nodeId: NodeId): void {
     const { state, presence } = this.#model;
     const node = state.node.get(nodeId);
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const takesTasks = node?.availability === "active" && node.confirmedDeadAtMs === undefined;
-    assertThat(takesTasks && presence.get(nodeId) === "ready", () => `on a wrong node: ${this.#tell(step)}`);
+    assertThat(takesTasks && presence.get(nodeId) === "ready", () => `on a wrong node: ${this.#describe(step)}`);
     if (node === undefined || version === undefined) return;
     const { template } = version.spec;
-    const isMet = template.placement.constraints.every((one) => meets(one, node, state.nodeStatus.get(nodeId)));
-    assertThat(isMet, () => `against a constraint: ${this.#tell(step)}`);
-    const company = this.#companyOn(nodeId, task);
+    const isMet = template.placement.constraints.every((one) =>
+      meetsConstraint(one, node, state.nodeStatus.get(nodeId)),
+    );
+    assertThat(isMet, () => `against a constraint: ${this.#describe(step)}`);
+    const company = this.#specsOnNode(nodeId, task);
     const refuses = (one: ServiceSpec, name: string): boolean =>
       (one.template.placement.antiAffinity ?? []).some(({ service, required }) => required && service === name);
-    const replaced = placeTakenBy(state, { ...task, nodeId });
-    const active = this.#companyOn(
+    const replaced = predecessorOnSameNode(state, { ...task, nodeId });
+    const active = this.#specsOnNode(
       nodeId,
       task,
-      (one) => !isEnded(state.taskStatus.get(one.id)) && one !== replaced && placeTakenBy(state, one) === undefined,
+      (one) =>
+        !hasTerminated(state.taskStatus.get(one.id)) &&
+        one !== replaced &&
+        predecessorOnSameNode(state, one) === undefined,
     );
     const isApart = active.every((one) => !refuses(version.spec, one.name) && !refuses(one, version.spec.name));
-    assertThat(isApart, () => `beside what it must not be with: ${this.#tell(step)}`);
+    assertThat(isApart, () => `beside what it must not be with: ${this.#describe(step)}`);
     const isNear = (template.placement.affinity ?? []).every(
       (wish) =>
-        company.some(({ name }) => name === wish.service) || this.#comesFirst(task, nodeId, version.spec, wish.service),
+        company.some(({ name }) => name === wish.service) ||
+        this.#mayStartAffinityGroup(task, nodeId, version.spec, wish.service),
     );
-    assertThat(isNear, () => `without the company that it needs: ${this.#tell(step)}`);
+    assertThat(isNear, () => `without the company that it needs: ${this.#describe(step)}`);
     const mine = active.filter(({ name }) => name === version.spec.name).length;
     const { maxPerNode } = template.placement;
-    assertThat(maxPerNode === 0 || mine < maxPerNode, () => `more than may be on a node: ${this.#tell(step)}`);
+    assertThat(maxPerNode === 0 || mine < maxPerNode, () => `more than may be on a node: ${this.#describe(step)}`);
   }
 
   /**
    * If two services require affinity to each other, one may start while the other has no task yet. Its own tasks must
    * stay on one node.
    */
-  #comesFirst(task: Task, nodeId: NodeId, { name }: ServiceSpec, other: string): boolean {
+  #mayStartAffinityGroup(task: Task, nodeId: NodeId, { name }: ServiceSpec, other: string): boolean {
     const { state } = this.#model;
     const specs = [...state.service.values()].flatMap(
       ({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec ?? [],
@@ -149,7 +161,7 @@ export class Invariants {
       ({ id, availability }) => availability !== "drain" && !isLost(this.#model.world(), id),
     );
     const nodesOf = (service: string): readonly NodeId[] =>
-      open.flatMap(({ id }) => (this.#companyOn(id, task).some((spec) => spec.name === service) ? id : []));
+      open.flatMap(({ id }) => (this.#specsOnNode(id, task).some((spec) => spec.name === service) ? id : []));
     const mine = nodesOf(name);
     return wantsBack && nodesOf(other).length === 0 && (mine.length === 0 || mine.includes(nodeId));
   }
@@ -158,7 +170,7 @@ export class Invariants {
    * Returns the specifications of the tasks on a node, without `except`, tasks that are stopping, and tasks of removed
    * services.
    */
-  #companyOn(nodeId: NodeId, except: Task, counts: (task: Task) => boolean = () => true): readonly ServiceSpec[] {
+  #specsOnNode(nodeId: NodeId, except: Task, counts: (task: Task) => boolean = () => true): readonly ServiceSpec[] {
     const { state } = this.#model;
     return [...state.task.values()]
       .filter((task) => task.id !== except.id && task.nodeId === nodeId && task.desired === "running")
@@ -188,7 +200,7 @@ export class Invariants {
   #enoughStayHealthy(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
     const task = this.#model.state.task.get(step.taskId);
     const service = task === undefined ? undefined : this.#model.state.service.get(task.serviceId);
-    if (task === undefined || service === undefined || !step.why.startsWith("updated")) return;
+    if (task === undefined || service === undefined || !step.reason.startsWith("updated")) return;
     const policy = this.#policyOf(service);
     const world = this.#model.world();
     if (policy === undefined || policy.parallelism === 0 || !isHealthy(world, task)) return;
@@ -202,7 +214,7 @@ export class Invariants {
       slot.some((other) => failed.includes(other.id)) && !slot.some((other) => isHealthy(world, other));
     const borne = slots.filter(isBorne).length;
     const isEnough = left >= before || left + borne >= slots.length - policy.parallelism;
-    assertThat(isEnough, () => `${left} of ${slots.length} stay healthy: ${this.#tell(step)}`);
+    assertThat(isEnough, () => `${left} of ${slots.length} stay healthy: ${this.#describe(step)}`);
   }
 
   /** S9: no more slots are updated at once than the parallelism allows. */
@@ -217,15 +229,15 @@ export class Invariants {
         .filter(isOnlyPrepared)
         .filter((slot) => !slot.some((one) => hasFailed(state.taskStatus.get(one.id))));
       const isFew = prepared.length < policy.parallelism;
-      assertThat(isFew, () => `${prepared.length + 1} are prepared at once: ${this.#tell(step)}`);
+      assertThat(isFew, () => `${prepared.length + 1} are prepared at once: ${this.#describe(step)}`);
       return;
     }
-    const inChange = this.#inChange(service);
-    assertThat(inChange + 1 <= policy.parallelism, () => `${inChange + 1} change at once: ${this.#tell(step)}`);
+    const inChange = this.#updatingSlotCount(service);
+    assertThat(inChange + 1 <= policy.parallelism, () => `${inChange + 1} change at once: ${this.#describe(step)}`);
   }
 
   /** S9 for a prepared task: the slot's update begins when the old task is stopped. */
-  #takesItsTurn(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
+  #checkPreparedParallelism(step: Extract<Step, { kind: "withdraw" | "stop" }>): void {
     const { state } = this.#model;
     const task = state.task.get(step.taskId);
     const service = task === undefined ? undefined : state.service.get(task.serviceId);
@@ -234,9 +246,9 @@ export class Invariants {
       ({ replaces, onlyPrepare, desired }) => onlyPrepare === true && replaces === step.taskId && desired === "running",
     );
     if (service === undefined || policy === undefined || policy.parallelism === 0 || !isPrepared) return;
-    if (!step.why.startsWith("updated") || this.#hasNothingToLose(service)) return;
-    const inChange = this.#inChange(service);
-    assertThat(inChange + 1 <= policy.parallelism, () => `${inChange + 1} change at once: ${this.#tell(step)}`);
+    if (!step.reason.startsWith("updated") || this.#hasNothingToLose(service)) return;
+    const inChange = this.#updatingSlotCount(service);
+    assertThat(inChange + 1 <= policy.parallelism, () => `${inChange + 1} change at once: ${this.#describe(step)}`);
   }
 
   /** S12: a prepared task starts only after its predecessor has stopped or the predecessor's node is lost. */
@@ -244,8 +256,9 @@ export class Invariants {
     const { state } = this.#model;
     const task = state.task.get(step.taskId);
     const before = state.task.get(task?.replaces ?? "");
-    const hasStopped = before === undefined || isOver(state, before) || isOnLostNode(this.#model.world(), before);
-    assertThat(hasStopped, () => `it starts beside the task that it replaces: ${this.#tell(step)}`);
+    const hasStopped =
+      before === undefined || hasReleasedResources(state, before) || isOnLostNode(this.#model.world(), before);
+    assertThat(hasStopped, () => `it starts beside the task that it replaces: ${this.#describe(step)}`);
   }
 
   /**
@@ -259,14 +272,14 @@ export class Invariants {
     const areStopping = before.every(
       (task) => task?.nodeId === nodeId && (task?.desired !== "running" || task.withdrawal !== undefined),
     );
-    assertThat(areStopping && before.length > 0, () => `it follows what goes on elsewhere: ${this.#tell(step)}`);
+    assertThat(areStopping && before.length > 0, () => `it follows what goes on elsewhere: ${this.#describe(step)}`);
   }
 
   #hasNothingToLose(service: Service): boolean {
-    return hasNothingToLose(this.#model.state, service, (task) => isHealthy(this.#model.world(), task));
+    return areAllOldTasksBroken(this.#model.state, service, (task) => isHealthy(this.#model.world(), task));
   }
 
-  #inChange(service: Service): number {
+  #updatingSlotCount(service: Service): number {
     const world = this.#model.world();
     const isUnderWay = (other: Task): boolean =>
       other.specVersion === service.version &&
@@ -283,7 +296,7 @@ export class Invariants {
   }
 
   /** S15: a healthy task is removed from the routes before it is stopped. */
-  #outOfTheRoutes(step: Extract<Step, { kind: "stop" }>): void {
+  #checkDeregistered(step: Extract<Step, { kind: "stop" }>): void {
     const { state, nowMs, progress } = this.#model;
     const world = this.#model.world();
     const task = state.task.get(step.taskId);
@@ -293,20 +306,22 @@ export class Invariants {
     );
     const isAlone = !others.some((one) => one.withdrawal === undefined && isHealthy(world, one));
     if (step.isLastServing === true && isAlone) return;
-    assertThat(task.withdrawal !== undefined, () => `stopped while in the routes: ${this.#tell(step)}`);
+    assertThat(task.withdrawal !== undefined, () => `stopped while in the routes: ${this.#describe(step)}`);
     const { startedAtMs = nowMs, routesGeneration = 0 } = task.withdrawal ?? {};
-    if (nowMs - startedAtMs >= WITHDRAWAL_DEADLINE_MS) return;
+    if (nowMs - startedAtMs >= DEREGISTRATION_TIMEOUT_MS) return;
     for (const { id } of state.node.values()) {
       if (isLost(world, id)) continue;
       const isApplied = (progress.get(id)?.routesApplied ?? 0) >= routesGeneration;
-      assertThat(isApplied, () => `${id} still routes to it: ${this.#tell(step)}`);
+      assertThat(isApplied, () => `${id} still routes to it: ${this.#describe(step)}`);
     }
   }
 
   /** Checks S12, and that no address is assigned twice. */
   checkState(): void {
     const { state } = this.#model;
-    const placed = [...state.task.values()].filter((task) => task.nodeId !== undefined && !isOver(state, task));
+    const placed = [...state.task.values()].filter(
+      (task) => task.nodeId !== undefined && !hasReleasedResources(state, task),
+    );
     for (const [nodeId, tasks] of Map.groupBy(placed, (task) => task.nodeId)) {
       const status = nodeId === undefined ? undefined : state.nodeStatus.get(nodeId);
       if (status === undefined) continue;
@@ -314,7 +329,7 @@ export class Invariants {
       assertThat(new Set(addresses).size === addresses.length, () => `addresses on ${nodeId}: ${addresses.join(" ")}`);
       const reserved = tasks.reduce((sum, task) => sum + reservedCpus(state, task), 0);
       assertThat(reserved <= status.resources.cpus + 1e-6, () => `${reserved} CPUs reserved on ${nodeId}`);
-      const ports = tasks.flatMap((task) => (placeTakenBy(state, task) === undefined ? task.hostPorts : []));
+      const ports = tasks.flatMap((task) => (predecessorOnSameNode(state, task) === undefined ? task.hostPorts : []));
       const isFree = ports.every((port, at) => portOwner(port, ports.slice(at + 1)) === undefined);
       assertThat(isFree, () => `a host port is given twice on ${nodeId}`);
     }

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { leavingTasks } from "../../../src/core/plan/moves.ts";
 import { isHealthy } from "../../../src/core/facts/tasks.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
-import { expectRest, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
+import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
 
 /** Returns the names of the tasks that a host waits for (`moving`) and of those that stop with it (`staying`). */
 function leaving(
@@ -21,7 +21,7 @@ function leaving(
 /** Advances time until the host waits for no task. Returns the elapsed milliseconds. */
 function untilFree(world: WorldModel, name: string, each: () => void = () => undefined): number {
   const startMs = world.nowMs;
-  world.rest();
+  world.planUntilIdle();
   while (leaving(world, name).moving.length > 0) {
     world.run(500, each);
     if (world.nowMs - startMs > 60_000) expect.fail(`n1 waits for ${leaving(world, name).moving.join()}`);
@@ -36,7 +36,7 @@ describe("host shutdown", () => {
     world.deploy("one", replicated(1), template({ image: "one:v1" }));
     world.run(20_000);
     world.leaving.add(nodeId("n1"));
-    world.rest();
+    world.planUntilIdle();
     expect(leaving(world, "n1").staying).toEqual([]);
     expect(leaving(world, "n1").moving.length).toBeGreaterThanOrEqual(2);
     const fewest = { web: 6, one: 1 };
@@ -50,7 +50,7 @@ describe("host shutdown", () => {
     // All tasks move at once, although updates replace one task at a time.
     expect(tookMs).toBeLessThan(2 * 3_000);
     expect([...placesOf(world, "web"), ...placesOf(world, "one")]).not.toContain("n1");
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a host that shuts down during a drain moves all its remaining tasks at once", () => {
@@ -59,13 +59,13 @@ describe("host shutdown", () => {
     world.run(20_000);
     world.node("n2");
     world.availability(nodeId("n1"), "drain");
-    world.rest();
+    world.planUntilIdle();
     expect(leaving(world, "n1").moving).toHaveLength(1);
     world.leaving.add(nodeId("n1"));
-    world.rest();
+    world.planUntilIdle();
     expect(leaving(world, "n1").moving).toHaveLength(3);
     world.run(20_000);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a host that shuts down does not wait for tasks with local data, global tasks, or tasks that fit nowhere else", () => {
@@ -82,7 +82,7 @@ describe("host shutdown", () => {
     expect(leaving(world, "n1")).toEqual({ moving: [], staying: ["agent.0", "fast.1", "store.1"] });
     // The tasks must run there again when the host is back, with or without a coordinator.
     expect([...world.state.task.values()]).toEqual(before);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a host that is shutting down gets no new tasks, not even those of a global service", () => {
@@ -93,7 +93,7 @@ describe("host shutdown", () => {
     world.run(5_000);
     expect(placesOf(world, "web")).toEqual(["n2", "n2"]);
     expect(placesOf(world, "agent")).toEqual(["n2"]);
-    world.comeBack(nodeId("n1"));
+    world.reconnect(nodeId("n1"));
     world.run(5_000);
     expect(placesOf(world, "agent")).toEqual(["n1", "n2"]);
   });
@@ -122,9 +122,9 @@ describe("host shutdown", () => {
     world.run(90_000);
     expect(placesOf(world, "web")).toEqual(["n2", "n2"]);
     expect(world.live("web")).toHaveLength(2);
-    world.comeBack(nodeId("n1"));
+    world.reconnect(nodeId("n1"));
     world.run(10_000);
     expect(world.live("web")).toHaveLength(2);
-    expectRest(world);
+    expectSteadyState(world);
   });
 });

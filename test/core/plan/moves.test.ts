@@ -10,7 +10,7 @@ import { applyChanges } from "../../../src/core/model/world.ts";
 import { isHealthy } from "../../../src/core/facts/tasks.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { template, UNTIL_DONE, type WorldModel } from "../../fakes/world-model.ts";
-import { expectRest, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
+import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
 
 function rebalanced(world: WorldModel): Pick<RebalanceView, "moves" | "stays"> {
   const outcome = rebalance({ worldOf: (state) => ({ ...world.world(), state }) })(
@@ -25,7 +25,7 @@ function rebalanced(world: WorldModel): Pick<RebalanceView, "moves" | "stays"> {
  * Advances time. Returns the lowest number of healthy tasks and the highest number of live but unhealthy tasks seen
  * meanwhile.
  */
-function watched(world: WorldModel, name: string, forMs: number): { fewest: number; most: number } {
+function observeHealth(world: WorldModel, name: string, forMs: number): { fewest: number; most: number } {
   const seen = { fewest: Number.POSITIVE_INFINITY, most: 0 };
   world.run(forMs, () => {
     const now = world.world();
@@ -45,17 +45,17 @@ describe("draining", () => {
     world.run(10_000);
     world.availability(nodeId("n2"), "active");
     world.availability(nodeId("n1"), "drain");
-    world.rest();
+    world.planUntilIdle();
     expect(
       world
         .live("web")
         .filter(({ waiting }) => waiting !== undefined)
         .map(({ waiting }) => waiting),
     ).toEqual(Array(3).fill("n1 is draining; it moves later: 2 tasks of the service change at a time"));
-    expect(watched(world, "web", 20_000)).toEqual({ fewest: 5, most: 2 });
+    expect(observeHealth(world, "web", 20_000)).toEqual({ fewest: 5, most: 2 });
     expect(placesOf(world, "web")).toEqual(Array(5).fill("n2"));
     expect(world.live("web").every(({ waiting }) => waiting === undefined)).toBe(true);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a drain keeps a task until its replacement is healthy, even if the replacement had to wait for nodes to connect", () => {
@@ -67,13 +67,13 @@ describe("draining", () => {
     world.presence.set(nodeId("n2"), "silent");
     world.connecting.add(nodeId("n2"));
     world.availability(nodeId("n1"), "drain");
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("web").map(({ nodeId: id }) => id)).toEqual(["n1", undefined]);
     world.presence.set(nodeId("n2"), "ready");
     world.connecting.clear();
-    expect(watched(world, "web", 20_000).fewest).toBe(1);
+    expect(observeHealth(world, "web", 20_000).fewest).toBe(1);
     expect(placesOf(world, "web")).toEqual(["n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a failing replacement does not block a drain: the old tasks keep running while all replacements retry", () => {
@@ -84,12 +84,12 @@ describe("draining", () => {
     world.availability(nodeId("n2"), "active");
     world.broken.add("web:v1");
     world.availability(nodeId("n1"), "drain");
-    expect(watched(world, "web", 20_000).fewest).toBe(3);
+    expect(observeHealth(world, "web", 20_000).fewest).toBe(3);
     expect(world.live("web")).toHaveLength(6);
     world.broken.clear();
     world.run(60_000);
     expect(placesOf(world, "web")).toEqual(["n2", "n2", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a drain is not blocked by a slot whose older task is healthy and whose newer task has no node", () => {
@@ -99,7 +99,7 @@ describe("draining", () => {
     world.lose(nodeId("n2"));
     world.run(2_000);
     // The replacements for n2's tasks fit only on n2. When it returns, each slot has both tasks until one is chosen.
-    world.comeBack(nodeId("n2"));
+    world.reconnect(nodeId("n2"));
     world.node("n3");
     world.availability(nodeId("n3"), "pause");
     world.availability(nodeId("n1"), "drain");
@@ -107,7 +107,7 @@ describe("draining", () => {
     world.availability(nodeId("n3"), "active");
     world.run(20_000);
     expect(placesOf(world, "web").filter((name) => name === "n1")).toEqual([]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a drain with a deadline keeps tasks that fit nowhere else until the deadline, and then stops them", () => {
@@ -126,7 +126,7 @@ describe("draining", () => {
     expect(world.live("store").map(({ waiting }) => waiting)).toEqual(
       Array(2).fill("1 node is draining; 1 node lacks label disk=ssd"),
     );
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a drain does not move another slot while the replacement of a task stopped by a drain deadline is not yet healthy", () => {
@@ -158,7 +158,7 @@ describe("draining", () => {
     world.availability(nodeId("n1"), "drain");
     world.run(10_000);
     expect(placesOf(world, "web")).toEqual([]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a draining node that is activated again keeps the tasks that have not moved yet", () => {
@@ -174,7 +174,7 @@ describe("draining", () => {
     expect(placesOf(world, "web").filter((name) => name === "n1").length).toBeGreaterThanOrEqual(3);
     expect(world.live("web")).toHaveLength(4);
     expect(world.live("web").every(({ waiting }) => waiting === undefined)).toBe(true);
-    expectRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -199,12 +199,12 @@ describe("a rebalance", () => {
       done: false,
       message: "2 tasks are still to move",
     });
-    expect(watched(world, "web", 20_000)).toEqual({ fewest: 4, most: 1 });
+    expect(observeHealth(world, "web", 20_000)).toEqual({ fewest: 4, most: 1 });
     expect(placesOf(world, "web")).toEqual(["n1", "n1", "n2", "n2"]);
     expect(world.state.service.get("web")?.moves).toBeUndefined();
     expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
     expect(rebalanced(world).moves).toEqual([]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance spreads single-task services over a node that has joined", () => {
@@ -215,7 +215,7 @@ describe("a rebalance", () => {
     expect(rebalanced(world).moves).toHaveLength(2);
     world.run(20_000);
     expect(["a", "b", "c", "d"].flatMap((name) => placesOf(world, name)).sort()).toEqual(["n1", "n1", "n2", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance reports why it skips services that have a local volume, are co-located, or are being updated", () => {
@@ -241,10 +241,10 @@ describe("a rebalance", () => {
     rebalanced(world);
     world.broken.add("web:v1");
     world.run(5_000);
-    expect(watched(world, "web", 60_000).fewest).toBe(4);
+    expect(observeHealth(world, "web", 60_000).fewest).toBe(4);
     expect(placesOf(world, "web")).toEqual(["n1", "n1", "n1", "n1"]);
     expect(world.state.service.get("web")?.moves).toBeUndefined();
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance leaves a task in place when its replacement completes and exits", () => {
@@ -254,13 +254,13 @@ describe("a rebalance", () => {
     world.run(10_000);
     world.availability(nodeId("n2"), "active");
     rebalanced(world);
-    world.rest();
+    world.planUntilIdle();
     const mover = world.live("web").find(({ nodeId: id }) => id === nodeId("n2"));
     world.status(mover?.id ?? expect.fail("nothing moves"), { state: "complete", exitCode: 0, exhausted: true });
-    expect(watched(world, "web", 10_000).fewest).toBe(2);
+    expect(observeHealth(world, "web", 10_000).fewest).toBe(2);
     expect(placesOf(world, "web")).toEqual(["n1", "n1"]);
     expect(world.state.service.get("web")?.moves).toBeUndefined();
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance cancels its moves when the target node is no longer eligible or the service is updated", () => {
@@ -276,7 +276,7 @@ describe("a rebalance", () => {
     world.run(40_000);
     expect(world.state.service.get("web")?.moves).toBeUndefined();
     expect(world.state.rollout.get("web")?.state).toBe("completed");
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rebalance keeps its moves while the target node has not connected yet, as after a coordinator restart", () => {
@@ -288,7 +288,7 @@ describe("a rebalance", () => {
     for (const name of ["n1", "n2"]) world.presence.set(nodeId(name), "ready");
     world.run(60_000);
     expect(placesOf(world, "web")).toEqual(["n1", "n1", "n2", "n2"]);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("for any placement, a rebalance never reduces healthy tasks, reaches a steady state, and finds no more moves after a few rounds", () => {
@@ -318,7 +318,7 @@ describe("a rebalance", () => {
               expect(healthy).toBeGreaterThanOrEqual(running[at] ?? 0);
             });
           });
-          expectRest(world);
+          expectSteadyState(world);
           // On full nodes, one move frees the resources for the next.
           let again = rebalanced(world).moves;
           for (let round = 0; round < 3 && again.length > 0; round++) {

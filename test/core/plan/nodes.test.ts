@@ -81,7 +81,7 @@ describe("planned task stops", () => {
     world.routesGeneration = 7;
     for (const id of [N1, N2, N3]) world.progress.set(id, { routesApplied: 7, workApplied: 0 });
     world.scale("web", 2);
-    world.rest();
+    world.planUntilIdle();
     return world;
   }
 
@@ -89,10 +89,10 @@ describe("planned task stops", () => {
     const world = withRoutes();
     expect(world.tasks("web").filter((task) => task.withdrawal !== undefined)).toHaveLength(1);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web").every((task) => task.desired === "running")).toBe(true);
     world.progress.set(N3, { routesApplied: 8, workApplied: 0 });
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web").filter((task) => task.desired !== "running")).toHaveLength(1);
     expect(world.plan()).toEqual([]);
   });
@@ -104,7 +104,7 @@ describe("planned task stops", () => {
     world.nowMs += 9_999;
     expect(world.plan()).toEqual([]);
     world.nowMs += 1;
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web").filter((task) => task.desired !== "running")).toHaveLength(1);
   });
 });
@@ -188,7 +188,7 @@ describe("nodes", () => {
     world.state.service.delete("web");
     world.run(5_000);
     expect(world.tasks("web").map((task) => `${task.nodeId} ${task.desired}`)).toEqual(["n2 remove"]);
-    world.comeBack(N2);
+    world.reconnect(N2);
     world.run(2_000);
     expect(world.tasks("web")).toEqual([]);
     expect(world.state.serviceVersion.size).toBe(0);
@@ -251,11 +251,11 @@ describe("a lost node that returns", () => {
     const original = world.live("web")[0] ?? expect.fail("nothing runs");
     const away = original?.nodeId ?? expect.fail("it runs nowhere");
     world.lose(away);
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("web")).toHaveLength(2);
     world.presence.set(away, "ready");
     world.status(original.id, { state: "complete", exitCode: 0, exhausted: true });
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("web")).toEqual([original]);
     expect(world.plan()).toEqual([]);
   });
@@ -272,7 +272,7 @@ describe("a slot whose healthy task is on a draining node", () => {
     const [working] = world.live("web");
     world.broken.add("bad");
     world.deploy("web", one, template({ image: "bad" }), update);
-    world.rest();
+    world.planUntilIdle();
     world.availability(asId(working?.nodeId ?? ""), "drain");
     world.run(30_000);
     expect(world.live("web")).toMatchObject([{ specVersion: 1 }]);
@@ -283,7 +283,7 @@ describe("a slot whose healthy task is on a draining node", () => {
   test("a task on a draining node is stopped once its replacement has completed", () => {
     const world = running(template({ restart: UNTIL_DONE }));
     world.availability(N1, "drain");
-    world.rest();
+    world.planUntilIdle();
     const next = world.live("web").find((task) => task.replaces !== undefined);
     expect(next?.nodeId).not.toBe(N1);
     world.status(next?.id ?? asId("none"), { state: "complete", exitCode: 0, exhausted: true });
@@ -301,11 +301,11 @@ describe("a slot whose healthy task is on a draining node", () => {
     world.run(12_000);
     const [before] = world.live("web");
     world.deploy("web", one, template({ image: "web:v2" }), { order: "start-first", progressDeadlineMs: 3_000 });
-    world.rest();
+    world.planUntilIdle();
     const next = world.live("web").find((task) => task.specVersion === 2);
     world.availability(asId(next?.nodeId ?? ""), "drain");
     world.nowMs += 4_000;
-    world.rest();
+    world.planUntilIdle();
     expect(world.state.rollout.get("web")?.state).toBe("paused");
     world.run(12_000);
     expect(world.live("web").map(({ id }) => id)).toEqual([before?.id]);
@@ -320,7 +320,7 @@ describe("a slot whose healthy task is on a draining node", () => {
     const service = world.state.service.get("web");
     if (service === undefined) expect.fail("no service");
     world.state.service.set("web", { ...service, force: 1 });
-    world.rest();
+    world.planUntilIdle();
     const next = world.live("web").find((task) => task.force === 1);
     world.availability(asId(next?.nodeId ?? ""), "drain");
     world.run(20_000);

@@ -9,10 +9,10 @@ import type { Service, Task } from "../../../src/core/model/records.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 import { assertThat } from "./invariants.ts";
-import { anyEvent, Story, type StoryEvent } from "./story.ts";
+import { anyEvent, RandomScenario, type ScenarioEvent } from "./story.ts";
 
 /** Asserts the conditions that must hold after the events have stopped. */
-function assertConverged({ model }: Story): void {
+function assertConverged({ model }: RandomScenario): void {
   expect(model.plan()).toEqual([]);
   for (const task of model.state.task.values()) {
     const isReachable = task.nodeId !== undefined && model.presence.get(task.nodeId) === "ready";
@@ -65,7 +65,7 @@ const USUAL = {
  * Regression: the canary has the template from two updates ago, and a task of that template, which the update in
  * between had not reached, is gone. It must not be recreated endlessly.
  */
-const BACK_ON_TRIAL: readonly StoryEvent[] = [
+const BACK_ON_TRIAL: readonly ScenarioEvent[] = [
   { kind: "deploy", service: "api", image: 4, replicas: 1, shape: "plain", update: USUAL },
   { kind: "deploy", service: "api", image: 0, replicas: 1, shape: "plain", update: { ...USUAL, parallelism: 1 } },
   { kind: "force", service: "api" },
@@ -85,7 +85,7 @@ const BACK_ON_TRIAL: readonly StoryEvent[] = [
  * Regression: a node loses the label that the new blue-green version requires before it has a task of that version. The
  * switch must not wait for that node.
  */
-const UNLABELLED_ON_TRIAL: readonly StoryEvent[] = [
+const UNLABELLED_ON_TRIAL: readonly ScenarioEvent[] = [
   { kind: "deploy", service: "api", image: 0, replicas: 1, shape: "plain", update: USUAL },
   { kind: "restart" },
   {
@@ -105,7 +105,7 @@ const UNLABELLED_ON_TRIAL: readonly StoryEvent[] = [
  * Regression: all canaries are on one node, which is lost. The canary phase must wait for that node instead of ending
  * because no canary is left.
  */
-const LOST_ON_TRIAL: readonly StoryEvent[] = [
+const LOST_ON_TRIAL: readonly ScenarioEvent[] = [
   { kind: "restart" },
   { kind: "deploy", service: "api", image: 0, replicas: 1, shape: "onSsd", update: USUAL },
   { kind: "return", node: "n4" },
@@ -128,8 +128,8 @@ describe("random scenarios", () => {
   test("in random scenarios, every planner step keeps the invariants and all services converge once the faults stop", () => {
     fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 40, size: "max" }), (events) => {
-        const story = new Story();
-        for (const one of events) story.tell(one);
+        const story = new RandomScenario();
+        for (const one of events) story.apply(one);
         story.heal();
         assertConverged(story);
       }),

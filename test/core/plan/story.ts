@@ -45,7 +45,7 @@ type Deploy = {
   readonly shape: Shape;
   readonly update: Partial<Omit<UpdatePolicy, "strategy">> & { readonly strategy: UpdateStrategy | undefined };
 };
-export type StoryEvent =
+export type ScenarioEvent =
   | Deploy
   | { readonly kind: "scale"; readonly service: string; readonly replicas: number }
   | { readonly kind: "force" | "rollback" | "remove"; readonly service: string }
@@ -91,7 +91,7 @@ const update = fc.record({
   progressDeadlineMs: fc.constantFrom(30_000, 600_000),
 });
 /** Generates any scenario event. */
-export const anyEvent: fc.Arbitrary<StoryEvent> = fc.oneof(
+export const anyEvent: fc.Arbitrary<ScenarioEvent> = fc.oneof(
   {
     weight: 5,
     arbitrary: fc.record({
@@ -199,7 +199,7 @@ function policyOf({ service: name, shape, update: { strategy, ...rest } }: Deplo
 }
 
 /** One simulated cluster to which events are applied while the invariants are checked. */
-export class Story {
+export class RandomScenario {
   readonly model = new WorldModel("random");
   readonly invariants = new Invariants(this.model);
   readonly trials = new TrialInvariants(this.model);
@@ -207,23 +207,23 @@ export class Story {
   constructor() {
     for (const name of NODES) this.model.node(name, name === "n1" ? { disk: "ssd" } : {});
     this.model.volume("data");
-    this.model.hasOldAgent(asId("n4"));
+    this.model.useOldAgent(asId("n4"));
   }
 
-  tell(event: StoryEvent): void {
+  apply(event: ScenarioEvent): void {
     const { model } = this;
     switch (event.kind) {
       case "deploy":
         // The model uses service names as IDs, so the remaining tasks of a removed service would be mistaken for those
         // of the new one.
         if (!model.state.service.has(event.service) && model.tasks(event.service).length > 0) return;
-        this.invariants.forgive(event.service);
+        this.invariants.clearFailures(event.service);
         model.deploy(event.service, modeOf(event), templateOf(event), policyOf(event));
         break;
       case "wish":
         if (!model.state.service.has(event.service)) return;
-        if (event.wish === "resume") this.invariants.forgive(event.service);
-        model.wish(event.service, event.wish);
+        if (event.wish === "resume") this.invariants.clearFailures(event.service);
+        model.requestRollout(event.service, event.wish);
         break;
       case "scale":
         if (model.state.service.get(event.service)?.mode.kind === "replicated")
@@ -260,30 +260,30 @@ export class Story {
         this.#rebalance();
         break;
       default:
-        this.#happen(event.kind, asId<"node">(event.node));
+        this.#applyNodeEvent(event.kind, asId<"node">(event.node));
     }
     this.step(100);
   }
 
   step(ms: number): void {
     this.model.nowMs += ms;
-    this.model.rest((step) => {
+    this.model.planUntilIdle((step) => {
       this.invariants.check(step);
       this.trials.check(step);
     });
     this.invariants.checkState();
     this.trials.checkState();
-    this.model.agents();
+    this.model.stepAgents();
   }
 
-  #happen(kind: string, id: NodeId): void {
+  #applyNodeEvent(kind: string, id: NodeId): void {
     const { model } = this;
     const record = model.state.node.get(id);
     if (record === undefined) return;
     if (kind === "lose" && !model.failoverSuspended && model.presence.get(id) !== "lost") model.lose(id);
     else if (kind === "silence" && model.presence.get(id) === "ready") model.presence.set(id, "silent");
     else if (kind === "leave" && model.presence.get(id) === "ready") model.leaving.add(id);
-    else if (kind === "return" && record.confirmedDeadAtMs === undefined) model.comeBack(id);
+    else if (kind === "return" && record.confirmedDeadAtMs === undefined) model.reconnect(id);
     else if (kind === "drain") model.availability(id, "drain");
     else if (kind === "deadline")
       model.state.node.set(id, { ...record, availability: "drain", drainUntilMs: model.nowMs + 3_000 });
@@ -303,10 +303,10 @@ export class Story {
       state.service.delete(name);
       return;
     }
-    this.invariants.forgive(name);
+    this.invariants.clearFailures(name);
     const { asked: _asked, ...rest } = known;
     if (kind === "force") state.service.set(name, { ...rest, force: known.force + 1, isRollback: false });
-    else if (known.previousVersion !== undefined) this.model.goBack(name, known.previousVersion);
+    else if (known.previousVersion !== undefined) this.model.rollBack(name, known.previousVersion);
   }
 
   #rebalance(): void {
@@ -352,7 +352,7 @@ export class Story {
     model.broken.clear();
     model.missing.clear();
     for (const { id, confirmedDeadAtMs } of model.state.node.values()) {
-      if (confirmedDeadAtMs === undefined) model.comeBack(id);
+      if (confirmedDeadAtMs === undefined) model.reconnect(id);
       model.availability(id, "active");
     }
     for (let round = 0; round < 400; round++) {

@@ -5,7 +5,7 @@
 
 import { expect } from "vitest";
 import { isLost } from "../../../src/core/facts/nodes.ts";
-import { isFinished, isHealthy } from "../../../src/core/facts/tasks.ts";
+import { isCompleted, isHealthy } from "../../../src/core/facts/tasks.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { UpdateStrategy } from "../../../src/core/model/update-policy.ts";
@@ -38,21 +38,27 @@ export class TrialInvariants {
       const fresh = live.filter((task) => this.#isFresh(rollout, task));
       if (rollout.state === "trial") {
         const { wanted, filled } = this.#counts(service, strategy, fresh);
-        this.#holds(filled <= wanted, () => `${filled} slots of ${service.name} have new tasks, ${wanted} may`);
+        this.#assert(filled <= wanted, () => `${filled} slots of ${service.name} have new tasks, ${wanted} may`);
         const isWhole = (service.mode.kind === "global" || filled === wanted) && this.#areHealthy(fresh);
         if (!isWhole) this.#healthySince.delete(key);
         else if (!this.#healthySince.has(key)) this.#healthySince.set(key, this.#model.nowMs);
         const weight = strategy.kind === "canary" ? strategy.weight : 0;
         const isRight = live.every((task) => task.weight === (fresh.includes(task) ? weight : 100));
-        this.#holds(isRight, () => `weights of ${service.name} on trial: ${live.map((task) => task.weight).join(" ")}`);
+        this.#assert(
+          isRight,
+          () => `weights of ${service.name} on trial: ${live.map((task) => task.weight).join(" ")}`,
+        );
       } else if (rollout.state === "switched") {
         const isRight = live.every((task) => task.weight === (fresh.includes(task) ? 100 : 0));
-        this.#holds(isRight, () => `weights of ${service.name} switched: ${live.map((task) => task.weight).join(" ")}`);
+        this.#assert(
+          isRight,
+          () => `weights of ${service.name} switched: ${live.map((task) => task.weight).join(" ")}`,
+        );
       }
     }
   }
 
-  #holds(isTrue: boolean, sentence: () => string): void {
+  #assert(isTrue: boolean, sentence: () => string): void {
     if (!isTrue) expect.fail(`${sentence()}\nafter ${this.#model.told.slice(-15).join("\n      ")}`);
   }
 
@@ -85,7 +91,7 @@ export class TrialInvariants {
     const counted = tasks.filter((task) => task.onlyNode === undefined || !isLost(world, task.onlyNode));
     const bySlot = Map.groupBy(counted, (task) => task.onlyNode ?? task.slot);
     return [...bySlot.values()].every((those) =>
-      those.some((task) => isHealthy(world, task) || isFinished(world.state, task)),
+      those.some((task) => isHealthy(world, task) || isCompleted(world.state, task)),
     );
   }
 
@@ -116,10 +122,10 @@ export class TrialInvariants {
     if (this.#isFresh(rollout, task)) return;
     const phase = rollout.paused?.from ?? rollout.state;
     if (phase !== "trial" && phase !== "switched") return;
-    const isForUpdate = /^updated to version|^nothing returns/.test(step.why);
-    this.#holds(
+    const isForUpdate = /^updated to version|^nothing returns/.test(step.reason);
+    this.#assert(
       !isForUpdate,
-      () => `an old task goes while version ${rollout.toVersion} is in ${phase}: ${this.#tell(step)}`,
+      () => `an old task goes while version ${rollout.toVersion} is in ${phase}: ${this.#describe(step)}`,
     );
   }
 
@@ -132,17 +138,17 @@ export class TrialInvariants {
     const isAsked = (service.asked?.promotions ?? 0) > (before.answered?.promotions ?? 0);
     const fresh = this.#live(service.id).filter((task) => this.#isFresh(before, task));
     if (strategy === undefined || fresh.length === 0) return;
-    this.#holds(this.#areHealthy(fresh), () => `promoted though not all are healthy: ${this.#tell(step)}`);
+    this.#assert(this.#areHealthy(fresh), () => `promoted though not all are healthy: ${this.#describe(step)}`);
     if (isAsked) return;
     const key = `${service.id}/${service.version}/${service.force}`;
     const forMs = this.#model.nowMs - (this.#healthySince.get(key) ?? this.#model.nowMs);
-    this.#holds(
+    this.#assert(
       strategy.holdMs !== undefined && forMs >= strategy.holdMs,
-      () => `promoted after ${forMs} of ${strategy.holdMs} ms: ${this.#tell(step)}`,
+      () => `promoted after ${forMs} of ${strategy.holdMs} ms: ${this.#describe(step)}`,
     );
   }
 
-  #tell(step: Step): string {
+  #describe(step: Step): string {
     return describeStep(step, this.#model.state);
   }
 }

@@ -2,7 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type ArchiveContents, wholeArchive } from "../../../src/core/protocol/whole-archive.ts";
+import { type ArchiveContents, validateTarStream } from "../../../src/core/protocol/whole-archive.ts";
 import { tarOf } from "../../tar-archive.ts";
 
 async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
@@ -14,9 +14,9 @@ async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGene
   }
 }
 
-async function passed(bytes: Uint8Array, sizes: readonly number[]): Promise<Uint8Array> {
+async function readThrough(bytes: Uint8Array, sizes: readonly number[]): Promise<Uint8Array> {
   const pieces: Uint8Array[] = [];
-  for await (const piece of wholeArchive("import data", inPieces(bytes, sizes))) pieces.push(piece);
+  for await (const piece of validateTarStream("import data", inPieces(bytes, sizes))) pieces.push(piece);
   return Buffer.concat(pieces);
 }
 
@@ -26,29 +26,31 @@ test("a complete tar archive passes through unchanged in chunks of any size, and
   const sizes = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 5 });
   await fc.assert(
     fc.asyncProperty(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {
-      expect(Buffer.compare(await passed(CONTENT, pieces), CONTENT)).toBe(0);
-      await expect(passed(CONTENT.subarray(0, cut), pieces)).rejects.toThrow("import data: the tar archive is cut off");
+      expect(Buffer.compare(await readThrough(CONTENT, pieces), CONTENT)).toBe(0);
+      await expect(readThrough(CONTENT.subarray(0, cut), pieces)).rejects.toThrow(
+        "import data: the tar archive is cut off",
+      );
     }),
     { seed: 1, numRuns: 60 },
   );
 });
 
 test("a tar archive that is truncated after a file of zeros is rejected", async () => {
-  await expect(passed(CONTENT.subarray(0, -2_048), [999])).rejects.toThrow("the tar archive is cut off");
+  await expect(readThrough(CONTENT.subarray(0, -2_048), [999])).rejects.toThrow("the tar archive is cut off");
 });
 
 test.each([0, 1])(
   "a tar archive with a header that is overwritten with the byte %i is rejected as damaged",
   async (byte) => {
-    await expect(passed(Buffer.from(CONTENT).fill(byte, 2_048, 2_560).fill(1, 2_560, 2_561), [999])).rejects.toThrow(
-      "is damaged",
-    );
+    await expect(
+      readThrough(Buffer.from(CONTENT).fill(byte, 2_048, 2_560).fill(1, 2_560, 2_561), [999]),
+    ).rejects.toThrow("is damaged");
   },
 );
 
 async function contentsOf(archive: Uint8Array): Promise<ArchiveContents | undefined> {
   let contents: ArchiveContents | undefined;
-  await Array.fromAsync(wholeArchive("import data", inPieces(archive, [700]), (found) => (contents = found)));
+  await Array.fromAsync(validateTarStream("import data", inPieces(archive, [700]), (found) => (contents = found)));
   return contents;
 }
 

@@ -3,16 +3,16 @@
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { HeldReport } from "../../../src/core/model/held-report.ts";
+import type { NodeStateReport } from "../../../src/core/model/held-report.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
 import { adopt, type Adoption } from "../../../src/core/restore/adopt.ts";
 import { meshRoutes, networkRoutes } from "../../../src/core/routes/cluster-routes.ts";
 import { serviceRoutes } from "../../../src/core/routes/service-routes.ts";
-import { taskWork } from "../../../src/core/work/work-of.ts";
+import { taskAssignment } from "../../../src/core/work/work-of.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
-import { Chance } from "../../sim/kernel/chance.ts";
+import { SeededRandom } from "../../sim/kernel/chance.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);
@@ -25,7 +25,7 @@ function clusterOf(nodes: number): WorldModel {
 }
 
 /** Returns the reports that the nodes of a cluster would send. */
-function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<NodeId, HeldReport> {
+function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<NodeId, NodeStateReport> {
   const tasks = [...state.task.values()];
   const mesh = meshRoutes(state);
   const routes: readonly RoutesSection[] = [
@@ -46,7 +46,7 @@ function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<No
       const own = tasks.filter(({ nodeId }) => nodeId === id);
       const statuses = own.flatMap((task) => state.taskStatus.get(task.id) ?? []);
       const report = { chain: [], isDriven: false, statuses, routes, copies: [] };
-      return [id, { ...report, tasks: own.map((task) => taskWork(state, task)) }];
+      return [id, { ...report, tasks: own.map((task) => taskAssignment(state, task)) }];
     }),
   );
 }
@@ -231,7 +231,7 @@ test("a restored coordinator ignores routes from a single node that contradict t
 
 test("a restored coordinator stops no running task, whatever random changes happened after the backup", () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const chance = new Chance(`restore-${seed}`);
+    const chance = new SeededRandom(`restore-${seed}`);
     const now = clusterOf(4);
     const act = (): void => {
       const name = `s${1 + Math.floor(chance.fraction() * 4)}`;

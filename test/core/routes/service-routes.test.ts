@@ -41,9 +41,9 @@ describe("endpoint state", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
-    world.rest();
+    world.planUntilIdle();
     expect(standings(world)).toEqual(["1 waiting"]);
-    world.agents();
+    world.stepAgents();
     expect(world.running("web")).toHaveLength(1);
     expect(standings(world)).toEqual(["1 waiting"]);
   });
@@ -56,10 +56,10 @@ describe("endpoint state", () => {
     expect(world.tasks("web")[0]).toMatchObject({ desired: "running", withdrawal: { routesGeneration: 6 } });
     expect(standings(world)).toEqual(["1 out"]);
     for (const id of world.presence.keys()) world.progress.set(id, { workApplied: 0, routesApplied: 6 });
-    world.rest();
+    world.planUntilIdle();
     expect(world.tasks("web")[0]).toMatchObject({ desired: "shutdown" });
     expect(standings(world)).toEqual(["1 out"]);
-    world.agents();
+    world.stepAgents();
     expect(standings(world)).toEqual([]);
   });
 
@@ -68,7 +68,7 @@ describe("endpoint state", () => {
     const lost = world.tasks("web")[0]?.nodeId ?? asId<"node">("");
     world.lose(lost);
     expect(standings(world)).toEqual(["1 waiting", "2 in"]);
-    world.comeBack(lost);
+    world.reconnect(lost);
     expect(standings(world)).toEqual(["1 in", "2 in"]);
   });
 
@@ -78,7 +78,7 @@ describe("endpoint state", () => {
     world.status(second?.id ?? asId(""), { healthy: false });
     for (const task of [first, second]) world.lose(task?.nodeId ?? asId(""));
     expect(standings(world)).toEqual(["1 in", "2 waiting"]);
-    world.comeBack(second?.nodeId ?? asId(""));
+    world.reconnect(second?.nodeId ?? asId(""));
     world.status(second?.id ?? asId(""), { healthy: true });
     expect(standings(world)).toEqual(["1 waiting", "2 in"]);
   });
@@ -111,8 +111,8 @@ describe("endpoint state", () => {
     world.node("n1");
     const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
     world.deploy("web", mode, template({ networks: [{ network: "shop", aliases: [] }] }), {}, JOB);
-    world.rest();
-    world.agents();
+    world.planUntilIdle();
+    world.stepAgents();
     expect(standings(world)).toEqual(["1 out"]);
     expect(routesOf(world)?.networks).toEqual([{ network: "shop", aliases: [] }]);
   });

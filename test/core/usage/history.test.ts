@@ -4,7 +4,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { UsageView } from "../../../src/contract/usage.ts";
-import { emptyHistory, historyView, MAX_SERIES, record, WHOLE_CLUSTER } from "../../../src/core/usage/history.ts";
+import { emptyHistory, historyView, MAX_SERIES, recordUsage, WHOLE_CLUSTER } from "../../../src/core/usage/history.ts";
 
 const START = 30_000_000;
 const always = (): boolean => true;
@@ -24,7 +24,7 @@ test("each step of the usage history is the mean of its recorded minutes, or nul
       let now = START;
       const recorded = given.map(([minutes, value]) => {
         // Multiples of 60 have integer means.
-        record(history, (now += minutes), usageOf(value * 60), always);
+        recordUsage(history, (now += minutes), usageOf(value * 60), always);
         return { minute: now, value: value * 60 };
       });
       const { startMs, stepSeconds, cpuCores } = historyView(history, "web", now + later, seconds);
@@ -41,22 +41,22 @@ test("each step of the usage history is the mean of its recorded minutes, or nul
 
 test("after the clock is set back, the usage history keeps recording and earlier minutes keep their time", () => {
   const history = emptyHistory();
-  for (const minute of [1, 2, 3, 4, 5]) record(history, START + minute, usageOf(minute), always);
-  record(history, START + 3, usageOf(9), always);
+  for (const minute of [1, 2, 3, 4, 5]) recordUsage(history, START + minute, usageOf(minute), always);
+  recordUsage(history, START + 3, usageOf(9), always);
   expect(historyView(history, "web", START + 5, 360).cpuCores).toEqual([null, 1, 2, 9, null, null]);
 });
 
 test("the usage history of the whole cluster sums the resources of its nodes and the requests of its services", () => {
   const history = emptyHistory();
-  record(history, START, usageOf(0.25, ["web", "api"]), always);
+  recordUsage(history, START, usageOf(0.25, ["web", "api"]), always);
   expect(historyView(history, WHOLE_CLUSTER, START, 60)).toMatchObject({ cpuCores: [2], requestsPerSecond: [14] });
 });
 
 test("the usage history stays under 10 MB with any number of services, and drops removed services", () => {
   const history = emptyHistory();
   const names = Array.from({ length: MAX_SERIES + 100 }, (_, number) => `s${number}`);
-  record(history, START, usageOf(1, names), always);
+  recordUsage(history, START, usageOf(1, names), always);
   expect([...history.series.values()].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(10e6);
-  record(history, START + 1, usageOf(1), (id) => !id.startsWith("s"));
+  recordUsage(history, START + 1, usageOf(1), (id) => !id.startsWith("s"));
   expect([...history.series.keys()]).toEqual([WHOLE_CLUSTER, "n1", "n2", "web"]);
 });

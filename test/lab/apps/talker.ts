@@ -13,7 +13,11 @@ const port = Number(process.env["TALKER_PORT"] ?? "8080");
 /** Time of the first request, which is the server's own probe, in Unix milliseconds. */
 let askedFirstMs: number | undefined;
 
-function told(headers: (name: string) => string | null | undefined, path: string, peer: string | undefined): string {
+function describeRequest(
+  headers: (name: string) => string | null | undefined,
+  path: string,
+  peer: string | undefined,
+): string {
   return JSON.stringify({
     version,
     host: hostname(),
@@ -41,7 +45,7 @@ const server = Bun.serve({
     if (waitMs > 0) await Bun.sleep(waitMs);
     let received = 0;
     if (request.body !== null) for await (const chunk of request.body) received += chunk.length;
-    const text = told((name) => request.headers.get(name), pathname, self.requestIP(request)?.address);
+    const text = describeRequest((name) => request.headers.get(name), pathname, self.requestIP(request)?.address);
     return new Response(received > 0 ? JSON.stringify({ ...JSON.parse(text), received }) : text, {
       headers: { "content-type": "application/json" },
     });
@@ -59,7 +63,7 @@ const streams = createServer((request, response) => {
     return typeof value === "string" ? value : undefined;
   };
   response.setHeader("content-type", "application/json");
-  response.end(`${told(header, request.url, request.socket.remoteAddress)}\n`);
+  response.end(`${describeRequest(header, request.url, request.socket.remoteAddress)}\n`);
 });
 streams.listen(port + 1, "0.0.0.0");
 

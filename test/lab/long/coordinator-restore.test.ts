@@ -107,7 +107,7 @@ test("a restore that is killed at any point is finished by the next restore, and
 });
 
 /** Starts the coordinator with data from before its last start, so that the nodes refuse it. */
-async function setBack(): Promise<void> {
+async function revertToSnapshot(): Promise<void> {
   await onFirst(`systemctl stop davit && cp -a ${DATA} /root/snapshot && ${START}`);
   await untilReady();
   await onFirst(`systemctl stop davit && rm -r ${DATA} && mv /root/snapshot ${DATA}`);
@@ -123,7 +123,7 @@ async function startRefused(): Promise<void> {
 
 test("nodes refuse a coordinator that was reverted to a snapshot, until davit restore makes them accept it", async () => {
   const before = await containers();
-  await setBack();
+  await revertToSnapshot();
   await onFirst("davit restore --yes");
   await untilReady();
   expect(await containers()).toEqual(before);
@@ -131,7 +131,7 @@ test("nodes refuse a coordinator that was reverted to a snapshot, until davit re
 
 test("after epoch.json is removed by hand, nodes accept a coordinator that was reverted to a snapshot and run its new assignments", async () => {
   const before = await containers();
-  await setBack();
+  await revertToSnapshot();
   await onFirst("systemctl stop davit");
   for (const node of NODES) await lab.on(node, "rm /var/lib/davit/epoch.json && systemctl restart davit-agent");
   await onFirst(START);

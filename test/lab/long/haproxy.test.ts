@@ -5,8 +5,12 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { planSweep, planWithdrawal } from "../../../workers/agent/network/ingress/plan-servers.ts";
-import { PLAIN, renderBackendBody, renderServers } from "../../../workers/agent/network/ingress/render-backend.ts";
+import { planIdleClose, planDeregistration } from "../../../workers/agent/network/ingress/plan-servers.ts";
+import {
+  DEFAULT_BACKEND_INPUT,
+  renderBackendBody,
+  renderServers,
+} from "../../../workers/agent/network/ingress/render-backend.ts";
 import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/running.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
@@ -31,7 +35,7 @@ async function start(host: string, onRequest: (socket: Socket) => void) {
     "defaults\nmode http\nretries 0\ntimeout connect 10s\ntimeout client 60s\ndefault-server pool-purge-delay 1h",
     "frontend http\nbind :80\ndefault_backend b1",
     "backend b1",
-    ...renderBackendBody(PLAIN, String),
+    ...renderBackendBody(DEFAULT_BACKEND_INPUT, String),
     ...renderServers([{ address: lab.gateway, port, weight: 1 }], 1),
   ];
   await lab.on(host, `cat >/root/proxy.cfg <<'END'\n${config.join("\n")}\nEND`);
@@ -51,21 +55,21 @@ describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
   }
   const status = async () => (await fetch(`http://${lab.ip(host)}/`, { keepalive: false })).status;
   const servers = async () => parseServers(await ask("show servers state"));
-  const sweep = async () => planSweep(await servers(), parseConnections(await ask("show servers conn")));
+  const sweep = async () => planIdleClose(await servers(), parseConnections(await ask("show servers conn")));
 
   test("HAProxy finishes a request to a deregistered task, and the sweep then closes the connection", async () => {
     const { promise: asked, resolve } = Promise.withResolvers<Socket>();
     await start(host, resolve);
     const answered = status();
     const connection = await asked;
-    for (const command of planWithdrawal(await servers(), new Set())) await ask(command);
+    for (const command of planDeregistration(await servers(), new Set())) await ask(command);
     expect(await sweep()).toEqual({ commands: [], isOver: false });
     connection.write(ANSWER);
     expect(await answered).toBe(200);
     await waitUntil("the connection is closed", 20_000, async () => {
-      const { commands, isOver } = await sweep();
+      const { commands, isDrained } = await sweep();
       for (const command of commands) await ask(command);
-      return isOver && connection.destroyed;
+      return isDrained && connection.destroyed;
     });
   });
 

@@ -6,14 +6,14 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { CertificateView, IngressRouteView, IngressStatsView } from "../../../src/contract/ingress.ts";
 import type { RolloutDetailView } from "../../../src/contract/rollouts.ts";
-import { type IngressFigures, NO_FIGURES } from "../../../src/core/model/ingress-figures.ts";
-import { blameFor } from "../../../workers/agent/network/ingress/blame.ts";
+import { type TrafficStats, NO_TRAFFIC } from "../../../src/core/model/ingress-figures.ts";
+import { findConfigErrorSource } from "../../../workers/agent/network/ingress/blame.ts";
 import { checkCommand } from "../../../workers/agent/network/ingress/proxy-unit.ts";
 import { acmeServerOf, startAcmeServer } from "../acme-server.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
-import { overHttp2, overTls, type Said, serialOf } from "../ingress-callers.ts";
+import { overHttp2, overTls, type TalkerResponse, serialOf } from "../ingress-callers.ts";
 import { testLab } from "../lab.ts";
-import { Ledger, type LedgerTarget } from "../ledger.ts";
+import { LoadClient, type LoadTarget } from "../ledger.ts";
 import { mustRun } from "../run-command.ts";
 import { LabStack } from "../stack.ts";
 import { pushTalker } from "../talker-image.ts";
@@ -61,7 +61,7 @@ function service(ingress: readonly unknown[], more: Readonly<Record<string, unkn
   };
 }
 
-function target(node: string, host: string, more: Partial<LedgerTarget> = {}): LedgerTarget {
+function target(node: string, host: string, more: Partial<LoadTarget> = {}): LoadTarget {
   return { address: lab.ip(node), port: 443, host, ca: authority, ...more };
 }
 
@@ -71,8 +71,8 @@ async function curl(node: string, url: string, ...more: readonly string[]): Prom
   return await mustRun(["curl", "-sS", "--max-time", "30", "--resolve", at, ...more, url]);
 }
 
-async function asked(node: string, url: string, ...more: readonly string[]): Promise<Said> {
-  return JSON.parse(await curl(node, url, ...more)) as Said;
+async function fetchTalker(node: string, url: string, ...more: readonly string[]): Promise<TalkerResponse> {
+  return JSON.parse(await curl(node, url, ...more)) as TalkerResponse;
 }
 
 async function routes(): Promise<readonly IngressRouteView[]> {
@@ -97,7 +97,7 @@ describe("HTTPS and certificates", () => {
     const containers = new Set((await stack.tasks("web")).map(({ containerId }) => containerId?.slice(0, 12)));
     for (const node of cluster.nodes) {
       await until200(node, "https://shop.test/x", "--cacert", file);
-      const said = await asked(node, "https://shop.test/x", "--cacert", file);
+      const said = await fetchTalker(node, "https://shop.test/x", "--cacert", file);
       expect(said).toMatchObject({ version: "v1", client: lab.gateway, proto: "https", path: "/x" });
       expect(containers).toContain(said.host);
       expect(await curl(node, "https://shop.test/", "--cacert", file, "-o", "/dev/null", "-w", "%{http_version}")).toBe(
@@ -111,7 +111,7 @@ describe("HTTPS and certificates", () => {
     await Bun.write(upload, Buffer.alloc(UPLOAD_BYTES, "x"));
     for (const version of ["--http1.1", "--http2"])
       expect(
-        await asked("n2", "https://shop.test/", "--cacert", file, version, "--data-binary", `@${upload}`),
+        await fetchTalker("n2", "https://shop.test/", "--cacert", file, version, "--data-binary", `@${upload}`),
       ).toMatchObject({ received: UPLOAD_BYTES });
   });
 
@@ -129,7 +129,7 @@ describe("HTTPS and certificates", () => {
     await lab.on("n1", `cat > /tmp/golden/haproxy.cfg <<'GOLDEN'\n${broken}GOLDEN`);
     const said = await lab.on("n1", `${checkCommand("/tmp/golden/haproxy.cfg").join(" ")} 2>&1 || true`);
     const name = lines[at]?.replace("backend ", "");
-    expect(blameFor(said, broken, [])).toMatchObject({ kind: "backend", name });
+    expect(findConfigErrorSource(said, broken, [])).toMatchObject({ kind: "backend", name });
   });
 
   test("a public host name gets a certificate from an ACME server, and renewing it fails no request", async () => {
@@ -145,12 +145,12 @@ describe("HTTPS and certificates", () => {
     await until200("n3", "https://acme.example.com/", "--cacert", acme.caFile);
     const serial = (): Promise<string> => serialOf(lab.ip("n3"), "acme.example.com");
     const before = await serial();
-    const ledger = new Ledger();
-    ledger.keepAsking(target("n3", "acme.example.com", { ca: readFileSync(acme.caFile, "utf8") }), "new", 2, 20);
+    const loadClient = new LoadClient();
+    loadClient.startRequests(target("n3", "acme.example.com", { ca: readFileSync(acme.caFile, "utf8") }), "new", 2, 20);
     await cluster.coordinator.must(["certificate", "renew", "acme.example.com"]);
     await waitUntil("another certificate is served", 60_000, async () => (await serial()) !== before);
-    await ledger.stop();
-    expect(ledger.failures).toEqual([]);
+    await loadClient.stop();
+    expect(loadClient.failures).toEqual([]);
     await stack.remove();
   });
 });
@@ -181,7 +181,7 @@ describe("route options", () => {
     expect(await status("http://a.wild.test/")).toBe("200");
     expect(await status("http://a.b.wild.test/")).toBe("404");
     expect(await status("http://opts.test/a/../b", "--path-as-is")).toBe("400");
-    expect((await asked("n1", "http://small.test/")) as unknown).toMatchObject({ extra: "50%" });
+    expect((await fetchTalker("n1", "http://small.test/")) as unknown).toMatchObject({ extra: "50%" });
     expect(await status("http://small.test/", "-d", "x".repeat(2_000))).toBe("413");
     expect(await status("http://users.test/in/x")).toBe("401");
     // most applications treat these spellings as the same path, so they must require the password too
@@ -193,18 +193,21 @@ describe("route options", () => {
     for (const host of ["USERS.test", "users.test:80", "users.test."])
       expect(await status("http://users.test/in/x", "-H", `Host: ${host}`), host).toBe("401");
     expect(await status("http://users.test/inn?a=//%zz")).toBe("200");
-    expect(await asked("n1", "http://users.test/in/x", "-u", "ann:secret")).toMatchObject({ path: "/x", user: null });
+    expect(await fetchTalker("n1", "http://users.test/in/x", "-u", "ann:secret")).toMatchObject({
+      path: "/x",
+      user: null,
+    });
     const few = [];
     for (let at = 0; at < 6; at++) few.push(await status("http://few.test/"));
     expect([few[0], few.at(-1)]).toEqual(["200", "429"]);
     const jar = join(lab.directory, "cookies");
     const hosts = new Set<string>();
     for (let at = 0; at < 12; at++)
-      hosts.add((await asked(cluster.nodes[at % 3] ?? "n1", "http://sticky.test/", "-c", jar, "-b", jar)).host);
+      hosts.add((await fetchTalker(cluster.nodes[at % 3] ?? "n1", "http://sticky.test/", "-c", jar, "-b", jar)).host);
     expect(hosts.size).toBe(1);
     expect(await overHttp2(lab.ip("n2"), "grpc.test")).toContain('"path":"/echo"');
     expect(await overTls(lab.ip("n2"), "db.test")).toMatch(/^talker\.test v1 [0-9a-f]+ hello$/);
-    expect(await asked("n2", "https://shop.test/x", "-k")).toMatchObject({ client: lab.gateway, proto: "https" });
+    expect(await fetchTalker("n2", "https://shop.test/x", "-k")).toMatchObject({ client: lab.gateway, proto: "https" });
     expect(await status("http://db.test/")).toBe("404");
     // a client of the inner socket can claim any source address, so only the proxy may connect to it
     expect(await lab.on("n2", "stat -c '%U %a' /run/davit-ingress/https.sock")).toBe("haproxy 600");
@@ -212,8 +215,8 @@ describe("route options", () => {
     const forged = `${asNobody} --unix-socket /run/davit-ingress/https.sock https://shop.test/; echo " $?"`;
     expect(await lab.on("n2", forged)).toBe("7");
     expect(await lab.on("n2", "ss -xlH | grep -c '@davit' || true")).toBe("0");
-    const sockets = new Ledger();
-    sockets.keepTalking({ address: lab.ip("n2"), port: 80, host: "opts.test" }, 2, 50);
+    const sockets = new LoadClient();
+    sockets.startWebSockets({ address: lab.ip("n2"), port: 80, host: "opts.test" }, 2, 50);
     await waitUntil("sockets answer", 10_000, () => sockets.count("socket") > 10);
     await sockets.stop();
     expect(sockets.endedSockets).toEqual([]);
@@ -243,21 +246,23 @@ describe("route options", () => {
 describe("updates under load", () => {
   test("rolling, canary and blue-green updates fail no request on any node, for keep-alive and new connections, uploads and WebSockets", async () => {
     const stack = new LabStack(cluster, "shop");
-    const ledger = new Ledger();
+    const loadClient = new LoadClient();
     for (const node of cluster.nodes) {
       const plain = target(node, "shop.test");
-      ledger.keepAsking(plain, "kept", 4);
-      ledger.keepAsking(plain, "new", 1, 2);
-      ledger.keepAsking(plain, "upload", 1, 10);
-      ledger.keepTalking(plain, 1, 100);
+      loadClient.startRequests(plain, "kept", 4);
+      loadClient.startRequests(plain, "new", 1, 2);
+      loadClient.startRequests(plain, "upload", 1, 10);
+      loadClient.startWebSockets(plain, 1, 100);
     }
     for (const [at, { strategy, ...update }] of UPDATES.entries()) {
-      const before = ledger.entries.length;
-      const ended = ledger.endedSockets.length;
+      const before = loadClient.entries.length;
+      const ended = loadClient.endedSockets.length;
       const [old, next] = [`v${at + 1}`, `v${at + 2}`];
       const versions = () =>
-        new Set(ledger.entries.slice(before).flatMap(({ body }) => /"version":"(v\d)"/.exec(body ?? "")?.[1] ?? []));
-      await waitUntil(`${old} is well asked`, 60_000, () => ledger.entries.length - before > REQUESTS / 4);
+        new Set(
+          loadClient.entries.slice(before).flatMap(({ body }) => /"version":"(v\d)"/.exec(body ?? "")?.[1] ?? []),
+        );
+      await waitUntil(`${old} is well asked`, 60_000, () => loadClient.entries.length - before > REQUESTS / 4);
       const x = { health: HEALTH, drain: "3s", ingress: SHOP, update: { strategy, ...update } };
       await stack.mustDeploy({ web: service(SHOP, { "x-davit": x }, next) });
       await waitUntil(`the ${strategy} update is over`, 60_000, async () => {
@@ -265,30 +270,31 @@ describe("updates under load", () => {
         const tasks = await stack.tasks("web");
         return detail.rollout?.state === "completed" && tasks.length === 3;
       });
-      await waitUntil("it is well asked", 60_000, () => ledger.entries.length - before > REQUESTS);
+      await waitUntil("it is well asked", 60_000, () => loadClient.entries.length - before > REQUESTS);
       console.log(
-        `${strategy}: ${ledger.entries.length - before} requests, ${ledger.failures.length} failed, ${ledger.endedSockets.length - ended} sockets closed at the end of the drain`,
+        `${strategy}: ${loadClient.entries.length - before} requests, ${loadClient.failures.length} failed, ${loadClient.endedSockets.length - ended} sockets closed at the end of the drain`,
       );
-      expect(ledger.failures.slice(0, 5)).toEqual([]);
+      expect(loadClient.failures.slice(0, 5)).toEqual([]);
       expect([...versions()].sort()).toEqual([old, next]);
     }
-    await ledger.stop();
-    expect(ledger.failures).toEqual([]);
-    for (const kind of ["kept", "new", "upload", "socket"] as const) expect(ledger.count(kind)).toBeGreaterThan(100);
+    await loadClient.stop();
+    expect(loadClient.failures).toEqual([]);
+    for (const kind of ["kept", "new", "upload", "socket"] as const)
+      expect(loadClient.count(kind)).toBeGreaterThan(100);
   });
 
   test("the ingress fails no request when the agent is killed, recovers when the proxy is killed, and works after a reboot without the coordinator", async () => {
-    const ledger = new Ledger();
-    ledger.keepAsking(target("n2", "shop.test"), "kept", 2, 5);
-    await waitUntil("requests are answered", 10_000, () => ledger.entries.length > 50);
+    const loadClient = new LoadClient();
+    loadClient.startRequests(target("n2", "shop.test"), "kept", 2, 5);
+    await waitUntil("requests are answered", 10_000, () => loadClient.entries.length > 50);
     await lab.on("n2", "systemctl kill -s KILL davit-agent");
     await waitUntil(
       "the agent is back",
       20_000,
       async () => (await lab.on("n2", "systemctl is-active davit-agent || true")) === "active",
     );
-    await ledger.stop();
-    expect(ledger.failures).toEqual([]);
+    await loadClient.stop();
+    expect(loadClient.failures).toEqual([]);
     const file = join(lab.directory, "authority.pem");
     await lab.on("n2", "systemctl kill -s KILL davit-ingress");
     await until200("n2", "https://shop.test/", "--cacert", file);
@@ -306,10 +312,10 @@ describe("traffic statistics and access log", () => {
       web: service([{ host: "seen.test", port: 8080, tls: "off", access_log: true, max_body: "1k" }]),
     });
     for (const node of ["n1", "n2"]) await until200(node, "http://seen.test/");
-    const stats = async (): Promise<{ readonly total: IngressFigures; readonly by: ReadonlyMap<string, number> }> => {
+    const stats = async (): Promise<{ readonly total: TrafficStats; readonly by: ReadonlyMap<string, number> }> => {
       const { services } = await cluster.coordinator.json<IngressStatsView>(["ingress", "stats", "seen_web"]);
       const by = new Map(services[0]?.nodes.map(({ node, figures }) => [node, figures.requests]));
-      return { total: services[0]?.total ?? NO_FIGURES, by };
+      return { total: services[0]?.total ?? NO_TRAFFIC, by };
     };
     const before = await stats();
     const ask = (node: string, path: string, ...more: readonly string[]) =>
@@ -383,7 +389,7 @@ describe("ingress faults on a node", () => {
       await waitUntil("the node says so", 20_000, async () => /read-only/.test(await trouble("n3")));
       await stack.mustDeploy({ web: service(hurt, one, "v2") });
       await waitUntil("only the new version answers", 30_000, async () => {
-        const said = await Promise.all([1, 2, 3].map(() => asked("n3", "http://hurt.test/")));
+        const said = await Promise.all([1, 2, 3].map(() => fetchTalker("n3", "http://hurt.test/")));
         return said.every(({ version }) => version === "v2");
       });
     } finally {
@@ -394,7 +400,7 @@ describe("ingress faults on a node", () => {
     await lab.on("n2", `systemctl stop davit-ingress && ln -sf /dev/null ${unit} && systemctl daemon-reload`);
     await stack.mustDeploy({ web: service(hurt, one, "v3") });
     await until200("n2", "http://hurt.test/");
-    expect((await asked("n2", "http://hurt.test/")).version).toBe("v3");
+    expect((await fetchTalker("n2", "http://hurt.test/")).version).toBe("v3");
     await stack.remove();
   });
 });

@@ -21,7 +21,7 @@ import { mustRun } from "../run-command.ts";
 const lab = testLab();
 const hosts = new NetworkHosts(lab, 3);
 function make(services: readonly ServiceRoutes[] = ALL): Promise<readonly number[]> {
-  return hosts.make(services, ["internal"]);
+  return hosts.applyView(services, ["internal"]);
 }
 
 beforeAll(async () => {
@@ -138,7 +138,7 @@ describe("isolation", () => {
     await waitUntil("the true one arrives", 5_000, async () =>
       (await heard("web-n2")).includes("spoofed as 10.210.1.10"),
     );
-    await hosts.untilSeated("n1");
+    await hosts.untilPortsBound("n1");
     // the last address belongs to a container on the same host that is allowed to call the target
     for (const source of ["10.210.1.1", "10.210.0.1", "10.210.2.11", "192.0.2.1", "10.210.1.14"]) {
       await spoof(source, "10.210.2.10");
@@ -159,17 +159,17 @@ describe("isolation", () => {
     async (node) => {
       const [own, victim, address] = [`other-${node}`, `web-${node}`, `10.210.${node.slice(1)}.10`];
       const trueMac = await hosts.macOf(victim);
-      await hosts.untilSeated(node);
+      await hosts.untilPortsBound(node);
       // control case: without the anti-spoofing rules the claim must succeed, or the checks below would prove nothing
       await lab.on(node, "systemctl stop keep-view; nft delete table bridge davit");
       await waitUntil("it is believed", 20_000, async () => (await hosts.claim(own, address)) !== trueMac);
       await hosts.keepOn(node);
-      await hosts.untilSeated(node);
+      await hosts.untilPortsBound(node);
       for (let at = 0; at < 3; at++) expect(await hosts.claim(own, address)).toBe(trueMac);
       await lab.on(node, "nft delete table bridge davit");
-      await hosts.untilSeated(node);
+      await hosts.untilPortsBound(node);
       await lab.on(node, `docker restart -t 0 ${own}`);
-      await hosts.untilSeated(node);
+      await hosts.untilPortsBound(node);
       expect(await hosts.claim(own, address)).toBe(trueMac);
       expect((await hosts.from(own, "10.210.224.2", 8_080)).said).toBe("answered");
     },
@@ -318,7 +318,7 @@ s.send(b"GET / HTTP/1.0\\r\\n\\r\\n"); print(s.makefile().read().split("host=")[
 });
 
 describe("recovery of packet rules", () => {
-  async function expectWhole(): Promise<void> {
+  async function expectRulesIntact(): Promise<void> {
     expect((await hosts.fromOutside(lab.ip("n1"), 8_003)).client).toBe(lab.gateway);
     expect((await hosts.from("web-n1", "10.210.224.3", 8_080)).client).toBe("10.210.1.10");
     expect((await hosts.from("other-n1", "10.210.1.10", 8_080)).said).toBe("refused");
@@ -332,7 +332,7 @@ describe("recovery of packet rules", () => {
     await waitUntil("the engine lets packets through", 10_000, async () =>
       (await lab.on("n1", "iptables -S DOCKER-USER")).includes("0x20000"),
     );
-    await expectWhole();
+    await expectRulesIntact();
   });
 
   test("davit's rule in the DOCKER-USER chain is restored after that chain is flushed", async () => {
@@ -340,27 +340,28 @@ describe("recovery of packet rules", () => {
     await waitUntil("the rule is there", 5_000, async () =>
       (await lab.on("n1", "iptables -S DOCKER-USER")).includes("0x20000"),
     );
-    await expectWhole();
+    await expectRulesIntact();
   });
 
   test("the packet rules stay in force after the process that maintains them is killed, and the next process adopts them", async () => {
     await lab.on("n1", "systemctl kill -s KILL keep-view");
-    await expectWhole();
+    await expectRulesIntact();
     await hosts.keepOn("n1");
     await make();
-    await expectWhole();
+    await expectRulesIntact();
   });
 });
 
 describe("rendered rulesets", () => {
-  async function expectTaken(text: string): Promise<void> {
+  async function expectAccepted(text: string): Promise<void> {
     const config = join(lab.directory, "ssh", "config");
     await mustRun(["ssh", "-F", config, "n2", "nft -c -f -"], { stdin: text });
   }
 
   test("nft accepts the golden rule files", async () => {
     const golden = join(import.meta.dirname, "..", "..", "golden");
-    for (const name of ["packet", "port"]) await expectTaken(readFileSync(join(golden, `${name}-rules.nft`), "utf8"));
+    for (const name of ["packet", "port"])
+      await expectAccepted(readFileSync(join(golden, `${name}-rules.nft`), "utf8"));
   });
 
   test("nft accepts the rulesets of random views, and the diffs between them", async () => {
@@ -369,7 +370,7 @@ describe("rendered rulesets", () => {
       .map((services) => viewOf(services, { activations: activationsOf(services) }));
     for (const [at, view] of views.entries()) {
       const [old, next] = [planFirewall(view, FACTS), planFirewall(views[at + 1] ?? view, FACTS)];
-      await expectTaken(`${renderRuleset(old)}${renderDifference(old, next) ?? ""}`);
+      await expectAccepted(`${renderRuleset(old)}${renderDifference(old, next) ?? ""}`);
     }
   });
 });

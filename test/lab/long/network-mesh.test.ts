@@ -10,7 +10,7 @@ import type { TaskView } from "../../../src/contract/tasks.ts";
 import { capture } from "../capture.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
-import { describeEntry, Ledger } from "../ledger.ts";
+import { describeEntry, LoadClient } from "../ledger.ts";
 import { originImage, pushOrigin } from "../network/origin-image.ts";
 import { type CommandResult, mustRun } from "../run-command.ts";
 import { LabStack, type ServiceText } from "../stack.ts";
@@ -321,10 +321,10 @@ describe("reboot of a host under load", () => {
    * request fails.
    */
   async function reboot(home: string, orderly: LabStack): Promise<void> {
-    const client = new Ledger();
+    const client = new LoadClient();
     for (const node of cluster.nodes.filter((name) => name !== home))
       for (const port of Object.values(PORTS))
-        client.keepAsking({ address: lab.ip(node), port, host: lab.ip(node) }, "new", 1, 10);
+        client.startRequests({ address: lab.ip(node), port, host: lab.ip(node) }, "new", 1, 10);
     const startMs = performance.now();
     try {
       await waitUntil("requests are answered", 20_000, () => client.count("new") > 200);

@@ -17,10 +17,10 @@ const PORT = 8_300;
  * Time limit from a container's death until no node routes to it. The report is sent immediately, but a busy machine
  * can be slow. Without the report, connections would fail until the next container is ready.
  */
-const TOLD_MS = 5_000;
+const PROPAGATION_MS = 5_000;
 const RESTART = "15s";
 /** Number of later connections per client that must all succeed. */
-const ENOUGH = 40;
+const MIN_CONNECTIONS = 40;
 
 const lab = testLab();
 let cluster: Cluster;
@@ -56,7 +56,7 @@ function startClients(ways: readonly (readonly [from: string, to?: string])[]): 
 }
 
 /** Stops the clients and returns the time of the last failed request, or 0 if none failed. */
-async function lastInVain(clients: readonly HostClient[]): Promise<number> {
+async function lastFailureMs(clients: readonly HostClient[]): Promise<number> {
   const all = await Promise.all(clients.map((client) => client.stop()));
   return Math.max(0, ...all.flat().flatMap(({ atMs, host }) => (host === undefined ? [atMs] : [])));
 }
@@ -102,7 +102,7 @@ describe("an agent that hangs for ten seconds", () => {
       clients.every((client) => client.since(Date.now() - 1_000).length > 0),
     );
     for (const client of clients) expect(client.since(stoppedMs).length).toBeGreaterThan(5);
-    expect(await lastInVain(clients)).toBe(0);
+    expect(await lastFailureMs(clients)).toBe(0);
     const told = (await events()).filter(({ at }) => Date.parse(at) > stoppedMs);
     expect(told.some(({ type, subject }) => type === "node.lost" && subject.name === node)).toBe(true);
     await web.untilHealthy("web", 3);
@@ -125,16 +125,16 @@ describe("task readiness without a coordinator", () => {
     await lab.on("n2", `docker kill ${id}`);
     const killedMs = Date.now();
     await waitUntil("enough was asked after it", 60_000, () =>
-      clients.every((client) => client.since(killedMs + TOLD_MS).length > ENOUGH),
+      clients.every((client) => client.since(killedMs + PROPAGATION_MS).length > MIN_CONNECTIONS),
     );
     for (const client of clients) {
-      const late = client.since(killedMs + TOLD_MS);
+      const late = client.since(killedMs + PROPAGATION_MS);
       expect(late.filter(({ host }) => host === undefined || host === victim)).toEqual([]);
     }
     await waitUntil("n2's new container answers all of them", 60_000, () =>
       clients.every((client) => client.since(killedMs).some(({ host }) => host !== undefined && !known.has(host))),
     );
-    const worst = Math.max(0, (await lastInVain(clients)) - killedMs);
+    const worst = Math.max(0, (await lastFailureMs(clients)) - killedMs);
     process.stdout.write(`a killed container: connections failed for ${worst} ms after its end\n`);
   });
 
@@ -146,7 +146,7 @@ describe("task readiness without a coordinator", () => {
       (await lab.on("n1", `docker exec ${client} nslookup tasks.web || true`)).includes(address.trim());
     await waitUntil("its name is there", 30_000, isNamed);
     await lab.on("n2", `docker kill ${id}`);
-    await waitUntil("its name is gone", TOLD_MS, async () => !(await isNamed()));
+    await waitUntil("its name is gone", PROPAGATION_MS, async () => !(await isNamed()));
     await waitUntil("its name is back", 60_000, isNamed);
     expect(await isNamed()).toBe(true);
   });
@@ -175,9 +175,9 @@ describe("a host that dies under load", () => {
       return lostMs > 0;
     });
     await waitUntil("enough was asked after it", 60_000, () =>
-      clients.every((client) => client.since(lostMs).length > ENOUGH),
+      clients.every((client) => client.since(lostMs).length > MIN_CONNECTIONS),
     );
-    const worst = await lastInVain(clients);
+    const worst = await lastFailureMs(clients);
     const inVain = worst === 0 ? "none in vain" : `last connection in vain ${worst - crashedMs} ms after its end`;
     process.stdout.write(`a dead host: ${inVain}; its loss known after ${lostMs - crashedMs} ms\n`);
     expect(worst).toBeLessThan(lostMs);

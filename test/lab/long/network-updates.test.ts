@@ -7,9 +7,9 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { IngressRouteView } from "../../../src/contract/ingress.ts";
 import type { RolloutDetailView } from "../../../src/contract/rollouts.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
-import { type Called, GrpcCaller } from "../grpc-caller.ts";
+import { type CallResult, GrpcCaller } from "../grpc-caller.ts";
 import { testLab } from "../lab.ts";
-import { describeEntry, type Entry, Ledger } from "../ledger.ts";
+import { describeEntry, type Entry, LoadClient } from "../ledger.ts";
 import { originImage, pushOrigin } from "../network/origin-image.ts";
 import { LabStack } from "../stack.ts";
 import { pushTalker } from "../talker-image.ts";
@@ -71,13 +71,13 @@ async function names(): Promise<readonly string[]> {
   return [...(await web.containers("web")).values()].flat().map((id) => id.slice(0, 12));
 }
 
-function startClients(): readonly Ledger[] {
+function startClients(): readonly LoadClient[] {
   return [1, 2].map(() => {
-    const client = new Ledger();
+    const client = new LoadClient();
     for (const node of cluster.nodes) {
       const target = { address: lab.ip(node), port: PORT, host: lab.ip(node) };
-      client.keepAsking(target, "kept", 2, PAUSE_MS);
-      client.keepAsking(target, "new", 3, PAUSE_MS);
+      client.startRequests(target, "kept", 2, PAUSE_MS);
+      client.startRequests(target, "new", 3, PAUSE_MS);
     }
     return client;
   });
@@ -88,7 +88,7 @@ function endedWithItsTask({ wasEnded, tookMs }: Entry): boolean {
   return wasEnded === true && tookMs >= DRAIN_MS;
 }
 
-function haveServed(clients: readonly Ledger[], hosts: readonly string[]): boolean {
+function haveServed(clients: readonly LoadClient[], hosts: readonly string[]): boolean {
   return clients.every((client) => {
     const seen = new Set(client.entries.map(({ body }) => /^host=(\S+)/.exec(body ?? "")?.[1]));
     return hosts.every((host) => seen.has(host));
@@ -185,7 +185,7 @@ describe("gRPC through the ingress", () => {
     expect(await caller.chat(["a", "b"])).toMatchObject({ texts: ["v1 a", "v1 b"], code: 0 });
     expect((await caller.say("60000", 300)).code).toBe(4);
     const endless = caller.count(0);
-    const calls: Called[] = [];
+    const calls: CallResult[] = [];
     const over = new AbortController();
     const asking = (async () => {
       while (!over.signal.aborted) calls.push(await caller.say("1"));

@@ -21,7 +21,7 @@ afterAll(async () => {
 const HTTP = { health: { http: { port: 8080, path: "/" }, interval: "1s", start_interval: "200ms" } };
 const REPLICAS = 3;
 
-class Changing extends LabStack {
+class RolloutStack extends LabStack {
   readonly #policy: ServiceText;
 
   constructor(name: string, policy: ServiceText) {
@@ -80,14 +80,14 @@ class Changing extends LabStack {
 }
 
 /** Kills the coordinator as a machine crash would, then restarts it from the data on disk. */
-async function killAndReturn(): Promise<void> {
+async function killAndRestart(): Promise<void> {
   await cluster.coordinator.kill();
   await cluster.coordinator.start();
 }
 
 describe("a rolling update", () => {
   test("a paused rolling update stays paused when the coordinator is killed, completes after resume, and the history shows its author and changes", async () => {
-    const shop = new Changing("batches", { deploy: { update_config: { order: "start-first" } } });
+    const shop = new RolloutStack("batches", { deploy: { update_config: { order: "start-first" } } });
     await shop.mustDeploy(shop.service("v1"));
     expect((await shop.deploy(shop.service("v2", "0.5"), ["--detach"])).exitCode).toBe(0);
     await shop.untilState("updating");
@@ -95,7 +95,7 @@ describe("a rolling update", () => {
     await shop.untilState("paused");
     const again = await cluster.coordinator.cli(["rollout", "pause", shop.web]);
     expect([again.exitCode, again.stderr]).toEqual([0, ""]);
-    await killAndReturn();
+    await killAndRestart();
     expect(await shop.rollout()).toMatchObject({ state: "paused", phase: "updating" });
     expect((await shop.tasks("web")).some((task) => task.specVersion === 1)).toBe(true);
     await cluster.coordinator.must(["rollout", "resume", shop.web]);
@@ -114,10 +114,10 @@ describe("a rolling update", () => {
 describe("a stop-first update", () => {
   test("a paused stop-first update starts nothing until it is resumed, even if a node becomes eligible and the coordinator is killed", async () => {
     const deploy = { replicas: 1, update_config: { order: "stop-first" } };
-    const shop = new Changing("single", { deploy });
+    const shop = new RolloutStack("single", { deploy });
     await shop.mustDeploy(shop.service("v1"));
     const before = await shop.ids();
-    const onSsd = new Changing("single", {
+    const onSsd = new RolloutStack("single", {
       deploy: { ...deploy, placement: { constraints: ["node.labels.disk==ssd"] } },
     });
     expect((await onSsd.deploy(onSsd.service("v2"), ["--detach"])).exitCode).toBe(0);
@@ -130,7 +130,7 @@ describe("a stop-first update", () => {
     await shop.untilState("paused");
     await cluster.coordinator.must(["node", "label", "n2", "disk=ssd"]);
     await untilNewOne("stops first");
-    await killAndReturn();
+    await killAndRestart();
     await untilNewOne("stops first");
     expect(await shop.ids()).toEqual(before);
     await cluster.coordinator.must(["rollout", "resume", shop.web]);
@@ -143,7 +143,7 @@ describe("a stop-first update", () => {
 
 describe("failures during a rollout", () => {
   /** Returns a service whose tasks in the first `slots` slots exit immediately on every attempt. */
-  const failing = (shop: Changing, tag: string, slots: number): Readonly<Record<string, ServiceText>> => ({
+  const failing = (shop: RolloutStack, tag: string, slots: number): Readonly<Record<string, ServiceText>> => ({
     web: {
       ...shop.service(tag)["web"],
       command: ["/bin/sh", "-c", 'test "$$SLOT" -gt "$$SLOTS" || exit 3; exec /bin/serve'],
@@ -153,11 +153,11 @@ describe("failures during a rollout", () => {
 
   test("a rollout completes with failures within max_failure_ratio, even if the coordinator is killed, and one more failure pauses it", async () => {
     const update_config = { order: "start-first", parallelism: 2, monitor: "2s", max_failure_ratio: 0.3 };
-    const shop = new Changing("few", { deploy: { replicas: 4, update_config } });
+    const shop = new RolloutStack("few", { deploy: { replicas: 4, update_config } });
     await shop.mustDeploy(shop.service("v1"));
     expect((await shop.deploy(failing(shop, "v2", 1), ["--detach"])).exitCode).toBe(0);
     await shop.untilState("updating");
-    await killAndReturn();
+    await killAndRestart();
     await shop.untilState("completed", 60_000);
     expect((await shop.rollout()).message).toBe("1 of 4 tasks is not healthy");
     const working = async (): Promise<readonly string[]> => {
@@ -176,7 +176,7 @@ describe("failures during a rollout", () => {
   });
 
   test("a rollout whose tasks never become healthy rolls back after its progress deadline, and names the task that it waited for", async () => {
-    const shop = new Changing("late", {
+    const shop = new RolloutStack("late", {
       deploy: { update_config: { order: "start-first", failure_action: "rollback" } },
       update: { progress_deadline: "10s" },
     });
@@ -187,7 +187,7 @@ describe("failures during a rollout", () => {
     const slow = { web: { ...web, "x-davit": { health, update: { progress_deadline: "10s" } } } };
     expect((await shop.deploy(slow, ["--detach"])).exitCode).toBe(0);
     await shop.untilState("updating");
-    await killAndReturn();
+    await killAndRestart();
     await shop.untilState("rolled_back", 60_000);
     await shop.untilRunning("web", REPLICAS, 15_000);
     expect(await shop.ids()).toEqual(before);
@@ -198,7 +198,7 @@ describe("failures during a rollout", () => {
 
 describe("canaries", () => {
   test("canaries run beside all old tasks until they are promoted, even if the coordinator is killed", async () => {
-    const shop = new Changing("canary", { update: { strategy: "canary", canaries: "34%", weight: 10 } });
+    const shop = new RolloutStack("canary", { update: { strategy: "canary", canaries: "34%", weight: 10 } });
     await shop.mustDeploy(shop.service("v1"));
     const before = await shop.ids();
     const early = await cluster.coordinator.cli(["rollout", "promote", shop.web]);
@@ -212,7 +212,7 @@ describe("canaries", () => {
     expect(await shop.pages()).toEqual(["v1", "v1", "v1", "v2"]);
     expect((await shop.tasks("web")).map((task) => task.weight).sort()).toEqual([10, 100, 100, 100]);
     const tried = await shop.ids();
-    await killAndReturn();
+    await killAndRestart();
     expect(await shop.rollout()).toMatchObject({ state: "trial", waitsForPromotion: true });
     expect(await shop.ids()).toEqual(tried);
     expect(before.every((id) => tried.includes(id))).toBe(true);
@@ -225,7 +225,7 @@ describe("canaries", () => {
   });
 
   test("a failing canary is rolled back automatically without replacing an old container, even if the coordinator is killed", async () => {
-    const shop = new Changing("falling", {
+    const shop = new RolloutStack("falling", {
       deploy: { update_config: { failure_action: "rollback" } },
       update: { strategy: "canary", hold: "2s" },
     });
@@ -235,7 +235,7 @@ describe("canaries", () => {
     // probes
     expect((await shop.deploy(shop.service("sick"), ["--detach"])).exitCode).toBe(0);
     await shop.untilState("trial");
-    await killAndReturn();
+    await killAndRestart();
     await shop.untilState("rolled_back");
     await shop.untilRunning("web", REPLICAS, 15_000);
     expect(await shop.ids()).toEqual(before);
@@ -248,17 +248,17 @@ describe("canaries", () => {
 
 describe("a blue-green update", () => {
   test("a blue-green update switches all traffic at once despite coordinator kills, and aborting it switches back without a new container", async () => {
-    const shop = new Changing("green", { update: { strategy: "blue-green", keep: "10m" } });
+    const shop = new RolloutStack("green", { update: { strategy: "blue-green", keep: "10m" } });
     await shop.mustDeploy(shop.service("v1"));
     const blue = await shop.ids();
     expect((await shop.deploy(shop.service("v2", "1"), ["--detach"])).exitCode).toBe(0);
     await shop.untilState("trial");
-    await killAndReturn();
+    await killAndRestart();
     await shop.untilState("switched");
     expect(await shop.pages()).toEqual(["v1", "v1", "v1", "v2", "v2", "v2"]);
     const weights = (await shop.tasks("web")).map((task) => `v${task.specVersion} ${task.weight}`).sort();
     expect(weights).toEqual(["v1 0", "v1 0", "v1 0", "v2 100", "v2 100", "v2 100"]);
-    await killAndReturn();
+    await killAndRestart();
     expect(await shop.ids()).toEqual(expect.arrayContaining([...blue]));
     const startedMs = performance.now();
     await cluster.coordinator.must(["rollout", "abort", shop.web]);
@@ -270,7 +270,7 @@ describe("a blue-green update", () => {
   });
 
   test("a blue-green update removes the old tasks after the keep period and completes", async () => {
-    const shop = new Changing("kept", { update: { strategy: "blue-green", keep: "2s" } });
+    const shop = new RolloutStack("kept", { update: { strategy: "blue-green", keep: "2s" } });
     await shop.mustDeploy(shop.service("v1"));
     const deployed = await shop.deploy(shop.service("v2"));
     expect([deployed.exitCode, deployed.stderr]).toMatchObject([0, expect.stringContaining("switched")]);
@@ -282,7 +282,7 @@ describe("a blue-green update", () => {
 
 describe("a manual rollback", () => {
   test("a manual rollback ends at the previous version even if the coordinator is killed during it", async () => {
-    const shop = new Changing("back", { update: { strategy: "canary", hold: "0s", parallelism: "34%" } });
+    const shop = new RolloutStack("back", { update: { strategy: "canary", hold: "0s", parallelism: "34%" } });
     await shop.mustDeploy(shop.service("v1", "0.5"));
     await shop.mustDeploy(shop.service("v2", "0.5"));
     expect(await shop.pages()).toEqual(["v2", "v2", "v2"]);
@@ -290,7 +290,7 @@ describe("a manual rollback", () => {
     await waitUntil("the first task is back at version 1", 20_000, async () =>
       (await shop.tasks("web")).some((task) => task.specVersion === 1),
     );
-    await killAndReturn();
+    await killAndRestart();
     await shop.untilState("rolled_back", 60_000);
     expect(await shop.pages()).toEqual(["v1", "v1", "v1"]);
     const list = await cluster.coordinator.must(["rollout", "ls"]);

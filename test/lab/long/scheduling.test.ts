@@ -29,7 +29,7 @@ function healthy(tasks: readonly TaskView[]): number {
 }
 
 /** Counts tasks that are starting. Replaced tasks that are still stopping do not count. */
-function rising(tasks: readonly TaskView[]): number {
+function countStarting(tasks: readonly TaskView[]): number {
   return tasks.filter((task) => task.desired === "running" && task.healthy !== true).length;
 }
 
@@ -133,7 +133,7 @@ test("a drain moves one task of a service at a time and keeps all replicas healt
   await waitUntil("n1 is empty", 60_000, async () => {
     const tasks = await stack.tasks("web");
     seen.push(healthy(tasks));
-    expect(rising(tasks)).toBeLessThanOrEqual(1);
+    expect(countStarting(tasks)).toBeLessThanOrEqual(1);
     return (await stack.containers("web")).get("n1")?.length === 0;
   });
   expect(Math.min(...seen)).toBe(6);

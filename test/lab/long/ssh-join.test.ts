@@ -98,7 +98,7 @@ describe("a bare host", () => {
     const root = await openNodeAsRoot(node, { user: "root", identities: [userKey()] }, clusterKey, handshakeLimits);
     const input = {
       shell: root.shell,
-      isAgents: false,
+      isInsideAgent: false,
       binaryFor: agentBinary,
       clusterKey: publicKeyLine(clusterKey),
       nowMs: () => performance.now(),

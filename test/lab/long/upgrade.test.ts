@@ -11,7 +11,7 @@ import type { NodeView } from "../../../src/contract/nodes.ts";
 import type { VersionView } from "../../../src/contract/system.ts";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
-import { describeEntry, Ledger } from "../ledger.ts";
+import { describeEntry, LoadClient } from "../ledger.ts";
 import { buildOldVersion } from "../old-version.ts";
 import { type CommandOptions, type CommandResult, runCommand } from "../run-command.ts";
 import { pushTalker } from "../talker-image.ts";
@@ -98,34 +98,34 @@ async function containers(nodes: readonly string[] = NODES): Promise<readonly st
 async function underLoad(what: string, act: () => Promise<void>): Promise<void> {
   const before = await containers();
   expect(before).toHaveLength(2);
-  const ledger = new Ledger();
+  const loadClient = new LoadClient();
   for (const node of NODES) {
     const address = lab.ip(node);
     for (const target of [
       { address, port: 80, host: HOST },
       { address, port: PORT, host: address },
     ]) {
-      ledger.keepAsking(target, "kept", 1, 10);
-      ledger.keepAsking(target, "new", 1, 10);
-      ledger.keepTalking(target, 1, 50);
+      loadClient.startRequests(target, "kept", 1, 10);
+      loadClient.startRequests(target, "new", 1, 10);
+      loadClient.startWebSockets(target, 1, 50);
     }
   }
   const startMs = performance.now();
   try {
-    await waitUntil("requests are answered", 30_000, () => ledger.entries.length > 200);
+    await waitUntil("requests are answered", 30_000, () => loadClient.entries.length > 200);
     await act();
   } finally {
-    await ledger.stop();
+    await loadClient.stop();
   }
   const tookS = ((performance.now() - startMs) / 1_000).toFixed(0);
   process.stdout.write(
-    `${what}: ${tookS} s, ${ledger.entries.length} requests, ${ledger.failures.length} failed, ${ledger.endedKept + ledger.endedSockets.length} connections ended\n`,
+    `${what}: ${tookS} s, ${loadClient.entries.length} requests, ${loadClient.failures.length} failed, ${loadClient.endedKept + loadClient.endedSockets.length} connections ended\n`,
   );
-  expect(ledger.failures.slice(0, 5).map((entry) => describeEntry(entry, startMs))).toEqual([]);
-  expect(ledger.endedSockets).toEqual([]);
+  expect(loadClient.failures.slice(0, 5).map((entry) => describeEntry(entry, startMs))).toEqual([]);
+  expect(loadClient.endedSockets).toEqual([]);
   // another version may configure the proxy differently; the reload closes one keep-alive connection per node between
   // two requests
-  expect(ledger.endedKept).toBeLessThanOrEqual(NODES.length);
+  expect(loadClient.endedKept).toBeLessThanOrEqual(NODES.length);
   expect(await containers()).toEqual(before);
 }
 

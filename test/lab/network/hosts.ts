@@ -93,24 +93,24 @@ export class NetworkHosts {
    * Sends the same services to every host and waits until all have applied them. Returns the milliseconds that each
    * firewall took.
    */
-  async make(services: readonly ServiceRoutes[], internal: readonly string[] = []): Promise<readonly number[]> {
+  async applyView(services: readonly ServiceRoutes[], internal: readonly string[] = []): Promise<readonly number[]> {
     const number = ++this.#number;
-    await Promise.all(this.names.map((name) => this.#give(name, number, services, internal)));
+    await Promise.all(this.names.map((name) => this.#sendView(name, number, services, internal)));
     return await Promise.all(this.names.map((name) => this.#applied(name, number)));
   }
 
   /** Like `applyView`, but one host at a time, because lab hosts share CPUs and real hosts do not. */
-  async makeInTurn(services: readonly ServiceRoutes[]): Promise<readonly number[]> {
+  async applyViewInTurn(services: readonly ServiceRoutes[]): Promise<readonly number[]> {
     const number = ++this.#number;
     const took: number[] = [];
     for (const name of this.names) {
-      await this.#give(name, number, services, []);
+      await this.#sendView(name, number, services, []);
       took.push(await this.#applied(name, number));
     }
     return took;
   }
 
-  async #give(
+  async #sendView(
     name: string,
     number: number,
     services: readonly ServiceRoutes[],
@@ -177,7 +177,7 @@ export class NetworkHosts {
    * Waits until the anti-spoofing rules bind each container's bridge port to its address, and contain no ports of
    * stopped containers.
    */
-  async untilSeated(node: string): Promise<void> {
+  async untilPortsBound(node: string): Promise<void> {
     await waitUntil(`ports of ${node} are seated`, 20_000, async () => {
       const seats = await this.lab.on(node, "nft list set bridge davit addresses 2>/dev/null || true");
       const ports = (await this.lab.on(node, "ls /sys/class/net/davit0/brif")).split("\n");

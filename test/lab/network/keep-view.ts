@@ -9,59 +9,59 @@ import { DockerEngine } from "../../../workers/agent/engine/docker-engine.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 import { configureLog, createLog } from "../../../src/system/log.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
-import { FirewallPart } from "../../../workers/agent/network/firewall/firewall-part.ts";
+import { FirewallController } from "../../../workers/agent/network/firewall/firewall-part.ts";
 import { LinuxHost } from "../../../workers/agent/network/firewall/linux-host.ts";
-import { LinuxPorts } from "../../../workers/agent/network/firewall/linux-ports.ts";
-import { PortGuard } from "../../../workers/agent/network/firewall/port-guard.ts";
+import { LinuxBridgePorts } from "../../../workers/agent/network/firewall/linux-ports.ts";
+import { AntiSpoofing } from "../../../workers/agent/network/firewall/port-guard.ts";
 import { ensureMeshKey } from "../../../workers/agent/network/mesh-key.ts";
-import { MeshPart } from "../../../workers/agent/network/mesh/mesh-part.ts";
-import { EndpointFinder, lookUpName } from "../../../workers/agent/network/mesh/underlay.ts";
+import { MeshController } from "../../../workers/agent/network/mesh/mesh-part.ts";
+import { EndpointResolver, resolveHostName } from "../../../workers/agent/network/mesh/underlay.ts";
 import { runOnHost } from "../../../workers/agent/network/run-command.ts";
 
 const DIRECTORY = "/var/lib/davit-net";
-const LOOK_MS = 20;
+const POLL_INTERVAL_MS = 20;
 
 configureLog("info");
 const clock = createSystemClock();
 const conntrack = new Conntrack(runOnHost);
-const finder = new EndpointFinder(lookUpName, createLog("firewall"));
+const finder = new EndpointResolver(resolveHostName, createLog("firewall"));
 mkdirSync(DIRECTORY, { recursive: true });
-const mesh = new MeshPart({
+const mesh = new MeshController({
   run: runOnHost,
   clock,
-  lookup: lookUpName,
+  lookup: resolveHostName,
   log: createLog("mesh"),
   keyPath: `${DIRECTORY}/mesh.key`,
   directory: `${DIRECTORY}/mesh`,
   unitDirectory: "/etc/systemd/system",
-  lookAgainMs: 0,
+  recheckIntervalMs: 0,
 });
-const firewall = new FirewallPart({
+const firewall = new FirewallController({
   host: new LinuxHost(runOnHost, clock),
   clock,
   log: createLog("firewall"),
   conntrack,
-  ports: new PortGuard(
-    new LinuxPorts(runOnHost, new DockerEngine("/var/run/docker.sock"), createLog("resolver")),
+  antiSpoofing: new AntiSpoofing(
+    new LinuxBridgePorts(runOnHost, new DockerEngine("/var/run/docker.sock"), createLog("resolver")),
     createLog("firewall"),
   ),
   endpointsOf: (nodes) => finder.find(nodes),
 });
 
-async function keep(): Promise<never> {
+async function watchView(): Promise<never> {
   let last = "";
   for (;;) {
     const text = readFileSync(`${DIRECTORY}/view.json`, "utf8");
     if (text !== last && text.endsWith("\n")) {
       last = text;
-      await make(text);
+      await applyView(text);
     }
-    await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+    await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
   }
 }
 
 /** Applies a view, then writes its number to the file `applied`, with the firewall's duration or the error. */
-async function make(text: string): Promise<void> {
+async function applyView(text: string): Promise<void> {
   const { number, view } = JSON.parse(text) as { readonly number: number; readonly view: NetworkView };
   try {
     await mesh.apply(view);
@@ -77,5 +77,5 @@ const [verb, argument = ""] = process.argv.slice(2);
 if (verb === "key") process.stdout.write(`${ensureMeshKey(`${DIRECTORY}/mesh.key`)}\n`);
 else if (verb === "open") process.stdout.write(`${await conntrack.openTo(argument)}\n`);
 else if (verb === "remove") for (const part of [firewall, mesh]) await part.remove();
-else await keep();
+else await watchView();
 process.exit(0);

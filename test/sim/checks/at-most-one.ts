@@ -1,48 +1,49 @@
-// S3: a service that must never run twice never runs on two hosts in one slot, according to the real containers. Overlaps while a machine
-// stood still are counted separately, because it could not stop anything. The watchdog must not have to stop a task that a working agent
-// could have stopped. A replacement is placed only after the end of the old task is saved, or its node reported it.
+// Checks invariant S3: a service that must never run twice never has containers of one slot on two hosts. Overlaps with
+// a suspended machine are only counted, because it cannot stop anything. The watchdog must not have to kill a task that
+// a working agent could have stopped. A replacement is placed only after the old task's end is saved or reported by its
+// node.
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Change, Task, TaskStatus } from "../../../src/core/model/records.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import type { Box } from "../fakes/machine-engine.ts";
+import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
-import type { Coordinating } from "../world/coordinator-machine.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
-import { Bystander } from "../world/universe.ts";
+import { BaseObserver } from "../world/universe.ts";
 import type { EngineChecks } from "./engine-checks.ts";
-import type { Findings } from "./violation.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-/** A frozen machine's fence has had its turn so long after it went on. */
-const THAWED_MS = 2_000;
-/** What an engine that did not answer may still be about: its longest call but starts and pulls. */
-const UNTROUBLED_MS = 60_000;
+/** The watchdog of a suspended machine has run within this time after the machine resumes. */
+const RESUME_GRACE_MS = 2_000;
+/** How long an engine can stay busy after a fault: its longest call, apart from starts and pulls. */
+const RECOVERY_MS = 60_000;
 
-export class AtMostOne extends Bystander {
-  readonly #findings: Findings;
+export class AtMostOneChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
   readonly #engines: EngineChecks;
-  /** Containers that an agent has asked to be stopped. */
-  readonly #stopping = new Set<Box>();
-  /** How often two ran while one of their machines stood still. */
+  /** Containers that an agent has asked its engine to stop. */
+  readonly #stopping = new Set<SimContainer>();
+  /** How often two containers overlapped because one of their machines was suspended. */
   frozen = 0;
-  /** How often a task was made anew elsewhere, and how often a fence was needed. */
+  /** How often a task was recreated on another host, and how often the watchdog had to kill one. */
   handovers = 0;
   fences = 0;
   readonly #lastOn = new Map<string, Host>();
 
-  constructor(findings: Findings, cluster: Cluster, engines: EngineChecks) {
+  constructor(findings: ViolationRecorder, cluster: Cluster, engines: EngineChecks) {
     super();
     this.#findings = findings;
     this.#cluster = cluster;
     this.#engines = engines;
   }
 
-  override started(host: Host, box: Box): void {
-    const work = box.request?.task;
+  override containerStarted(host: Host, container: SimContainer): void {
+    const work = container.request?.task;
     if (work?.leaseMs === undefined || work.slot === 0) return;
-    const slot = slotOf(box);
+    const slot = slotOf(container);
     const before = this.#lastOn.get(slot);
     if (before !== undefined && before !== host) this.handovers += 1;
     this.#lastOn.set(slot, host);
@@ -51,29 +52,29 @@ export class AtMostOne extends Bystander {
       if (other === host || this.#engines.givenUp.has(other)) continue;
       const twin = other.engine.running.find((one) => one.request?.task.leaseMs !== undefined && slotOf(one) === slot);
       if (twin === undefined) continue;
-      if (this.#stoodStill(host) || this.#stoodStill(other)) this.frozen += 1;
+      if (this.#wasSuspended(host) || this.#wasSuspended(other)) this.frozen += 1;
       else
         this.#findings.report(
           "S3",
-          `${box.name} starts on ${host.name}, and ${twin.name} runs on ${other.name}: one of the two at most may`,
+          `${container.name} starts on ${host.name}, and ${twin.name} runs on ${other.name}: one of the two at most may`,
         );
     }
   }
 
-  override submitted(coordinating: Coordinating, { changes }: Commit): void {
+  override commitSubmitted(coordinating: RunningCoordinator, { changes }: Commit): void {
     const { state } = coordinating.queue;
     const told = new Map<string, TaskStatus>();
     const isThere = (id: string): boolean =>
       state.node.get(asId(id))?.confirmedDeadAtMs === undefined &&
       state.node.has(asId(id)) &&
-      // a user may take it away in the same commit
-      !changes.some((one) => one.kind === "node" && isOut(one, id));
+      // A user may remove the node in the same commit.
+      !changes.some((one) => one.kind === "node" && removesNode(one, id));
     for (const change of changes) {
       if (change.op !== "put") continue;
       if (change.kind === "taskStatus") told.set(change.record.id, change.record);
       if (change.kind !== "task" || change.record.nodeId === undefined) continue;
       const task = change.record;
-      if (state.task.get(task.id)?.nodeId !== undefined || !isLeased(state, changes, task)) continue;
+      if (state.task.get(task.id)?.nodeId !== undefined || !hasTaskLease(state, changes, task)) continue;
       const before = [...state.task.values()].find(
         (one) =>
           one.id !== task.id &&
@@ -82,8 +83,8 @@ export class AtMostOne extends Bystander {
           one.desired === "running" &&
           one.nodeId !== undefined &&
           isThere(one.nodeId) &&
-          isLeased(state, changes, one) &&
-          !isOver(told.get(one.id) ?? state.taskStatus.get(one.id)),
+          hasTaskLease(state, changes, one) &&
+          !isExhausted(told.get(one.id) ?? state.taskStatus.get(one.id)),
       );
       const name = state.service.get(task.serviceId)?.name ?? task.serviceId;
       this.#findings.check(
@@ -94,38 +95,39 @@ export class AtMostOne extends Bystander {
     }
   }
 
-  #stoodStill({ frozenMs }: Host): boolean {
-    return this.#cluster.universe.nowMs < frozenMs + THAWED_MS;
+  #wasSuspended({ frozenMs }: Host): boolean {
+    return this.#cluster.simulation.nowMs < frozenMs + RESUME_GRACE_MS;
   }
 
-  override asked(_host: Host, what: string, box: Box): void {
-    if (what === "stop" || what === "kill") this.#stopping.add(box);
+  override engineCalled(_host: Host, what: string, container: SimContainer): void {
+    if (what === "stop" || what === "kill") this.#stopping.add(container);
   }
 
-  override fenced(host: Host, box: Box, leaseEndedBootMs: number): void {
+  override watchdogKilled(host: Host, container: SimContainer, leaseEndedBootMs: number): void {
     this.fences += 1;
-    const { nowMs } = this.#cluster.universe;
+    const { nowMs } = this.#cluster.simulation;
     const sinceMs = nowMs - (host.clock.bootMs() - leaseEndedBootMs) / host.clock.rate;
-    // it must have been about its work since some time before, on an engine that answers
+    // Blame the agent only if it and its engine had been working undisturbed for some time.
     const isFree =
       host.core !== undefined &&
-      host.core.held.position !== undefined &&
+      host.core.assignments.position !== undefined &&
       host.engine.daemon.isAlive &&
-      Math.max(host.disturbedMs, host.frozenMs, host.engine.troubledMs, box.startedMs ?? 0) + UNTROUBLED_MS < sinceMs;
+      Math.max(host.disturbedMs, host.frozenMs, host.engine.troubledMs, container.startedMs ?? 0) + RECOVERY_MS <
+        sinceMs;
     this.#findings.check(
       "S3",
-      !isFree || this.#stopping.has(box),
-      () => `the lease of ${box.name} on ${host.name} was over, and its agent did not stop it`,
+      !isFree || this.#stopping.has(container),
+      () => `the lease of ${container.name} on ${host.name} was over, and its agent did not stop it`,
     );
   }
 }
 
-function slotOf(box: Box): string {
-  return `${box.labels["davit.service.id"]}/${box.labels["davit.slot"]}`;
+function slotOf(container: SimContainer): string {
+  return `${container.labels["davit.service.id"]}/${container.labels["davit.slot"]}`;
 }
 
-/** What it was made from says that it must never run twice; the version may be of the same commit. */
-function isLeased(state: State, changes: readonly Change[], { serviceId, specVersion }: Task): boolean {
+/** Whether the task's version says that it must never run twice. The version may be created in the same commit. */
+function hasTaskLease(state: State, changes: readonly Change[], { serviceId, specVersion }: Task): boolean {
   const key = versionKey(serviceId, specVersion);
   const made = changes.findLast(
     (change) => change.op === "put" && change.kind === "serviceVersion" && change.record.id === key,
@@ -135,11 +137,11 @@ function isLeased(state: State, changes: readonly Change[], { serviceId, specVer
   return version?.spec.template.onLeaseLost === "stop";
 }
 
-function isOut(change: Extract<Change, { kind: "node" }>, id: string): boolean {
+function removesNode(change: Extract<Change, { kind: "node" }>, id: string): boolean {
   if (change.op === "delete") return change.id === id;
   return change.record.id === id && change.record.confirmedDeadAtMs !== undefined;
 }
 
-function isOver(status: TaskStatus | undefined): boolean {
+function isExhausted(status: TaskStatus | undefined): boolean {
   return status?.exhausted === true;
 }

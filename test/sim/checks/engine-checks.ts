@@ -1,101 +1,107 @@
-// Checks the real containers. S6: no attempt runs twice, and none starts after its node knows that the task has ended. S7: davit never
-// changes other containers. S12: no machine runs more than it has resources for, and a volume has its data in one place.
+// Checks invariants on the containers of the simulated engines. S6: no attempt runs twice or starts after its node
+// knows that the task has ended. S7: davit never touches containers that it does not own. S12: no machine is
+// overcommitted, and a volume's data is on one host only.
 
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
-import type { Box } from "../fakes/machine-engine.ts";
+import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Host } from "../world/host.ts";
-import { isGood } from "../story/services.ts";
-import { Bystander, type Universe } from "../world/universe.ts";
-import type { Findings } from "./violation.ts";
+import { isWorkingImage } from "../story/services.ts";
+import { BaseObserver, type Simulation } from "../world/universe.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-/** A container of somebody else carries this and none of davit's labels. */
-export const NEIGHBOUR = "neighbour";
+/** The name prefix of containers that davit does not own. They have none of davit's labels. */
+export const FOREIGN_CONTAINER = "neighbour";
 
-export class EngineChecks extends Bystander {
-  readonly #findings: Findings;
-  readonly #universe: Universe;
+export class EngineChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
+  readonly #simulation: Simulation;
   readonly #state: () => State;
-  /** When a container ended last, and when somebody asked last for its start. */
-  readonly #endedMs = new Map<Box, number>();
-  readonly #askedMs = new Map<Box, number>();
+  /** The time of each container's last exit and last start request. */
+  readonly #endedMs = new Map<SimContainer, number>();
+  readonly #askedMs = new Map<SimContainer, number>();
   /** Machines on which a volume was written, by the volume's name. */
   readonly #writtenOn = new Map<string, Set<Host>>();
-  /** Machines that a user gave up: what still runs there is counted no more. */
+  /** Machines that a user declared dead or removed. Containers that still run there are not counted. */
   readonly givenUp = new Set<Host>();
-  /** Containers of working programs that were begun: the others end again and again by their nature. */
+  /** The number of container starts with working images. Broken images are left out, because they restart forever. */
   starts = 0;
 
-  /** `state`: what is durable. */
-  constructor(findings: Findings, universe: Universe, state: () => State) {
+  /** `state` returns the committed state. */
+  constructor(findings: ViolationRecorder, simulation: Simulation, state: () => State) {
     super();
     this.#state = state;
     this.#findings = findings;
-    this.#universe = universe;
+    this.#simulation = simulation;
   }
 
-  /** A user said that the machine is gone, or took it out of the cluster. */
+  /** Records that a user declared the machine dead or removed it from the cluster. */
   giveUp(host: Host): void {
     this.givenUp.add(host);
     for (const hosts of this.#writtenOn.values()) hosts.delete(host);
   }
 
-  override ended(_host: Host, box: Box): void {
-    this.#endedMs.set(box, this.#universe.nowMs);
+  override containerExited(_host: Host, container: SimContainer): void {
+    this.#endedMs.set(container, this.#simulation.nowMs);
   }
 
-  override asked(host: Host, what: string, box: Box): void {
-    const isOurs = box.labels["davit.task"] !== undefined;
-    this.#findings.check("S7", isOurs, () => `${host.name} was asked to ${what} ${box.name}, which is somebody else's`);
+  override engineCalled(host: Host, what: string, container: SimContainer): void {
+    const isOurs = container.labels["davit.task"] !== undefined;
+    this.#findings.check(
+      "S7",
+      isOurs,
+      () => `${host.name} was asked to ${what} ${container.name}, which is somebody else's`,
+    );
     if (what !== "start" || !isOurs) return;
-    this.#askedMs.set(box, this.#universe.nowMs);
-    const work = host.core?.held.tasks.get(asId(box.labels["davit.task"] ?? ""));
+    this.#askedMs.set(container, this.#simulation.nowMs);
+    const work = host.core?.assignments.tasks.get(asId(container.labels["davit.task"] ?? ""));
     const isWanted = work?.desired === "running" && (work.onlyPrepare !== true || work.after !== undefined);
     this.#findings.check(
       "S6",
       isWanted,
       () =>
-        `${host.name} starts ${box.name}, of a task that is ${work?.onlyPrepare === true ? "only to be prepared" : (work?.desired ?? "not its own")}`,
+        `${host.name} starts ${container.name}, of a task that is ${work?.onlyPrepare === true ? "only to be prepared" : (work?.desired ?? "not its own")}`,
     );
     if (work?.onlyPrepare !== true) return;
     const before = host.engine.running.find(({ labels }) => work.after?.some((id) => id === labels["davit.task"]));
     this.#findings.check(
       "S12",
       before === undefined,
-      () => `${host.name} starts ${box.name}, and ${before?.name} before it still runs`,
+      () => `${host.name} starts ${container.name}, and ${before?.name} before it still runs`,
     );
   }
 
-  override started(host: Host, box: Box): void {
-    if (isGood(box.request?.task.container.image ?? "")) this.starts += 1;
-    // a slow engine may come to a start when the container that it was asked for has run and ended: an agent that died had asked before
-    const isAskedAfterEnd = (this.#askedMs.get(box) ?? 0) >= (this.#endedMs.get(box) ?? Number.POSITIVE_INFINITY);
-    this.#findings.check("S6", !isAskedAfterEnd, () => `${box.name} on ${host.name} had ended and runs again`);
-    const work = box.request?.task;
-    const isLateCall = this.#endedMs.has(box) && !isAskedAfterEnd;
-    if (!isLateCall) this.#isNotDone(host, box);
+  override containerStarted(host: Host, container: SimContainer): void {
+    if (isWorkingImage(container.request?.task.container.image ?? "")) this.starts += 1;
+    // A slow engine may run a start request from a crashed agent after the container has already run and exited.
+    const isAskedAfterEnd =
+      (this.#askedMs.get(container) ?? 0) >= (this.#endedMs.get(container) ?? Number.POSITIVE_INFINITY);
+    this.#findings.check("S6", !isAskedAfterEnd, () => `${container.name} on ${host.name} had ended and runs again`);
+    const work = container.request?.task;
+    const isLateCall = this.#endedMs.has(container) && !isAskedAfterEnd;
+    if (!isLateCall) this.#checkNotFinished(host, container);
     if (work === undefined || this.givenUp.has(host)) return;
-    this.#checkRoom(host);
-    this.#checkDevices(host, box);
-    this.#checkVolumes(host, box, work);
+    this.#checkCapacity(host);
+    this.#checkDevices(host, container);
+    this.#checkVolumes(host, container, work);
   }
 
-  /** What a task's agent has reported as its last attempt, and what is durable, has no next one; nor has a job's task that did its work. */
-  #isNotDone(host: Host, box: Box): void {
+  /** No container may start for a task whose last attempt is committed, or for a job's task that has completed. */
+  #checkNotFinished(host: Host, container: SimContainer): void {
     if (host.hasLostFiles) return;
     const state = this.#state();
-    const status = state.taskStatus.get(box.labels["davit.task"] ?? "");
+    const status = state.taskStatus.get(container.labels["davit.task"] ?? "");
     const isDone = status?.state === "complete" && state.task.get(status.id)?.run !== undefined;
     const isLast = isDone || (status?.exhausted === true && status.state !== "shutdown");
     this.#findings.check(
       "S6",
       !isLast,
-      () => `${box.name} starts on ${host.name}, and its task is ${status?.state} for good`,
+      () => `${container.name} starts on ${host.name}, and its task is ${status?.state} for good`,
     );
   }
 
-  /** An engine is not told of a reservation that changes alone. */
+  /** Reads a task's reservation from the state, because the engine is not updated when only a reservation changes. */
   #reservedBy(taskId: string | undefined): number {
     const state = this.#state();
     const task = state.task.get(taskId ?? "");
@@ -104,7 +110,7 @@ export class EngineChecks extends Bystander {
     return version?.spec.template.resources.reservations.cpus ?? Infinity;
   }
 
-  #checkRoom(host: Host): void {
+  #checkCapacity(host: Host): void {
     let cpus = 0;
     for (const { request, labels } of host.engine.running)
       cpus += Math.min(request?.task.resources.reservations.cpus ?? 0, this.#reservedBy(labels["davit.task"]));
@@ -116,20 +122,20 @@ export class EngineChecks extends Bystander {
     );
   }
 
-  /** What it was told to be its own. */
-  #checkDevices(host: Host, box: Box): void {
-    const own = devicesOf(box);
+  /** No two tasks may run with the same device. */
+  #checkDevices(host: Host, container: SimContainer): void {
+    const own = devicesOf(container);
     if (own.length === 0) return;
-    const other = host.engine.running.find((one) => one !== box && devicesOf(one).some((id) => own.includes(id)));
+    const other = host.engine.running.find((one) => one !== container && devicesOf(one).some((id) => own.includes(id)));
     this.#findings.check(
       "S12",
-      other === undefined || box.labels["davit.task"] === other.labels["davit.task"],
-      () => `${box.name} and ${other?.name} both have one of ${own.join()} on ${host.name}`,
+      other === undefined || container.labels["davit.task"] === other.labels["davit.task"],
+      () => `${container.name} and ${other?.name} both have one of ${own.join()} on ${host.name}`,
     );
   }
 
-  #checkVolumes(host: Host, box: Box, work: TaskWork): void {
-    // a global service has a volume of its own on each node
+  #checkVolumes(host: Host, container: SimContainer, work: TaskAssignment): void {
+    // A global service has a separate volume on each node.
     if (work.slot === 0) return;
     for (const mount of work.container.mounts) {
       if (mount.kind !== "volume" || mount.readOnly) continue;
@@ -141,25 +147,25 @@ export class EngineChecks extends Bystander {
         () => `${mount.volume} is written on ${host.name}, and its data is on ${others.join()}`,
       );
       this.#writtenOn.set(mount.volume, hosts.add(host));
-      const twin = host.engine.running.find((other) => other !== box && isSameSlot(other, box));
+      const twin = host.engine.running.find((other) => other !== container && isSameSlot(other, container));
       this.#findings.check(
         "S12",
         twin === undefined,
-        () => `${box.name} and ${twin?.name} write to ${mount.volume} at once`,
+        () => `${container.name} and ${twin?.name} write to ${mount.volume} at once`,
       );
     }
-    this.#universe.journal.write(host.name, `writes to its volumes`);
+    this.#simulation.journal.write(host.name, `writes to its volumes`);
   }
 }
 
-function isSameSlot(a: Box, b: Box): boolean {
+function isSameSlot(a: SimContainer, b: SimContainer): boolean {
   return (
     a.labels["davit.service.id"] === b.labels["davit.service.id"] && a.labels["davit.slot"] === b.labels["davit.slot"]
   );
 }
 
-/** Ids of the graphics processors that a container was told; none if it was told a number. */
-function devicesOf(box: Box): readonly string[] {
-  const told = box.request?.task.container.env["DOCKER_RESOURCE_GPU"] ?? "";
+/** Returns the IDs of the GPUs assigned to a container. The list is empty if it got a count instead of IDs. */
+function devicesOf(container: SimContainer): readonly string[] {
+  const told = container.request?.task.container.env["DOCKER_RESOURCE_GPU"] ?? "";
   return /^\d*$/.test(told) ? [] : told.split(",");
 }

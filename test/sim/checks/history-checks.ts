@@ -1,40 +1,40 @@
-// S1: each commit has the store's newest epoch, and epochs increase. S2: an agent accepts one history of coordinators, and its data never
-// gets older. S5: acknowledged changes are on disk, and no agent has data that is not committed. These checks read the real log and the
-// agents' real files.
+// Checks epochs and durability against the store's log and the agents' files. S1: each commit has the store's newest
+// epoch, and epochs increase. S2: an agent accepts only one chain of coordinators, and its data never goes back. S5:
+// acknowledged changes are on disk, and no agent has uncommitted data.
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import type { Change } from "../../../src/core/model/records.ts";
-import type { WorkPosition } from "../../../src/core/model/work.ts";
+import type { DocumentVersion } from "../../../src/core/model/work.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import type { Coordinating, CoordinatorMachine } from "../world/coordinator-machine.ts";
+import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
-import { Bystander, type Universe } from "../world/universe.ts";
-import type { Findings } from "./violation.ts";
+import { BaseObserver, type Simulation } from "../world/universe.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
 const POSITION = /^\{"position":\{"epoch":(\d+),"generation":(\d+)\}/;
 
-type Remembered = { core: Host["core"]; work: WorkPosition | undefined; routes: WorkPosition | undefined };
+type AgentVersions = { core: Host["core"]; work: DocumentVersion | undefined; routes: DocumentVersion | undefined };
 
-export class HistoryChecks extends Bystander {
-  readonly #findings: Findings;
-  readonly #universe: Universe;
-  /** What each life of an agent held last, in memory. */
-  readonly #remembered = new Map<Host, Remembered>();
-  /** The chain that each start presents, by its nonce. */
+export class HistoryChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
+  readonly #simulation: Simulation;
+  /** The document versions that each agent process last had in memory. */
+  readonly #remembered = new Map<Host, AgentVersions>();
+  /** The epoch chain of each coordinator start, by nonce. */
   readonly #chains = new Map<string, EpochChain>();
   readonly #revisions = new Map<CoordinatorMachine, number>();
-  /** Durable revision of the data that a start works on, by its nonce. */
+  /** The durable revision of the store that each coordinator start uses, by nonce. */
   readonly #durable = new Map<string, number>();
   readonly #acknowledged = new Map<CoordinatorMachine, number>();
   readonly #changes = new Map<CoordinatorMachine, Map<number, readonly Change[]>>();
 
-  constructor(findings: Findings, universe: Universe) {
+  constructor(findings: ViolationRecorder, simulation: Simulation) {
     super();
     this.#findings = findings;
-    this.#universe = universe;
+    this.#simulation = simulation;
   }
 
-  override epochBegun(chain: EpochChain): void {
+  override epochStarted(chain: EpochChain): void {
     const newest = chain.at(-1);
     const before = chain.at(-2);
     if (newest === undefined) return;
@@ -46,7 +46,7 @@ export class HistoryChecks extends Bystander {
     this.#chains.set(newest.nonce, chain);
   }
 
-  override coordinatorStarted({ machine, nonce }: Coordinating): void {
+  override coordinatorStarted({ machine, nonce }: RunningCoordinator): void {
     const acknowledged = this.#acknowledged.get(machine) ?? 0;
     const found = machine.file.revision;
     this.#findings.check(
@@ -58,7 +58,7 @@ export class HistoryChecks extends Bystander {
     this.#revisions.set(machine, found);
   }
 
-  override durable({ machine, nonce }: Coordinating, commit: Commit, revision: number): void {
+  override commitPersisted({ machine, nonce }: RunningCoordinator, commit: Commit, revision: number): void {
     const newest = machine.file.chain.at(-1)?.epoch;
     this.#findings.check(
       "S1",
@@ -74,7 +74,7 @@ export class HistoryChecks extends Bystander {
     if (changes.size > 500) for (const old of [...changes.keys()].slice(0, 250)) changes.delete(old);
   }
 
-  /** A user was told that a change is done. */
+  /** Checks that a change which was acknowledged to a user is on disk. */
   acknowledged(machine: CoordinatorMachine, revision: number, changes: readonly Change[]): void {
     if (changes.length === 0) return;
     const kept = this.#changes.get(machine)?.get(revision);
@@ -87,13 +87,13 @@ export class HistoryChecks extends Bystander {
     this.#acknowledged.set(machine, Math.max(revision, this.#acknowledged.get(machine) ?? 0));
   }
 
-  override wrote(host: Host, file: string, before: string | undefined, text: string): void {
-    if (file === "epoch.json") this.#obeyed(host, before, text);
-    if (file === "work.json") this.#held(host, text);
-    if (file === "work.json" || file === "routes.json") this.#goesOn(host, file, before, text);
+  override fileWritten(host: Host, file: string, before: string | undefined, text: string): void {
+    if (file === "epoch.json") this.#checkEpochChain(host, before, text);
+    if (file === "work.json") this.#checkCommitted(host, text);
+    if (file === "work.json" || file === "routes.json") this.#checkFileVersion(host, file, before, text);
   }
 
-  #obeyed(host: Host, before: string | undefined, text: string): void {
+  #checkEpochChain(host: Host, before: string | undefined, text: string): void {
     if (before === undefined) return;
     const last = JSON.parse(before) as Epoch;
     const next = JSON.parse(text) as Epoch;
@@ -106,45 +106,53 @@ export class HistoryChecks extends Bystander {
     );
   }
 
-  #goesOn(host: Host, file: string, before: string | undefined, text: string): void {
-    this.#isNoOlder(`${file} of ${host.name}`, positionIn(before ?? ""), positionIn(text));
+  #checkFileVersion(host: Host, file: string, before: string | undefined, text: string): void {
+    this.#checkNoOlder(`${file} of ${host.name}`, parseVersion(before ?? ""), parseVersion(text));
   }
 
-  /** After each event: a file may be right, and what is acted on be older; and nothing is acted on that the file has not. */
-  look(): void {
-    for (const host of this.#universe.hosts) {
+  /**
+   * Runs after each event. Checks that the versions in each agent's memory never go back and are never ahead of its
+   * files.
+   */
+  poll(): void {
+    for (const host of this.#simulation.hosts) {
       const { core } = host;
       if (core === undefined) continue;
       let last = this.#remembered.get(host);
       if (last?.core !== core) this.#remembered.set(host, (last = { core, work: undefined, routes: undefined }));
       const { work, routes } = last;
-      const [newWork, newRoutes] = [core.held.position, core.routes.position];
+      const [newWork, newRoutes] = [core.assignments.position, core.routes.position];
       if (newWork === work && newRoutes === routes) continue;
       [last.work, last.routes] = [newWork, newRoutes];
-      if (newWork !== work) this.#actsOn(host, "work.json", work, newWork);
-      if (newRoutes !== routes) this.#actsOn(host, "routes.json", routes, newRoutes);
+      if (newWork !== work) this.#checkMemoryVersion(host, "work.json", work, newWork);
+      if (newRoutes !== routes) this.#checkMemoryVersion(host, "routes.json", routes, newRoutes);
     }
   }
 
-  #actsOn({ name, files }: Host, file: string, before: WorkPosition | undefined, now: WorkPosition | undefined): void {
+  #checkMemoryVersion(
+    { name, files }: Host,
+    file: string,
+    before: DocumentVersion | undefined,
+    now: DocumentVersion | undefined,
+  ): void {
     if (now === undefined) return;
-    this.#isNoOlder(`what ${name} acts on`, before, now);
-    const kept = positionIn(files.text(file) ?? "");
+    this.#checkNoOlder(`what ${name} acts on`, before, now);
+    const kept = parseVersion(files.text(file) ?? "");
     const isKept = kept !== undefined && isNoOlder(kept, now);
-    this.#findings.check("S5", isKept, () => `${name} acts on ${inWords(now)}, which ${file} has not`);
+    this.#findings.check("S5", isKept, () => `${name} acts on ${formatVersion(now)}, which ${file} has not`);
   }
 
-  #isNoOlder(what: string, before: WorkPosition | undefined, now: WorkPosition | undefined): void {
+  #checkNoOlder(what: string, before: DocumentVersion | undefined, now: DocumentVersion | undefined): void {
     if (before === undefined || now === undefined) return;
     this.#findings.check(
       "S2",
       isNoOlder(now, before),
-      () => `${what} goes back from ${inWords(before)} to ${inWords(now)}`,
+      () => `${what} goes back from ${formatVersion(before)} to ${formatVersion(now)}`,
     );
   }
 
-  #held(host: Host, text: string): void {
-    const generation = positionIn(text)?.generation ?? 0;
+  #checkCommitted(host: Host, text: string): void {
+    const generation = parseVersion(text)?.generation ?? 0;
     const obeyed = host.files.text("epoch.json");
     if (obeyed === undefined) return this.#findings.report("S2", `${host.name} holds work and obeys nobody`);
     const { nonce } = JSON.parse(obeyed) as Epoch;
@@ -157,15 +165,15 @@ export class HistoryChecks extends Bystander {
   }
 }
 
-function isNoOlder(one: WorkPosition, other: WorkPosition): boolean {
+function isNoOlder(one: DocumentVersion, other: DocumentVersion): boolean {
   return one.epoch > other.epoch || (one.epoch === other.epoch && one.generation >= other.generation);
 }
 
-function inWords({ epoch, generation }: WorkPosition): string {
+function formatVersion({ epoch, generation }: DocumentVersion): string {
   return `${generation} of epoch ${epoch}`;
 }
 
-function positionIn(text: string): WorkPosition | undefined {
+function parseVersion(text: string): DocumentVersion | undefined {
   const found = POSITION.exec(text);
   return found === null ? undefined : { epoch: Number(found[1]), generation: Number(found[2]) };
 }

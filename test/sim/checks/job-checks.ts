@@ -1,65 +1,66 @@
-// S16: each scheduled run starts at most once, and none is skipped silently. A run needs a valid reason, a suspended job starts none, and
-// the overlap policy holds. A run succeeds only if all its containers really succeeded.
+// Checks invariant S16 for jobs: each scheduled run starts at most once, and none is skipped silently. Every run has a
+// valid cause, a suspended job starts no runs automatically, and the concurrency policy holds. A run succeeds only if
+// its containers really succeeded.
 
 import type { JobRun, JobSpec, JobState, RunCause } from "../../../src/core/model/job.ts";
 import type { Change, Service, ServiceVersion, Task } from "../../../src/core/model/records.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import { nextTick } from "../fakes/calendar.ts";
-import type { Box } from "../fakes/machine-engine.ts";
+import { nextRunTime } from "../fakes/calendar.ts";
+import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
-import type { Coordinating } from "../world/coordinator-machine.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
-import { Bystander } from "../world/universe.ts";
-import type { Findings } from "./violation.ts";
+import { BaseObserver } from "../world/universe.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-/** Of ticks between two answered ones more are not counted. */
+/** The limit for counting missed scheduled times between two runs. */
 const MAX_COUNTED = 5_000;
-/** A loop that was woken at the tick's time has committed its run by then, on a disk that is not slow. */
+/** With a normal disk, the coordinator commits a run within this time after its scheduled time. */
 const LATE_MS = 3_000;
 
-/** What is known of one job beside its records. */
-type Known = {
-  /** Ticks that were answered by a run or a skip, of the schedule they belong to. */
+/** The checker's own bookkeeping for one job. */
+type JobHistory = {
+  /** The last scheduled time that got a run or a skip, and its schedule. */
   answered: { readonly scheduleKey: string; readonly lastMs: number } | undefined;
-  /** The newest success of each run number, from the runs themselves. */
+  /** The number of the newest successful run, taken from the run records. */
   succeeded: number;
-  /** Successes of others that its runs after them have used up. */
+  /** For each job that this one follows, the last successful run that has already triggered it. */
   readonly used: Map<string, number>;
   requested: number;
 };
 
-export class JobChecks extends Bystander {
-  readonly #findings: Findings;
+export class JobChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
   readonly #services = new Map<string, Service>();
   readonly #versions = new Map<string, ServiceVersion>();
   readonly #runs = new Map<string, JobRun>();
   readonly #jobs = new Map<string, JobState>();
   readonly #tasks = new Map<string, Task>();
-  readonly #known = new Map<string, Known>();
-  /** Tasks of which a container truly ended with 0. */
+  readonly #known = new Map<string, JobHistory>();
+  /** Tasks with a container that really exited with code 0. */
   readonly #done = new Set<string>();
 
-  constructor(findings: Findings, cluster: Cluster) {
+  constructor(findings: ViolationRecorder, cluster: Cluster) {
     super();
     this.#findings = findings;
     this.#cluster = cluster;
   }
 
-  override ended(_host: Host, box: Box): void {
-    if (box.exitCode === 0) this.#done.add(box.labels["davit.task"] ?? "");
+  override containerExited(_host: Host, container: SimContainer): void {
+    if (container.exitCode === 0) this.#done.add(container.labels["davit.task"] ?? "");
   }
 
-  override durable({ machine }: Coordinating, commit: Commit): void {
+  override commitPersisted({ machine }: RunningCoordinator, commit: Commit): void {
     if (machine !== this.#cluster.machine) return;
     for (const change of commit.changes) {
-      if (change.op === "put" && change.kind === "run") this.#run(change.record);
-      if (change.op === "put" && change.kind === "job") this.#job(change.record);
+      if (change.op === "put" && change.kind === "run") this.#checkRun(change.record);
+      if (change.op === "put" && change.kind === "job") this.#checkNextRunTime(change.record);
       this.#apply(change);
     }
     for (const change of commit.changes)
-      if (change.op === "put" && change.kind === "run") this.#overlaps(change.record);
+      if (change.op === "put" && change.kind === "run") this.#checkOverlap(change.record);
   }
 
   #apply(change: Change): void {
@@ -79,7 +80,7 @@ export class JobChecks extends Bystander {
       this.#tasks.set(change.record.id, change.record);
   }
 
-  #knownOf(id: string): Known {
+  #historyOf(id: string): JobHistory {
     const known = this.#known.get(id) ?? { answered: undefined, succeeded: 0, used: new Map(), requested: 0 };
     this.#known.set(id, known);
     return known;
@@ -89,21 +90,21 @@ export class JobChecks extends Bystander {
     return this.#versions.get(versionKey(service.id, service.version))?.spec.job;
   }
 
-  #run(run: JobRun): void {
+  #checkRun(run: JobRun): void {
     const before = this.#runs.get(run.id);
     const service = this.#services.get(run.serviceId);
     if (service === undefined) return;
-    if (before === undefined) this.#begins(service, run);
+    if (before === undefined) this.#checkNewRun(service, run);
     else
       this.#findings.check(
         "S6",
         before.state === "running" || before.state === run.state,
         () => `run ${run.number} of ${service.name} was ${before.state} and is ${run.state}`,
       );
-    if (run.state === "succeeded" && before?.state !== "succeeded") this.#succeeds(service, run);
+    if (run.state === "succeeded" && before?.state !== "succeeded") this.#checkSuccess(service, run);
   }
 
-  #begins(service: Service, run: JobRun): void {
+  #checkNewRun(service: Service, run: JobRun): void {
     const spec = this.#specOf(service);
     const name = `run ${run.number} of ${service.name}`;
     const isByItself = run.cause === "scheduled" || run.cause === "after";
@@ -119,55 +120,58 @@ export class JobChecks extends Bystander {
       () => `${name} comes after a later one`,
     );
     if (spec === undefined) return;
-    this.#check[run.cause](service, spec, run, name);
-    if (run.state === "skipped") this.#mayBeSkipped(service, spec, run, name);
+    this.#checkByCause[run.cause](service, spec, run, name);
+    if (run.state === "skipped") this.#checkSkip(service, spec, run, name);
   }
 
-  readonly #check: Readonly<Record<RunCause, (service: Service, spec: JobSpec, run: JobRun, name: string) => void>> = {
+  readonly #checkByCause: Readonly<
+    Record<RunCause, (service: Service, spec: JobSpec, run: JobRun, name: string) => void>
+  > = {
     deployed: () => {},
     requested: (service, _spec, _run, name) => {
-      const known = this.#knownOf(service.id);
+      const known = this.#historyOf(service.id);
       known.requested += 1;
       const asked = service.job?.requested ?? 0;
       this.#findings.check("S16", known.requested <= asked, () => `${name} was asked for ${asked} times in all`);
     },
-    after: (service, spec, _run, name) => this.#follows(service, spec, name),
-    scheduled: (service, spec, run, name) => this.#answersTick(service, spec, run, name),
+    after: (service, spec, _run, name) => this.#checkAfter(service, spec, name),
+    scheduled: (service, spec, run, name) => this.#checkScheduledRun(service, spec, run, name),
   };
 
-  #follows(service: Service, spec: JobSpec, name: string): void {
-    const known = this.#knownOf(service.id);
+  #checkAfter(service: Service, spec: JobSpec, name: string): void {
+    const known = this.#historyOf(service.id);
     for (const other of spec.after) {
       const before = [...this.#services.values()].find((one) => one.name === other);
       if (before === undefined) continue;
-      const { succeeded } = this.#knownOf(before.id);
+      const { succeeded } = this.#historyOf(before.id);
       const used = known.used.get(before.id) ?? 0;
       this.#findings.check("S16", succeeded > used, () => `${name} follows ${other}, which has not succeeded since`);
       known.used.set(before.id, succeeded);
     }
   }
 
-  #answersTick(service: Service, spec: JobSpec, run: JobRun, name: string): void {
+  #checkScheduledRun(service: Service, spec: JobSpec, run: JobRun, name: string): void {
     const { schedule } = spec;
     const { tickAtMs } = run;
     if (schedule === undefined || tickAtMs === undefined)
       return this.#findings.report("S16", `${name} is scheduled, and there is no schedule`);
     this.#findings.check(
       "S16",
-      nextTick(schedule, tickAtMs - 1) === tickAtMs,
+      nextRunTime(schedule, tickAtMs - 1) === tickAtMs,
       () => `${name} is for no tick of ${schedule.cron}`,
     );
     const scheduleKey = `${schedule.cron} ${schedule.timezone}`;
-    const known = this.#knownOf(service.id);
+    const known = this.#historyOf(service.id);
     const job = this.#jobs.get(service.id);
     const { answered } = known;
     if (answered !== undefined)
       this.#findings.check("S16", tickAtMs > answered.lastMs, () => `${name} is for a tick that was answered before`);
-    // which tick is next was written down: what lies between it and this one must be told
+    // The next scheduled time was saved. The run must report all scheduled times between that one and its own as
+    // missed.
     const dueMs = job?.scheduleKey === scheduleKey ? job.nextTickAtMs : undefined;
     if (dueMs !== undefined) {
       let passed = 0;
-      for (let atMs = dueMs; atMs < tickAtMs && passed < MAX_COUNTED; atMs = nextTick(schedule, atMs) ?? tickAtMs)
+      for (let atMs = dueMs; atMs < tickAtMs && passed < MAX_COUNTED; atMs = nextRunTime(schedule, atMs) ?? tickAtMs)
         passed += 1;
       this.#findings.check(
         "S16",
@@ -178,8 +182,8 @@ export class JobChecks extends Bystander {
     known.answered = { scheduleKey, lastMs: tickAtMs };
   }
 
-  /** The next tick is the one after the last answered: none is left out when the date moves on. */
-  #job(job: JobState): void {
+  /** When a job's next scheduled time advances, it must not skip a time that has no run. */
+  #checkNextRunTime(job: JobState): void {
     const service = this.#services.get(job.id);
     const before = this.#jobs.get(job.id);
     const schedule = service === undefined ? undefined : this.#specOf(service)?.schedule;
@@ -193,7 +197,7 @@ export class JobChecks extends Bystander {
       () => `${service.name} passes over the tick of ${before.nextTickAtMs}, which nothing answered`,
     );
     const nowMs = this.#cluster.machine.clock.nowMs();
-    const wanted = nextTick(schedule, Math.max(answeredMs, before.nextTickAtMs));
+    const wanted = nextRunTime(schedule, Math.max(answeredMs, before.nextTickAtMs));
     this.#findings.check(
       "S16",
       job.nextTickAtMs === wanted || (wanted !== undefined && wanted <= nowMs),
@@ -201,7 +205,7 @@ export class JobChecks extends Bystander {
     );
   }
 
-  #mayBeSkipped(service: Service, spec: JobSpec, run: JobRun, name: string): void {
+  #checkSkip(service: Service, spec: JobSpec, run: JobRun, name: string): void {
     const isLate = run.tickAtMs !== undefined && run.createdAtMs - run.tickAtMs > spec.startingDeadlineMs;
     const isBusy = [...this.#runs.values()].some((one) => one.serviceId === service.id && one.state === "running");
     this.#findings.check(
@@ -211,7 +215,7 @@ export class JobChecks extends Bystander {
     );
   }
 
-  #overlaps(run: JobRun): void {
+  #checkOverlap(run: JobRun): void {
     const service = this.#services.get(run.serviceId);
     const spec = service === undefined ? undefined : this.#specOf(service);
     if (service === undefined || spec === undefined || run.state !== "running" || spec.overlap === "allow") return;
@@ -224,8 +228,8 @@ export class JobChecks extends Bystander {
     );
   }
 
-  #succeeds(service: Service, run: JobRun): void {
-    const known = this.#knownOf(service.id);
+  #checkSuccess(service: Service, run: JobRun): void {
+    const known = this.#historyOf(service.id);
     known.succeeded = Math.max(known.succeeded, run.number);
     const mode = this.#versions.get(versionKey(service.id, run.specVersion))?.spec.mode;
     const tasks = [...this.#tasks.values()].filter((task) => task.serviceId === service.id && task.run === run.number);
@@ -240,7 +244,10 @@ export class JobChecks extends Bystander {
   }
 }
 
-/** Jobs that a coordinator which is well should have begun by now, with how many runs they have. */
+/**
+ * Returns a message for each job that a healthy coordinator should have started by now, keyed by job and number of
+ * runs.
+ */
 export function overdueJobs({ state, running }: Cluster): ReadonlyMap<string, string> {
   const overdue = new Map<string, string>();
   if (running === undefined) return overdue;
@@ -257,14 +264,17 @@ export function overdueJobs({ state, running }: Cluster): ReadonlyMap<string, st
           key,
           `${service.name} should have run ${dueMs === undefined ? "by its schedule" : `${nowMs - dueMs} ms ago`}`,
         );
-    } else if (isToFollow(state, service, spec, job))
+    } else if (isTriggeredByAfter(state, service, spec, job))
       overdue.set(key, `${service.name} should follow ${spec.after.join(" and ")}`);
   }
   return overdue;
 }
 
-/** By the runs' own records, not by what the plan noted of them. */
-function isToFollow(state: State, service: Service, spec: JobSpec, job: JobState | undefined): boolean {
+/**
+ * Whether all jobs that this one follows have a new successful run. Reads the run records instead of the planner's
+ * summary.
+ */
+function isTriggeredByAfter(state: State, service: Service, spec: JobSpec, job: JobState | undefined): boolean {
   if (spec.after.length === 0 || job === undefined) return false;
   const runs = [...state.run.values()];
   if (runs.some((run) => run.serviceId === service.id && run.state === "running")) return false;

@@ -1,49 +1,49 @@
-// Reports problems that a working coordinator does not fix in time, also while there are faults.
+// Reports problems that a working coordinator does not fix within a deadline, even while faults are injected.
 
 import { GOOD_STORE } from "../fakes/sim-store.ts";
 import type { Cluster } from "../world/cluster.ts";
-import type { Findings } from "./violation.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-type Coordinating = NonNullable<Cluster["running"]>;
+type RunningCoordinator = NonNullable<Cluster["running"]>;
 
-export type LastingFault = {
+export type DeadlineRule = {
   readonly invariant: string;
   readonly withinMs: number;
-  /** The current problems as sentences. The key stays the same while a problem lasts. */
-  readonly find: (running: Coordinating) => ReadonlyMap<string, string>;
+  /** Returns a message for each current problem. The key stays the same while a problem lasts. */
+  readonly find: (running: RunningCoordinator) => ReadonlyMap<string, string>;
 };
 
-export class LastingCheck {
-  readonly #findings: Findings;
+export class DeadlineCheck {
+  readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
-  readonly #fault: LastingFault;
+  readonly #rule: DeadlineRule;
   /** When each problem was first seen, by its key and the coordinator's last start and pause. */
   readonly #sinceMs = new Map<string, number>();
 
-  constructor(findings: Findings, cluster: Cluster, fault: LastingFault) {
+  constructor(findings: ViolationRecorder, cluster: Cluster, rule: DeadlineRule) {
     this.#findings = findings;
     this.#cluster = cluster;
-    this.#fault = fault;
+    this.#rule = rule;
   }
 
-  /** Call it regularly. */
-  look(): void {
+  /** Looks for problems and reports those past the deadline. Call it regularly. */
+  poll(): void {
     const found = this.#find();
     for (const key of this.#sinceMs.keys()) if (!found.has(key)) this.#sinceMs.delete(key);
-    const { nowMs } = this.#cluster.universe;
+    const { nowMs } = this.#cluster.simulation;
     for (const [key, sentence] of found) {
       const sinceMs = this.#sinceMs.get(key) ?? nowMs;
       this.#sinceMs.set(key, sinceMs);
-      if (nowMs - sinceMs > this.#fault.withinMs) this.#findings.report(this.#fault.invariant, sentence);
+      if (nowMs - sinceMs > this.#rule.withinMs) this.#findings.report(this.#rule.invariant, sentence);
     }
   }
 
-  /** Nothing while the coordinator is down, paused, or slowed by its disk. */
+  /** Finds nothing while the coordinator is down, paused, or slowed by its disk. */
   #find(): ReadonlyMap<string, string> {
-    const { machine, running, universe } = this.#cluster;
+    const { machine, running, simulation } = this.#cluster;
     const isSlow = machine.file.health.fault !== undefined || machine.file.health.syncMs > GOOD_STORE.syncMs;
-    if (running === undefined || isSlow || machine.resumedMs > universe.nowMs) return new Map();
-    const found = [...this.#fault.find(running)];
+    if (running === undefined || isSlow || machine.resumedMs > simulation.nowMs) return new Map();
+    const found = [...this.#rule.find(running)];
     return new Map(found.map(([key, sentence]) => [`${running.nonce}/${machine.resumedMs}/${key}`, sentence]));
   }
 }

@@ -1,5 +1,6 @@
-// S4: while an agent's own lease is valid, its coordinator does not treat the node as lost. S20: while most nodes are silent nothing is
-// replaced, and afterwards each node that is still silent gets a full lease again.
+// Checks the lease invariants. S4: while an agent's lease is valid, its coordinator does not treat the node as lost.
+// S20: while most nodes are silent no task is replaced, and afterwards each node that is still silent gets a full lease
+// again.
 
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import { LEASE_MS } from "../../../src/core/model/lease.ts";
@@ -8,48 +9,53 @@ import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { type Presence, versionKey } from "../../../src/core/model/world.ts";
 import type { AgentFrame } from "../../../src/core/protocol/frames.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import type { Coordinating } from "../world/coordinator-machine.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
-import { Bystander } from "../world/universe.ts";
-import type { Findings } from "./violation.ts";
+import { BaseObserver } from "../world/universe.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-/** The largest error of two clocks that drift apart by 2000 ppm each, over a lease, and of rounding to milliseconds. */
+/** The maximum error over one lease of two clocks that each drift by 2000 ppm, plus rounding to milliseconds. */
 const CLOCK_ERROR_MS = LEASE_MS * 0.004 + 2;
-/** A silence that counts as such, with what a coordinator may be late to see it: its tick, and the difference of two heartbeats. */
+/**
+ * After this time the coordinator must count a node as silent. It includes the coordinator's tick and the offset
+ * between two heartbeats.
+ */
 const CLEARLY_SILENT_MS = 4_200;
-/** The shortest that may count as one. */
-const PERHAPS_SILENT_MS = 3_500 - CLOCK_ERROR_MS;
+/** The shortest time after which the coordinator may count a node as silent. */
+const POSSIBLY_SILENT_MS = 3_500 - CLOCK_ERROR_MS;
 
-const LOOK_MS = 250;
+const POLL_INTERVAL_MS = 250;
 
-type Watch = {
-  readonly coordinating: Coordinating;
+type LeaseTracking = {
+  readonly coordinating: RunningCoordinator;
   readonly heardMs: Map<NodeId, number>;
   presence: ReadonlyMap<NodeId, Presence> | undefined;
-  /** True time of the next look though no presence changed: an agent may come to believe again. */
+  /**
+   * The simulation time of the next check even if no presence changes, because an agent may renew its lease in between.
+   */
   lookAgainMs: number;
   failoverSuspended: boolean;
-  /** Nodes that were clearly silent when failover was resumed: when they got a full lease again. */
+  /** For nodes that were clearly silent when failover resumed, the time at which they got a full lease again. */
   readonly renewedMs: Map<NodeId, number>;
-  /** And those of which the coordinator alone can say whether they were silent for long enough then. */
+  /** The same for borderline nodes, which the coordinator may or may not have counted as silent. */
   readonly perhapsRenewedMs: Map<NodeId, number>;
 };
 
-export class LeaseChecks extends Bystander {
-  readonly #findings: Findings;
+export class LeaseChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
   readonly #cluster: Cluster;
-  readonly #watches = new Map<string, Watch>();
+  readonly #watches = new Map<string, LeaseTracking>();
   readonly #hostOf = new Map<NodeId, Host>();
 
-  constructor(findings: Findings, cluster: Cluster) {
+  constructor(findings: ViolationRecorder, cluster: Cluster) {
     super();
     this.#findings = findings;
     this.#cluster = cluster;
     for (const host of cluster.nodes) this.#hostOf.set(host.id, host);
   }
 
-  override coordinatorStarted(coordinating: Coordinating): void {
+  override coordinatorStarted(coordinating: RunningCoordinator): void {
     this.#watches.set(coordinating.nonce, {
       coordinating,
       heardMs: new Map(),
@@ -62,47 +68,49 @@ export class LeaseChecks extends Bystander {
   }
 
   /**
-   * A lost node is back only once what it says of its tasks is committed: what it sends before that waits. A coordinator that has just started
-   * hears all nodes, whatever was written down before.
+   * Records heartbeats. Those of a lost node are ignored, because it counts as back only after its task report is
+   * committed. A coordinator that has just started accepts heartbeats from all nodes, whatever the store says.
    */
-  override heard(coordinating: Coordinating, id: NodeId, frame: AgentFrame): void {
+  override coordinatorReceived(coordinating: RunningCoordinator, id: NodeId, frame: AgentFrame): void {
     const { coordinator, queue } = coordinating;
     const isLost = coordinator.worldOf(queue.state).presence.get(id) === "lost";
-    if (frame.type !== "beat" || (isLost && isCalledLost(coordinating, id))) return;
-    this.#watches.get(coordinating.nonce)?.heardMs.set(id, this.#cluster.universe.nowMs);
+    if (frame.type !== "beat" || (isLost && isMarkedLost(coordinating, id))) return;
+    this.#watches.get(coordinating.nonce)?.heardMs.set(id, this.#cluster.simulation.nowMs);
   }
 
-  /** After each event: looks wherever a coordinator judged anew. */
-  look(): void {
+  /**
+   * Runs after each event. Checks S4 for each coordinator whose view of the nodes changed or whose next check is due.
+   */
+  poll(): void {
     for (const [nonce, watch] of this.#watches) {
       const { coordinating } = watch;
-      if (!coordinating.life.isAlive) {
+      if (!coordinating.lifetime.isAlive) {
         this.#watches.delete(nonce);
         continue;
       }
       const { coordinator, queue } = coordinating;
       const { presence, failoverSuspended } = coordinator.worldOf(queue.state);
-      const { nowMs } = this.#cluster.universe;
+      const { nowMs } = this.#cluster.simulation;
       const isSame = presence === watch.presence && failoverSuspended === watch.failoverSuspended;
       if (isSame && nowMs < watch.lookAgainMs) continue;
       watch.presence = presence;
-      watch.lookAgainMs = nowMs + LOOK_MS;
+      watch.lookAgainMs = nowMs + POLL_INTERVAL_MS;
       if (watch.failoverSuspended && !failoverSuspended) this.#renew(watch);
       watch.failoverSuspended = failoverSuspended;
-      for (const [id, now] of presence) if (now === "lost") this.#lostIsBelieved(id, nonce);
+      for (const [id, now] of presence) if (now === "lost") this.#checkLeaseExpired(id, nonce);
     }
   }
 
-  #renew(watch: Watch): void {
-    const nowMs = this.#cluster.universe.nowMs;
+  #renew(watch: LeaseTracking): void {
+    const nowMs = this.#cluster.simulation.nowMs;
     for (const id of watch.presence?.keys() ?? []) {
       const silentMs = nowMs - this.#fullLeaseMs(watch.coordinating, id);
       if (silentMs > CLEARLY_SILENT_MS) watch.renewedMs.set(id, nowMs);
-      else if (silentMs > PERHAPS_SILENT_MS) watch.perhapsRenewedMs.set(id, nowMs);
+      else if (silentMs > POSSIBLY_SILENT_MS) watch.perhapsRenewedMs.set(id, nowMs);
     }
   }
 
-  #lostIsBelieved(id: NodeId, nonce: string): void {
+  #checkLeaseExpired(id: NodeId, nonce: string): void {
     const host = this.#hostOf.get(id);
     const core = host?.core;
     if (host === undefined || core === undefined || core.epochs.newest?.nonce !== nonce) return;
@@ -114,47 +122,50 @@ export class LeaseChecks extends Bystander {
     );
   }
 
-  override submitted(coordinating: Coordinating, commit: Commit): void {
+  override commitSubmitted(coordinating: RunningCoordinator, commit: Commit): void {
     const { state } = coordinating.queue;
     for (const change of commit.changes) {
       if (change.op === "delete") continue;
       if (change.kind === "task") {
         const before = state.task.get(change.record.id);
-        if (before === undefined) this.#replaced(coordinating, change.record, commit);
-        else this.#givenUp(coordinating, before, change.record);
+        if (before === undefined) this.#checkReplacement(coordinating, change.record, commit);
+        else this.#checkLeaseExpiryStop(coordinating, before, change.record);
       }
       if (change.kind === "nodeStatus" && change.record.unseenSinceMs !== undefined) {
         if (state.nodeStatus.get(change.record.id)?.unseenSinceMs === undefined)
-          this.#declaredLost(coordinating, asId<"node">(change.record.id), change.record.unseenSinceMs);
+          this.#checkDeclaredLost(coordinating, asId<"node">(change.record.id), change.record.unseenSinceMs);
       }
     }
   }
 
-  /** When a coordinator heard a node last, or began to have the time to. */
-  #heardMs({ nonce, startedMs, machine }: Coordinating, id: NodeId): number {
+  /** Returns the time of the node's last heartbeat, or of the coordinator's start or resume if that is later. */
+  #lastContactMs({ nonce, startedMs, machine }: RunningCoordinator, id: NodeId): number {
     return Math.max(this.#watches.get(nonce)?.heardMs.get(id) ?? 0, startedMs, machine.resumedMs);
   }
 
-  /** When a node had a full lease last: it was heard, or failover was resumed. */
-  #fullLeaseMs(coordinating: Coordinating, id: NodeId): number {
-    return Math.max(this.#heardMs(coordinating, id), this.#watches.get(coordinating.nonce)?.renewedMs.get(id) ?? 0);
+  /** Returns when the node last had a full lease: at its last heartbeat, or when failover resumed. */
+  #fullLeaseMs(coordinating: RunningCoordinator, id: NodeId): number {
+    return Math.max(
+      this.#lastContactMs(coordinating, id),
+      this.#watches.get(coordinating.nonce)?.renewedMs.get(id) ?? 0,
+    );
   }
 
-  #replaced(coordinating: Coordinating, task: Task, commit: Commit): void {
+  #checkReplacement(coordinating: RunningCoordinator, task: Task, commit: Commit): void {
     const { state } = coordinating.queue;
     const before = task.replaces === undefined ? undefined : state.task.get(task.replaces);
-    if (before?.nodeId === undefined || !isCalledLost(coordinating, before.nodeId)) return;
+    if (before?.nodeId === undefined || !isMarkedLost(coordinating, before.nodeId)) return;
     if (!task.desiredReason.endsWith("is lost")) return;
-    // what an update ended there is not waited for: the update goes on elsewhere, and back elsewhere when it fails
-    const now = asOf(commit, before);
+    // There is no wait for a task that an update stopped. The update, or its rollback, continues on other nodes.
+    const now = taskAfterCommit(commit, before);
     if (now.desired !== "running" && !now.desiredReason.includes("is lost")) return;
-    // of what was ended before, the end was judged
-    if (before.desired === "running") this.#isPatient(coordinating, task, before.nodeId);
-    if (before.desired === "running") this.#hasItsData(coordinating, before, task);
-    // a node that was removed since the last judgement was counted in it
+    // A task that was stopped earlier was already checked then.
+    if (before.desired === "running") this.#checkFailoverDelay(coordinating, task, before.nodeId);
+    if (before.desired === "running") this.#checkDataAvailable(coordinating, before, task);
+    // The coordinator still counts a node that was removed since its last presence check.
     const judged = coordinating.coordinator.worldOf(state).presence.keys();
     const counted = [...judged].filter((id) => state.node.get(id)?.confirmedDeadAtMs === undefined);
-    const { nowMs } = this.#cluster.universe;
+    const { nowMs } = this.#cluster.simulation;
     const perhapsRenewedMs = this.#watches.get(coordinating.nonce)?.perhapsRenewedMs;
     const silentMs = (id: NodeId): number =>
       nowMs - Math.max(this.#fullLeaseMs(coordinating, id), perhapsRenewedMs?.get(id) ?? 0);
@@ -166,27 +177,27 @@ export class LeaseChecks extends Bystander {
     );
   }
 
-  /** Data that are on lost nodes alone are waited for. */
-  #hasItsData(coordinating: Coordinating, before: Task, task: Task): void {
+  /** A task whose data is only on lost nodes must not be replaced. */
+  #checkDataAvailable(coordinating: RunningCoordinator, before: Task, task: Task): void {
     const pins = before.volumes.flatMap((id) => coordinating.queue.state.volumePin.get(asId(id)) ?? []);
     const isThere = ({ nodeIds }: VolumePin): boolean =>
-      nodeIds.length === 0 || nodeIds.some((id) => !isCalledLost(coordinating, id));
+      nodeIds.length === 0 || nodeIds.some((id) => !isMarkedLost(coordinating, id));
     this.#findings.check("S12", pins.every(isThere), () => `a task is made without its data: ${task.desiredReason}`);
   }
 
-  #givenUp(coordinating: Coordinating, before: Task, task: Task): void {
+  #checkLeaseExpiryStop(coordinating: RunningCoordinator, before: Task, task: Task): void {
     const isEnd = before.desired === "running" && task.desired !== "running";
     if (isEnd && task.nodeId !== undefined && task.desiredReason.endsWith("is lost, and its lease is over"))
-      this.#isPatient(coordinating, task, task.nodeId);
+      this.#checkFailoverDelay(coordinating, task, task.nodeId);
   }
 
-  /** A service may want a lost node to be waited for. */
-  #isPatient(coordinating: Coordinating, task: Task, id: NodeId): void {
+  /** Checks that the coordinator waited for the service's failover delay. */
+  #checkFailoverDelay(coordinating: RunningCoordinator, task: Task, id: NodeId): void {
     const { state } = coordinating.queue;
     const service = state.service.get(task.serviceId);
     const version = state.serviceVersion.get(versionKey(task.serviceId, service?.version ?? 0));
     const afterMs = version?.spec.replaceAfterMs ?? 0;
-    const silentMs = this.#cluster.universe.nowMs - this.#heardMs(coordinating, id);
+    const silentMs = this.#cluster.simulation.nowMs - this.#lastContactMs(coordinating, id);
     this.#findings.check(
       "S20",
       silentMs >= afterMs * 0.996 - 2,
@@ -195,9 +206,9 @@ export class LeaseChecks extends Bystander {
     );
   }
 
-  #declaredLost(coordinating: Coordinating, id: NodeId, atWallMs: number): void {
-    // a slow disk may hold up what was decided before
-    const { nowMs } = this.#cluster.universe;
+  #checkDeclaredLost(coordinating: RunningCoordinator, id: NodeId, atWallMs: number): void {
+    // A slow disk can delay the commit, so use the time of the decision.
+    const { nowMs } = this.#cluster.simulation;
     const judgedMs = nowMs - Math.max(0, coordinating.clock.nowMs() - atWallMs);
     const silentMs = judgedMs - this.#fullLeaseMs(coordinating, id);
     if (silentMs < 0) return;
@@ -210,14 +221,17 @@ export class LeaseChecks extends Bystander {
   }
 }
 
-/** A task as a commit leaves it: one that ends in it by a drain is not replaced for a loss. */
-function asOf({ changes }: Commit, task: Task): Task {
+/**
+ * Returns the task as it is after the commit. If a drain stops it in this commit, its replacement is not due to a lost
+ * node.
+ */
+function taskAfterCommit({ changes }: Commit, task: Task): Task {
   const records = changes.flatMap((change) => (change.op === "put" && change.kind === "task" ? [change.record] : []));
   return records.findLast(({ id }) => id === task.id) ?? task;
 }
 
-/** The loss may be written down in the very commit that is about it. */
-function isCalledLost({ coordinator, queue: { state } }: Coordinating, id: NodeId): boolean {
+/** Also checks the presence in memory, because the loss may be saved only in the current commit. */
+function isMarkedLost({ coordinator, queue: { state } }: RunningCoordinator, id: NodeId): boolean {
   const isUnseen = state.nodeStatus.get(id)?.unseenSinceMs !== undefined;
   return isUnseen || coordinator.worldOf(state).presence.get(id) === "lost";
 }

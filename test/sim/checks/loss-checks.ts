@@ -1,37 +1,40 @@
-// L1 during faults: soon after a working coordinator knows that a node is lost, its tasks have replacements, placed or waiting.
+// Checks invariant L1 during faults: soon after a working coordinator detects a lost node, each of its tasks has a
+// replacement, placed or waiting.
 
 import type { Service, Task } from "../../../src/core/model/records.ts";
-import { wantedReplicas } from "../../../src/core/model/scale.ts";
+import { desiredReplicas } from "../../../src/core/model/scale.ts";
 import { versionKey, type World } from "../../../src/core/model/world.ts";
-import type { LastingFault } from "./lasting-check.ts";
+import type { DeadlineRule } from "./lasting-check.ts";
 import { isDownWithEngine } from "./node-gone.ts";
 import { isFinished } from "./slot-facts.ts";
 
 /** Time for a plan, a commit, and a stall in between. */
 const REPLACED_WITHIN_MS = 10_000;
 
-export const ABANDONED_SLOT: LastingFault = {
+export const LOST_NODE_RULE: DeadlineRule = {
   invariant: "L1",
   withinMs: REPLACED_WITHIN_MS,
   find: ({ queue, coordinator }) =>
-    abandonedSlots(
+    unreplacedSlots(
       coordinator.worldOf(queue.state),
       "is lost",
       ({ presence }, { nodeId }) => nodeId !== undefined && presence.get(nodeId) === "lost",
     ),
 };
 
-/** The same for tasks that do not work on a connected node whose engine is down. They first wait 10 s for the engine. */
-export const STRANDED_SLOT: LastingFault = {
+/**
+ * The same rule for tasks that are down on a connected node whose engine is down. They first wait 10 s for the engine.
+ */
+export const ENGINE_DOWN_RULE: DeadlineRule = {
   invariant: "L1",
   withinMs: REPLACED_WITHIN_MS + 10_000,
   find: ({ queue, coordinator }) =>
-    abandonedSlots(coordinator.worldOf(queue.state), "has no engine", ({ state }, task) =>
+    unreplacedSlots(coordinator.worldOf(queue.state), "has no engine", ({ state }, task) =>
       isDownWithEngine(state, task),
     ),
 };
 
-function abandonedSlots(
+function unreplacedSlots(
   world: World,
   why: string,
   isDown: (world: World, task: Task) => boolean,
@@ -44,7 +47,7 @@ function abandonedSlots(
   for (const [key, tasks] of Map.groupBy(live, ({ serviceId, slot }) => `${serviceId}/${slot}`)) {
     const [task] = tasks;
     const service = task === undefined ? undefined : world.state.service.get(task.serviceId);
-    if (task === undefined || service === undefined || task.slot > (wantedReplicas(service) ?? -1)) continue;
+    if (task === undefined || service === undefined || task.slot > (desiredReplicas(service) ?? -1)) continue;
     if (tasks.every((one) => isDown(world, one) && isReplaceable(world, service, one)))
       found.set(
         `${key}/${tasks.map(({ id }) => id).join()}`,
@@ -54,7 +57,7 @@ function abandonedSlots(
   return found;
 }
 
-/** Nothing delays its replacement: no local data, no lease of its own, no failover delay. */
+/** Whether the task can be replaced without delay: it has no local data, no task lease and no failover delay. */
 function isReplaceable({ state }: World, service: Service, task: Task): boolean {
   if (isFinished(state, task)) return false;
   const wanted = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;

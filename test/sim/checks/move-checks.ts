@@ -1,57 +1,57 @@
-// Checks moves of tasks without a new version, change by change, on its own copy of the state. S8: in a rebalance, or a drain that another
-// node can serve, the old task stops only when the new one works. S9: no more tasks move at once than the service's updates may change.
-// S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
+// Checks task moves that involve no new version, by replaying each change on a copy of the state. S8: in a rebalance,
+// or a drain that another node can absorb, the old task stops only when the new one is healthy. S9: moves respect the
+// update parallelism. S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
 
-import { isEnded, isOnLeavingNode } from "../../../src/core/facts/tasks.ts";
+import { hasTerminated, isOnLeavingNode } from "../../../src/core/facts/tasks.ts";
 import type { Change, Service, Task } from "../../../src/core/model/records.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChange, copyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import type { Coordinating } from "../world/coordinator-machine.ts";
-import { Bystander } from "../world/universe.ts";
+import type { RunningCoordinator } from "../world/coordinator-machine.ts";
+import { BaseObserver } from "../world/universe.ts";
 import { isNodeGone, isTaskGone } from "./node-gone.ts";
-import type { Findings } from "./violation.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-export class MoveChecks extends Bystander {
-  readonly #findings: Findings;
-  /** Services of which a task was given to a node. */
+export class MoveChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
+  /** Services that have had a task assigned to a node. */
   readonly #begun = new Set<string>();
   #state: MutableState | undefined;
-  #coordinating: Coordinating | undefined;
+  #coordinating: RunningCoordinator | undefined;
 
-  constructor(findings: Findings) {
+  constructor(findings: ViolationRecorder) {
     super();
     this.#findings = findings;
   }
 
-  override coordinatorStarted(coordinating: Coordinating): void {
+  override coordinatorStarted(coordinating: RunningCoordinator): void {
     this.#state = copyState(coordinating.queue.state);
     this.#coordinating = coordinating;
   }
 
-  override submitted(coordinating: Coordinating, commit: Commit): void {
+  override commitSubmitted(coordinating: RunningCoordinator, commit: Commit): void {
     const state = this.#state;
     if (state === undefined || coordinating !== this.#coordinating) return;
     const placed: Task[] = [];
     for (const change of commit.changes) {
       this.#check(state, change);
-      // a user may take resources away from a node that has given them
-      if (change.op === "put" && change.kind === "task" && isNowHolding(state, change.record))
+      // Check only new placements, because a user may remove resources that a node has already assigned.
+      if (change.op === "put" && change.kind === "task" && acquiresResources(state, change.record))
         placed.push(change.record);
       applyChange(state, change);
     }
-    for (const task of placed) this.#hasNamedResources(state, task);
+    for (const task of placed) this.#checkGenericResources(state, task);
   }
 
   #check(state: MutableState, change: Change): void {
     if (change.op === "delete" || change.kind !== "task") return;
     const task = change.record;
     const before = state.task.get(task.id);
-    if (before === undefined) this.#isWithinParallelism(state, task);
-    if (task.nodeId !== undefined && before?.nodeId === undefined) this.#isItsTurn(state, task);
-    if (isNowHolding(state, task)) this.#writesAlone(state, task);
+    if (before === undefined) this.#checkParallelism(state, task);
+    if (task.nodeId !== undefined && before?.nodeId === undefined) this.#checkDependencies(state, task);
+    if (acquiresResources(state, task)) this.#checkSingleWriter(state, task);
     if (task.withdrawal !== undefined && before?.withdrawal === undefined && before !== undefined)
-      this.#isReplaced(state, before, task);
+      this.#checkReplacementHealthy(state, before, task);
   }
 
   #isHealthy(state: MutableState, task: Task): boolean {
@@ -60,7 +60,7 @@ export class MoveChecks extends Bystander {
     return isThere && task.desired === "running" && status?.state === "running" && status.healthy === true;
   }
 
-  #stays(state: MutableState, task: Task): boolean {
+  #isHealthyAndNotDraining(state: MutableState, task: Task): boolean {
     return this.#isHealthy(state, task) && state.node.get(task.nodeId ?? "")?.availability !== "drain";
   }
 
@@ -70,7 +70,7 @@ export class MoveChecks extends Bystander {
 
   // --- S8
 
-  #isReplaced(state: MutableState, before: Task, task: Task): void {
+  #checkReplacementHealthy(state: MutableState, before: Task, task: Task): void {
     if (!task.desiredReason.startsWith("rebalanced to") || !this.#isHealthy(state, before)) return;
     const isServed = this.#slot(state, task).some((other) => other.id !== task.id && this.#isHealthy(state, other));
     this.#findings.check("S8", isServed, () => `${nameOf(state, task)} leaves for a rebalance, and no other one works`);
@@ -78,7 +78,7 @@ export class MoveChecks extends Bystander {
 
   // --- S9
 
-  #isWithinParallelism(state: MutableState, task: Task): void {
+  #checkParallelism(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
     const isMove = (one: Task): boolean =>
       /is draining$|^rebalanced from/.test(one.desiredReason) && one.replaces !== undefined;
@@ -88,35 +88,37 @@ export class MoveChecks extends Bystander {
     const { replicas } = service.mode;
     const parallelism = percent === undefined ? fixed : Math.max(1, Math.floor((replicas * percent) / 100));
     const original = state.task.get(task.replaces ?? "");
-    // what does not work may leave at any time
+    // An unhealthy task may move at any time.
     if (parallelism === 0 || original === undefined || !this.#isHealthy(state, original)) return;
-    // a host that shuts down waits only briefly, so all its tasks move at once, also during a drain
+    // A host that shuts down waits only briefly, so all its tasks move at once, even during a drain.
     const world = this.#coordinating?.coordinator.worldOf(state);
     if (world !== undefined && isOnLeavingNode(world, original)) return;
-    const isOnItsWay = (one: Task): boolean => {
+    const isMoving = (one: Task): boolean => {
       const left = state.task.get(one.replaces ?? "");
       const status = state.taskStatus.get(one.id);
       return (
         one.desired === "running" &&
-        // one that is given up never arrives, and what it was to replace goes on
+        // A cancelled replacement does not count. The original task keeps running.
         one.withdrawal === undefined &&
         isMove(one) &&
-        // of two versions side by side each has its own
+        // When two versions run side by side, each has its own limit.
         one.specVersion === task.specVersion &&
         one.nodeId !== undefined &&
         !isTaskGone(this.#coordinating, state, one) &&
         !this.#isHealthy(state, one) &&
-        // failures hold nobody up, and what was ill before it left was not counted
+        // Failed replacements do not block other moves, and moves of unhealthy tasks are not counted.
         (status === undefined ||
           (status.attempt === 1 && !["failed", "rejected", "complete"].includes(status.state))) &&
         status?.healthy !== false &&
         left !== undefined &&
         this.#isHealthy(state, left) &&
-        // one that works and may stay, back from a lost node, has settled the slot
-        !this.#slot(state, one).some((other) => other.replaces === left.id && this.#stays(state, other))
+        // The move is over if another healthy replacement can stay, such as one that is back from a lost node.
+        !this.#slot(state, one).some(
+          (other) => other.replaces === left.id && this.#isHealthyAndNotDraining(state, other),
+        )
       );
     };
-    const moving = [...state.task.values()].filter((one) => one.serviceId === service.id && isOnItsWay(one)).length;
+    const moving = [...state.task.values()].filter((one) => one.serviceId === service.id && isMoving(one)).length;
     this.#findings.check(
       "S9",
       moving + 1 <= parallelism,
@@ -126,14 +128,14 @@ export class MoveChecks extends Bystander {
 
   // --- S12
 
-  #hasNamedResources(state: MutableState, { nodeId: id, serviceId, specVersion }: Task): void {
+  #checkGenericResources(state: MutableState, { nodeId: id, serviceId, specVersion }: Task): void {
     const node = id === undefined ? undefined : state.node.get(id);
     const asked = specOf(state, serviceId, specVersion)?.template.resources.reservations.generic ?? {};
     if (node === undefined || Object.keys(asked).length === 0) return;
     const taken = new Map<string, number>();
     for (const task of state.task.values()) {
-      // also one that has done its work and stays in its slot
-      if (task.nodeId !== id || isEnded(state.taskStatus.get(task.id)) || task.onlyPrepare === true) continue;
+      // This also skips a completed task that stays in its slot.
+      if (task.nodeId !== id || hasTerminated(state.taskStatus.get(task.id)) || task.onlyPrepare === true) continue;
       const { generic = {} } = specOf(state, task.serviceId, task.specVersion)?.template.resources.reservations ?? {};
       for (const [kind, amount] of Object.entries(generic)) taken.set(kind, (taken.get(kind) ?? 0) + amount);
     }
@@ -145,17 +147,17 @@ export class MoveChecks extends Bystander {
       );
   }
 
-  /** Whoever wrote to a volume of the slot before has ended, for all that its node said. */
-  #writesAlone(state: MutableState, task: Task): void {
-    const volumes = writtenBy(state, task);
+  /** Checks that every earlier task of the slot that wrote to the same volume has stopped, according to its node. */
+  #checkSingleWriter(state: MutableState, task: Task): void {
+    const volumes = writableVolumes(state, task);
     if (task.onlyNode !== undefined || volumes.length === 0) return;
     const other = this.#slot(state, task).find(
       (one) =>
         one.id !== task.id &&
         one.nodeId !== undefined &&
         !isTaskGone(this.#coordinating, state, one) &&
-        !writesNoMore(state, one) &&
-        writtenBy(state, one).some((name) => volumes.includes(name)),
+        !hasStopped(state, one) &&
+        writableVolumes(state, one).some((name) => volumes.includes(name)),
     );
     this.#findings.check(
       "S12",
@@ -166,11 +168,11 @@ export class MoveChecks extends Bystander {
 
   // --- S13
 
-  #isItsTurn(state: MutableState, task: Task): void {
+  #checkDependencies(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
     if (service === undefined || service.previousVersion !== undefined || service.force > 0) return;
     for (const one of state.task.values()) if (one.nodeId !== undefined) this.#begun.add(one.serviceId);
-    // its tasks may all be gone since, with their node
+    // The service has started before, although its tasks may since have been removed with their node.
     if (this.#begun.has(service.id)) return;
     for (const { service: name, condition, required } of specOf(state, service.id, service.version)?.dependsOn ?? []) {
       const other = [...state.service.values()].find((one) => one.name === name);
@@ -186,19 +188,22 @@ export class MoveChecks extends Bystander {
   }
 }
 
-/** It is placed and may start: until then the task that it replaces has what both need. */
-function isNowHolding(state: MutableState, task: Task): boolean {
+/**
+ * Whether this change places the task and lets it start. Until then, the task that it replaces holds the shared
+ * resources.
+ */
+function acquiresResources(state: MutableState, task: Task): boolean {
   const before = state.task.get(task.id);
   if (task.nodeId === undefined || task.onlyPrepare === true || task.desired !== "running") return false;
   return before?.nodeId === undefined || before.onlyPrepare === true;
 }
 
-function writtenBy(state: MutableState, { serviceId, specVersion }: Task): readonly string[] {
+function writableVolumes(state: MutableState, { serviceId, specVersion }: Task): readonly string[] {
   const mounts = specOf(state, serviceId, specVersion)?.template.container.mounts ?? [];
   return mounts.flatMap((mount) => (mount.kind === "volume" && !mount.readOnly ? [mount.volume] : []));
 }
 
-function writesNoMore(state: MutableState, { id }: Task): boolean {
+function hasStopped(state: MutableState, { id }: Task): boolean {
   const status = state.taskStatus.get(id);
   return status !== undefined && (status.exhausted || status.state === "shutdown" || status.state === "remove");
 }

@@ -1,6 +1,6 @@
-// Checks the coordinator's decisions, change by change, on its own copy of the state. S8: an update does not stop healthy tasks when too
-// few would be left. S9: it changes no more at once than allowed. S11: a failed version starts no tasks, and a rollback is not rolled back.
-// S12, S13: no task is placed where it does not fit or is not allowed.
+// Checks the planner's decisions by replaying each change on a copy of the state. S8: an update does not stop healthy
+// tasks when too few would remain. S9: it respects the parallelism. S11: a failed version starts no tasks, and a
+// rollback is not rolled back. S12, S13: no task is placed where it does not fit or is not allowed.
 
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { Change, Node, Service, Task } from "../../../src/core/model/records.ts";
@@ -8,34 +8,34 @@ import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { applyChange, copyState, type MutableState, type State, versionKey } from "../../../src/core/model/world.ts";
 import type { Commit } from "../../../src/ports/store.ts";
-import { placeTakenBy, reservedCpus } from "../../fakes/preparation.ts";
-import type { Coordinating, CoordinatorMachine } from "../world/coordinator-machine.ts";
-import { Bystander } from "../world/universe.ts";
+import { predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
+import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
+import { BaseObserver } from "../world/universe.ts";
 import { isEngineDown, isNodeGone, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
-import type { Findings } from "./violation.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
 const ENDED: ReadonlySet<string> = new Set(["shutdown", "remove", "complete", "failed", "rejected"]);
-/** Longer nobody has to wait for routes that are not acknowledged. */
-const WITHDRAWAL_MS = 10_000;
-/** A step of the wall clock is told by two clocks that show whole milliseconds. */
+/** The longest time that the coordinator waits for nodes to acknowledge new routes. */
+const DEREGISTRATION_TIMEOUT_MS = 10_000;
+/** Tolerance for rounding: a wall clock step is detected by comparing two clocks with millisecond resolution. */
 const ROUNDING_MS = 5;
 
-export class PlanChecks extends Bystander {
-  readonly #findings: Findings;
+export class PlanChecks extends BaseObserver {
+  readonly #findings: ViolationRecorder;
   readonly #machine: CoordinatorMachine;
   #state: MutableState | undefined;
-  #coordinating: Coordinating | undefined;
-  /** `<service>/<version>/<force>` of changes that failed, until a user decides anew about the service. */
+  #coordinating: RunningCoordinator | undefined;
+  /** The failed rollouts, as `<service>/<version>/<force>`. An entry remains until a user changes the service. */
   readonly #failed = new Set<string>();
   readonly #trials: TrialChecks;
   readonly #parallelism: ParallelismChecks;
   readonly #withdrawnMs = new Map<string, number>();
 
-  /** `machine`: whose decisions are looked at; others come back with old data and decide nothing. */
-  constructor(findings: Findings, machine: CoordinatorMachine) {
+  /** `machine` is the coordinator to check. Other machines start from old data and make no decisions. */
+  constructor(findings: ViolationRecorder, machine: CoordinatorMachine) {
     super();
     this.#findings = findings;
     this.#machine = machine;
@@ -48,7 +48,7 @@ export class PlanChecks extends Bystander {
     });
   }
 
-  override coordinatorStarted(coordinating: Coordinating): void {
+  override coordinatorStarted(coordinating: RunningCoordinator): void {
     if (coordinating.machine !== this.#machine) return;
     this.#state = copyState(coordinating.queue.state);
     this.#coordinating = coordinating;
@@ -56,11 +56,11 @@ export class PlanChecks extends Bystander {
     for (const key of this.#failed) if (!hasFailedDurably(coordinating.queue.state, key)) this.#failed.delete(key);
   }
 
-  override durable(coordinating: Coordinating): void {
-    if (coordinating.machine === this.#machine) this.#trials.settle();
+  override commitPersisted(coordinating: RunningCoordinator): void {
+    if (coordinating.machine === this.#machine) this.#trials.markDurable();
   }
 
-  override submitted(coordinating: Coordinating, commit: Commit): void {
+  override commitSubmitted(coordinating: RunningCoordinator, commit: Commit): void {
     const state = this.#state;
     if (state === undefined || coordinating !== this.#coordinating) return;
     const touched = new Set<NodeId>();
@@ -71,7 +71,7 @@ export class PlanChecks extends Bystander {
       if (change.op === "put" && change.kind === "task" && change.record.nodeId !== undefined)
         touched.add(change.record.nodeId);
     }
-    for (const id of touched) this.#fits(state, id);
+    for (const id of touched) this.#checkCapacity(state, id);
   }
 
   #check(state: MutableState, change: Change): void {
@@ -79,12 +79,12 @@ export class PlanChecks extends Bystander {
     switch (change.kind) {
       case "task": {
         const before = state.task.get(change.record.id);
-        this.#taskChanges(state, before, change.record);
+        this.#checkTaskChange(state, before, change.record);
         this.#trials.task(state, before, change.record);
         return;
       }
       case "service":
-        return this.#serviceChanges(state, state.service.get(change.record.id), change.record);
+        return this.#checkServiceChange(state, state.service.get(change.record.id), change.record);
       case "rollout":
         this.#trials.rollout(state, change.record, {
           nowMs: this.#nowMs,
@@ -94,45 +94,48 @@ export class PlanChecks extends Bystander {
               ? isTaskGone(this.#coordinating, state, task)
               : this.#isSkipped(state, task.onlyNode),
         });
-        return this.#rolloutChanges(state, change.record);
+        return this.#checkRolloutChange(state, change.record);
       case "taskStatus":
         return this.#trials.status(change.record, this.#nowMs);
       default:
     }
   }
 
-  /** A wall clock that is set is no time that passed. */
+  /** The coordinator's time without wall clock steps, which do not count as elapsed time. */
   get #nowMs(): number {
     return this.#machine.clock.steadyMs();
   }
 
-  #taskChanges(state: MutableState, before: Task | undefined, task: Task): void {
+  #checkTaskChange(state: MutableState, before: Task | undefined, task: Task): void {
     if (before === undefined) {
-      this.#isNoFailedVersion(state, task);
+      this.#checkVersionNotFailed(state, task);
       this.#parallelism.created(state, task);
     }
-    if (task.nodeId !== undefined && before?.nodeId === undefined) this.#mayGoThere(state, task, task.nodeId);
+    if (task.nodeId !== undefined && before?.nodeId === undefined) this.#checkPlacement(state, task, task.nodeId);
     const isWithdrawn = task.withdrawal !== undefined && before?.withdrawal === undefined;
     const isStopped = task.desired !== "running" && before?.desired === "running" && before.withdrawal === undefined;
-    if (before?.desired === "running" && task.desired === "shutdown") this.#isOutOfRoutes(state, before, task);
+    if (before?.desired === "running" && task.desired === "shutdown") this.#checkDeregistered(state, before, task);
     if (isWithdrawn) this.#withdrawnMs.set(task.id, this.#nowMs);
     if (before !== undefined && (isWithdrawn || isStopped)) {
-      this.#leavesEnough(state, before, task);
+      this.#checkEnoughHealthy(state, before, task);
       this.#parallelism.stopped(state, task);
     }
-    if (before?.onlyPrepare === true && task.onlyPrepare !== true) this.#startsAlone(state, task);
+    if (before?.onlyPrepare === true && task.onlyPrepare !== true) this.#checkPredecessorStopped(state, task);
   }
 
   // --- S15
 
-  /** A stop by choice comes after the withdrawal, and after everyone in reach has acknowledged it or had the time to. */
-  #isOutOfRoutes(state: MutableState, before: Task, task: Task): void {
+  /**
+   * A planned stop must follow the task's deregistration, once all connected nodes have acknowledged it or the timeout
+   * has passed.
+   */
+  #checkDeregistered(state: MutableState, before: Task, task: Task): void {
     const status = state.taskStatus.get(task.id);
     const hasEnded = status === undefined || status.exhausted || ENDED.has(status.state);
     if (before.nodeId === undefined || hasEnded || isTaskGone(this.#coordinating, state, before)) return;
-    // what was never started was never in the routes, and the last one that serves stays there
+    // A task that never started was never in the routes, and the last serving task stays in them.
     const wasNeverStarted = before.onlyPrepare === true && before.startsAfter === undefined;
-    if (wasNeverStarted || (task.isLastServing === true && this.#servesAlone(state, task))) return;
+    if (wasNeverStarted || (task.isLastServing === true && this.#isOnlyServingTask(state, task))) return;
     const { withdrawal } = before;
     if (withdrawal === undefined)
       return this.#findings.report(
@@ -148,12 +151,12 @@ export class PlanChecks extends Bystander {
     const waitedMs = this.#nowMs - (this.#withdrawnMs.get(task.id) ?? 0);
     this.#findings.check(
       "S15",
-      isKnown || waitedMs >= WITHDRAWAL_MS - ROUNDING_MS,
+      isKnown || waitedMs >= DEREGISTRATION_TIMEOUT_MS - ROUNDING_MS,
       () => `${nameOf(state, task)} is stopped ${waitedMs} ms after its withdrawal, and not every node knows of it`,
     );
   }
 
-  #servesAlone(state: MutableState, task: Task): boolean {
+  #isOnlyServingTask(state: MutableState, task: Task): boolean {
     return ![...state.task.values()].some(
       (other) =>
         other.serviceId === task.serviceId &&
@@ -167,7 +170,7 @@ export class PlanChecks extends Bystander {
 
   // --- S13
 
-  #mayGoThere(state: MutableState, task: Task, id: NodeId): void {
+  #checkPlacement(state: MutableState, task: Task, id: NodeId): void {
     const node = state.node.get(id);
     const name = nameOf(state, task);
     const isOpen = node?.availability === "active" && node.confirmedDeadAtMs === undefined;
@@ -195,11 +198,11 @@ export class PlanChecks extends Bystander {
 
   // --- S12
 
-  #fits(state: MutableState, id: NodeId): void {
+  #checkCapacity(state: MutableState, id: NodeId): void {
     const node = state.node.get(id);
     const status = state.nodeStatus.get(id);
     if (node === undefined || status === undefined) return;
-    const tasks = [...state.task.values()].filter((task) => task.nodeId === id && !isOver(state, task));
+    const tasks = [...state.task.values()].filter((task) => task.nodeId === id && !hasEndedForGood(state, task));
     const cpus = tasks.reduce((sum, task) => sum + reservedCpus(state, task), 0);
     this.#findings.check(
       "S12",
@@ -207,7 +210,7 @@ export class PlanChecks extends Bystander {
       () => `${cpus} CPUs are reserved on ${node.name}`,
     );
     const ports = tasks
-      .filter((task) => placeTakenBy(state, task) === undefined)
+      .filter((task) => predecessorOnSameNode(state, task) === undefined)
       .flatMap((task) => task.hostPorts.map((port) => `${port.published}/${port.protocol}`));
     this.#findings.check(
       "S12",
@@ -215,7 +218,7 @@ export class PlanChecks extends Bystander {
       () => `a host port of ${node.name} is given twice: ${ports.join()}`,
     );
     const addresses = [...state.task.values()].flatMap((task) =>
-      task.nodeId === id && (task.desired === "running" || !isOver(state, task)) ? task.address : [],
+      task.nodeId === id && (task.desired === "running" || !hasEndedForGood(state, task)) ? task.address : [],
     );
     this.#findings.check(
       "S12",
@@ -234,7 +237,10 @@ export class PlanChecks extends Bystander {
     return { ...policy, parallelism: Math.max(1, Math.floor((slots * policy.parallelismPercent) / 100)) };
   }
 
-  /** Of how many slots a policy's share is: those in reach, and also those that wait for their next task. */
+  /**
+   * Returns the number of slots that a percentage refers to: all reachable slots, including those that wait for their
+   * next task.
+   */
   #slotCount(state: MutableState, { id, mode }: Service): number {
     if (mode.kind === "replicated") return mode.replicas;
     const tasks = [...state.task.values()].filter((task) => task.serviceId === id && task.desired !== "remove");
@@ -242,7 +248,7 @@ export class PlanChecks extends Bystander {
     return [...nodes].filter((node) => !this.#isSkipped(state, node)).length;
   }
 
-  /** Tasks by slot, of the slots that count: a global service does not wait for a node that is down. */
+  /** Groups the service's tasks by slot. For a global service, nodes that are down are left out. */
   #slotsOf(state: MutableState, service: Service): readonly Slot[] {
     const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id);
     if (service.mode.kind === "replicated") {
@@ -256,7 +262,7 @@ export class PlanChecks extends Bystander {
     });
   }
 
-  /** A rollout of a global service leaves this node out. */
+  /** Whether a rollout of a global service skips this node. */
   #isSkipped(state: MutableState, id: NodeId): boolean {
     return isNodeGone(this.#coordinating, state, id) || isEngineDown(state, id);
   }
@@ -271,7 +277,7 @@ export class PlanChecks extends Bystander {
     );
   }
 
-  #leavesEnough(state: MutableState, before: Task, task: Task): void {
+  #checkEnoughHealthy(state: MutableState, before: Task, task: Task): void {
     const service = state.service.get(task.serviceId);
     if (service === undefined || !task.desiredReason.startsWith("updated to version")) return;
     const policy = this.#policyOf(state, service);
@@ -281,11 +287,11 @@ export class PlanChecks extends Bystander {
       live.some((other) => other.id !== without?.id && (this.#isHealthy(state, other) || isFinished(state, other)));
     const left = slots.filter((slot) => isServed(slot, task)).length;
     const had = slots.filter((slot) => isServed(slot)).length;
-    // failures that the policy bears count as if they were healthy, else nothing would go on
+    // Failures that the policy tolerates count as healthy. Otherwise the update could not continue.
     const failed = state.rollout.get(service.id)?.failedTaskIds ?? [];
-    const isBorne = ({ live, last }: Slot): boolean =>
+    const isTolerated = ({ live, last }: Slot): boolean =>
       (live.length > 0 ? live : last).some((one) => failed.includes(one.id));
-    const borne = slots.filter((slot) => !isServed(slot) && isBorne(slot)).length;
+    const borne = slots.filter((slot) => !isServed(slot) && isTolerated(slot)).length;
     this.#findings.check(
       "S8",
       left >= had || left + borne >= slots.length - policy.parallelism,
@@ -293,17 +299,17 @@ export class PlanChecks extends Bystander {
     );
   }
 
-  /** S12: what a prepared task replaces has stopped, for all that its node said. */
-  #startsAlone(state: MutableState, task: Task): void {
+  /** S12: a prepared task starts only after the task that it replaces has stopped, according to its node. */
+  #checkPredecessorStopped(state: MutableState, task: Task): void {
     const before = state.task.get(task.replaces ?? "");
     const hasStopped =
-      before?.nodeId === undefined || isOver(state, before) || isTaskGone(this.#coordinating, state, before);
+      before?.nodeId === undefined || hasEndedForGood(state, before) || isTaskGone(this.#coordinating, state, before);
     this.#findings.check("S12", hasStopped, () => `${nameOf(state, task)} starts beside the task that it replaces`);
   }
 
   // --- S11
 
-  #isNoFailedVersion(state: MutableState, task: Task): void {
+  #checkVersionNotFailed(state: MutableState, task: Task): void {
     const key = `${task.serviceId}/${task.specVersion}/${task.force}`;
     this.#findings.check(
       "S11",
@@ -312,7 +318,7 @@ export class PlanChecks extends Bystander {
     );
   }
 
-  #serviceChanges(state: MutableState, before: Service | undefined, service: Service): void {
+  #checkServiceChange(state: MutableState, before: Service | undefined, service: Service): void {
     const isByItself = service.isAutoRollback === true && service.version !== before?.version;
     if (!isByItself || before === undefined) {
       for (const key of this.#failed) if (key.startsWith(`${service.id}/`)) this.#failed.delete(key);
@@ -331,21 +337,21 @@ export class PlanChecks extends Bystander {
     this.#failed.add(`${service.id}/${before.version}/${before.force}`);
   }
 
-  /** A user who lets it go on forgives what failed. */
-  #rolloutChanges(state: MutableState, rollout: Rollout): void {
-    this.#bearsFailures(state, rollout);
+  /** Tracks failed rollouts. Resuming a rollout clears its failure. */
+  #checkRolloutChange(state: MutableState, rollout: Rollout): void {
+    this.#checkFailureRatio(state, rollout);
     const key = `${rollout.id}/${rollout.toVersion}/${rollout.force}`;
     const before = state.rollout.get(rollout.id);
     const wasPaused = before?.state === "paused";
-    // one whose dates move with a stepped clock is put once more
+    // A rollout is saved again when a clock step shifts its timestamps.
     const isSame = wasPaused && before.toVersion === rollout.toVersion && before.paused?.byHand !== true;
     const isHalted = rollout.state === "paused" && rollout.paused?.byHand !== true;
     if (isHalted && !isSame && rollout.fromVersion !== rollout.toVersion) this.#failed.add(key);
     else if (wasPaused && rollout.state !== "paused") this.#failed.delete(key);
   }
 
-  /** A rollout goes on only with as many failures as its policy bears. */
-  #bearsFailures(state: MutableState, rollout: Rollout): void {
+  /** Checks that a rollout continues only while its failures are within the policy's limit. */
+  #checkFailureRatio(state: MutableState, rollout: Rollout): void {
     const service = state.service.get(rollout.id);
     const before = state.rollout.get(rollout.id);
     const isSame = before?.toVersion === rollout.toVersion && before.state === rollout.state;
@@ -363,7 +369,7 @@ export class PlanChecks extends Bystander {
   }
 }
 
-/** A coordinator that died may never have written down what it gave up. */
+/** Whether the failure is in the store. A coordinator may have crashed before saving it. */
 function hasFailedDurably(state: State, key: string): boolean {
   const service = state.service.get(asId<"service">(key.slice(0, key.indexOf("/"))));
   if (service === undefined || `${service.id}/${service.version}/${service.force}` !== key) return true;
@@ -376,8 +382,8 @@ function labelOf(node: Node, attribute: string): string | undefined {
   return node.labels[attribute.replace("node.labels.", "")];
 }
 
-/** Nothing of it runs any more, nor will: one that has done its work is wanted still, and holds nothing. */
-function isOver(state: MutableState, task: Task): boolean {
+/** Whether the task has ended for good. A completed task may still be desired, but it holds no resources. */
+function hasEndedForGood(state: MutableState, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status === undefined) return false;
   const isFinal = status.state === "shutdown" || status.state === "remove" || status.exhausted;

@@ -1,10 +1,13 @@
-// What several checkers ask about the tasks of a service and its slots.
+// Provides queries about a service's tasks and slots that several checks share.
 
 import type { Task } from "../../../src/core/model/records.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
 
-export type Slot = { readonly live: readonly Task[]; /** The last one that ended. */ readonly last: readonly Task[] };
+export type Slot = {
+  readonly live: readonly Task[];
+  /** The newest task that ended, if any. */ readonly last: readonly Task[];
+};
 
 export function slotOf(tasks: readonly Task[]): Slot {
   const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
@@ -20,14 +23,14 @@ export function nameOf(state: State, task: Task): string {
   return `${state.service.get(task.serviceId)?.name ?? task.serviceId}.${task.slot}`;
 }
 
-/** It ended as its restart policy lets it end. */
+/** Whether the task has completed and its restart policy does not restart it. */
 export function isFinished(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   const condition = specOf(state, task)?.template.restart.condition;
   return status?.state === "complete" && status.exhausted && condition !== "any";
 }
 
-/** An attempt of it failed that was not merely interrupted. */
+/** Whether an attempt of the task failed. Interrupted attempts do not count. */
 export function hasFailed(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status === undefined) return false;

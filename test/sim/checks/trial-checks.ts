@@ -1,47 +1,50 @@
-// Checks canary and blue-green updates, decision by decision. S8: no more new tasks than configured. S10: old tasks stay until the
-// promotion, and only versions that were healthy for long enough are promoted. S11: a rollback has no trial, and stops no task that it
-// needs. L2: a rollout fails for lack of progress only after its deadline, without pauses.
+// Checks each decision in canary and blue-green updates. S8: there are no more canaries than configured. S10: old tasks
+// stay until the promotion, and only versions that were healthy for long enough are promoted. S11: a rollback has no
+// canary phase and stops no task that it needs. L2: a rollout fails for lack of progress only after its deadline, not
+// counting pauses.
 
 import type { Service, Task, TaskStatus } from "../../../src/core/model/records.ts";
 import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { UpdateStrategy } from "../../../src/core/model/update-policy.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
-import type { Findings } from "./violation.ts";
+import type { ViolationRecorder } from "./violation.ts";
 
-/** What is asked of whoever knows more: the coordinator's own clock, and which nodes it takes for lost. */
-export type Knowledge = {
+/** Provided by PlanChecks: the coordinator's time, and its view of which tasks are healthy or lost. */
+export type CoordinatorView = {
   readonly nowMs: number;
   readonly isHealthy: (task: Task) => boolean;
   readonly isLost: (task: Task) => boolean;
 };
 
-/** A step of the wall clock is told by two clocks that show whole milliseconds. */
+/** Tolerance for rounding: a wall clock step is detected by comparing two clocks with millisecond resolution. */
 const ROUNDING_MS = 5;
 
-type Clock = { readonly key: string; readonly sinceMs: number; readonly pausedAtMs?: number };
-/** A time in which a task was healthy; open while it is. */
-type Span = { readonly fromMs: number; readonly toMs?: number };
+type ProgressTimer = { readonly key: string; readonly sinceMs: number; readonly pausedAtMs?: number };
+/** A period in which a task was healthy. `toMs` is absent while it still is. */
+type HealthyPeriod = { readonly fromMs: number; readonly toMs?: number };
 
 export class TrialChecks {
-  readonly #findings: Findings;
-  /** By task: when its agent has called it healthy, as the coordinator heard it, oldest first. */
-  #healthy = new Map<string, readonly Span[]>();
+  readonly #findings: ViolationRecorder;
+  /** The healthy periods of each task as reported to the coordinator, oldest first. */
+  #healthy = new Map<string, readonly HealthyPeriod[]>();
   readonly #tasks = new Map<string, Task>();
-  /** By service: the last progress of its rollout. */
-  #progress = new Map<string, Clock>();
-  /** Both, as of the last transaction that is durable: what a coordinator decided and lost is not known to the next. */
+  /** The time of the last rollout progress of each service. */
+  #progress = new Map<string, ProgressTimer>();
+  /**
+   * Both maps as of the last durable transaction. A restarted coordinator does not know decisions that were not saved.
+   */
   #durable = { healthy: this.#healthy, progress: this.#progress };
 
-  constructor(findings: Findings) {
+  constructor(findings: ViolationRecorder) {
     this.#findings = findings;
   }
 
-  /** What was decided so far is durable. */
-  settle(): void {
+  /** Records that all decisions so far are durable. */
+  markDurable(): void {
     this.#durable = { healthy: new Map(this.#healthy), progress: new Map(this.#progress) };
   }
 
-  /** A coordinator starts with what is durable. */
+  /** Resets to the durable state, as a restarted coordinator does. */
   restart(): void {
     this.#healthy = new Map(this.#durable.healthy);
     this.#progress = new Map(this.#durable.progress);
@@ -56,11 +59,11 @@ export class TrialChecks {
     if (!isHealthy && wasHealthy) this.#healthy.set(status.id, [...spans.slice(0, -1), { ...last, toMs: nowMs }]);
   }
 
-  /** `before`: undefined for a new task. */
+  /** `before` is undefined for a new task. */
   task(state: State, before: Task | undefined, task: Task): void {
     this.#tasks.set(task.id, task);
     const service = state.service.get(task.serviceId);
-    const rollout = service === undefined ? undefined : oursOf(state, service);
+    const rollout = service === undefined ? undefined : currentRollout(state, service);
     if (service === undefined) return;
     const isLeaving = before !== undefined && before.withdrawal === undefined && task.withdrawal !== undefined;
     if (isLeaving && /^nothing returns|is not on trial any more$/.test(task.desiredReason))
@@ -71,57 +74,57 @@ export class TrialChecks {
       );
     if (rollout === undefined) return;
     const phase = rollout.paused?.from ?? rollout.state;
-    if (isLeaving && (phase === "trial" || phase === "switched") && !isFresh(state, rollout, task))
+    if (isLeaving && (phase === "trial" || phase === "switched") && !isNewTask(state, rollout, task))
       this.#findings.check(
         "S10",
         !task.desiredReason.startsWith("updated to version"),
         () =>
           `${service.name}.${task.slot} of version ${task.specVersion} goes while ${rollout.toVersion} is in ${phase}`,
       );
-    if (before === undefined && phase === "trial" && isFresh(state, rollout, task))
-      this.#isWithinShare(state, service, task);
+    if (before === undefined && phase === "trial" && isNewTask(state, rollout, task))
+      this.#checkCanaryCount(state, service, task);
   }
 
-  #isWithinShare(state: State, service: Service, task: Task): void {
-    const rollout = oursOf(state, service);
+  #checkCanaryCount(state: State, service: Service, task: Task): void {
+    const rollout = currentRollout(state, service);
     const strategy = strategyOf(state, service);
     if (rollout === undefined || strategy?.kind !== "canary" || service.mode.kind !== "replicated") return;
-    const slots = new Set(freshOf(state, rollout).map(({ slot }) => slot)).add(task.slot);
+    const slots = new Set(newTasksOf(state, rollout).map(({ slot }) => slot)).add(task.slot);
     const total = service.mode.replicas;
     const { canaries } = strategy;
     const share = "tasks" in canaries ? canaries.tasks : Math.max(1, Math.floor((total * canaries.percent) / 100));
     this.#findings.check("S8", slots.size <= share, () => `${slots.size} canaries of ${service.name}, ${share} may be`);
   }
 
-  rollout(state: State, next: Rollout, knowledge: Knowledge): void {
+  rollout(state: State, next: Rollout, view: CoordinatorView): void {
     const service = state.service.get(next.id);
     const before = state.rollout.get(next.id);
     if (service === undefined) return;
-    // a user may go back to what is on trial before anything of the change between began: the trial goes on
+    // A user may roll back to the canary version before a later update has started. The canary phase then continues.
     const goesOn = before?.toVersion === next.toVersion && (before.paused?.from ?? before.state) === "trial";
     this.#findings.check(
       "S11",
-      // a trial that is given up is put once more when its times move with a stepped clock
+      // A cancelled canary rollout is saved again when a clock step shifts its timestamps.
       goesOn || !(next.state === "trial" && service.isRollback && next.toVersion === service.version),
       () => `${service.name} goes back by a trial`,
     );
     if (before !== undefined && before.toVersion === next.toVersion)
-      this.#isPromotedRightly(state, service, before, next, knowledge);
-    this.#isLateRightly(state, service, before, next, knowledge.nowMs);
+      this.#checkPromotion(state, service, before, next, view);
+    this.#checkProgressDeadline(state, service, before, next, view.nowMs);
   }
 
-  #isPromotedRightly(state: State, service: Service, before: Rollout, next: Rollout, knowledge: Knowledge): void {
+  #checkPromotion(state: State, service: Service, before: Rollout, next: Rollout, view: CoordinatorView): void {
     if (before.state !== "trial" || next.promotedAtMs === undefined || before.promotedAtMs !== undefined) return;
     const strategy = strategyOf(state, service);
     if (strategy === undefined) return;
-    // a global service does not wait for a node that is down
-    const fresh = freshOf(state, before).filter((task) => task.onlyNode === undefined || !knowledge.isLost(task));
+    // A global service does not wait for a node that is down.
+    const fresh = newTasksOf(state, before).filter((task) => task.onlyNode === undefined || !view.isLost(task));
     const slots = [...Map.groupBy(fresh, (task) => task.onlyNode ?? task.slot).values()];
-    const isWorking = slots.every((slot) => slot.some((task) => knowledge.isHealthy(task) || isOver(state, task)));
+    const isWorking = slots.every((slot) => slot.some((task) => view.isHealthy(task) || isCompleted(state, task)));
     this.#findings.check("S10", isWorking, () => `${service.name} is promoted, and not every new task is healthy`);
     if ((service.asked?.promotions ?? 0) > (before.answered?.promotions ?? 0)) return;
     const holdMs = strategy.holdMs ?? Number.POSITIVE_INFINITY;
-    const heldMs = slots.map((slot) => this.#heldMs(state, before, slot, knowledge.nowMs));
+    const heldMs = slots.map((slot) => this.#healthyForMs(state, before, slot, view.nowMs));
     const least = Math.min(...heldMs, Number.POSITIVE_INFINITY);
     this.#findings.check(
       "S10",
@@ -130,17 +133,17 @@ export class TrialChecks {
     );
   }
 
-  /** For how long one new task or another has worked in this slot without a break: one may have come for another meanwhile. */
-  #heldMs(state: State, rollout: Rollout, slot: readonly Task[], nowMs: number): number {
-    if (slot.some((task) => isOver(state, task))) return Number.POSITIVE_INFINITY;
+  /** Returns how long this slot has had a healthy new task without interruption, even if one task replaced another. */
+  #healthyForMs(state: State, rollout: Rollout, slot: readonly Task[], nowMs: number): number {
+    if (slot.some((task) => isCompleted(state, task))) return Number.POSITIVE_INFINITY;
     const [first] = slot;
-    // the record of one that has ended may be gone
+    // Use the checker's own list, because the record of an ended task may be deleted.
     const tried = [...this.#tasks.values()].filter(
       (task) =>
         task.serviceId === first?.serviceId &&
         task.slot === first.slot &&
         task.onlyNode === first.onlyNode &&
-        isFresh(state, rollout, task),
+        isNewTask(state, rollout, task),
     );
     const spans = tried.flatMap((task) => this.#healthy.get(task.id) ?? []);
     let sinceMs = nowMs;
@@ -149,7 +152,13 @@ export class TrialChecks {
     return nowMs - sinceMs;
   }
 
-  #isLateRightly(state: State, service: Service, before: Rollout | undefined, next: Rollout, nowMs: number): void {
+  #checkProgressDeadline(
+    state: State,
+    service: Service,
+    before: Rollout | undefined,
+    next: Rollout,
+    nowMs: number,
+  ): void {
     const key = `${next.toVersion}/${next.force}`;
     const known = this.#progress.get(next.id);
     const isSame = known?.key === key && before !== undefined;
@@ -163,7 +172,8 @@ export class TrialChecks {
       return;
     }
     if (isSame && before.state !== next.state && next.message.startsWith("paused: no progress")) {
-      // a user may go back to what is being changed to before anything of the change between began: it goes on as the change that it is
+      // A user may roll back to the rollout's target before a later update has started. The rollout then keeps its
+      // original policy.
       const policy = specOf(state, service)?.[before.state === "rolling_back" ? "rollback" : "update"];
       const deadlineMs = policy?.progressDeadlineMs ?? 0;
       this.#findings.check(
@@ -177,7 +187,7 @@ export class TrialChecks {
   }
 }
 
-function oursOf(state: State, service: Service): Rollout | undefined {
+function currentRollout(state: State, service: Service): Rollout | undefined {
   const rollout = state.rollout.get(service.id);
   return rollout?.toVersion === service.version && rollout.force === service.force ? rollout : undefined;
 }
@@ -194,23 +204,23 @@ function hashOf(state: State, { serviceId, specVersion }: Pick<Task, "serviceId"
   return state.serviceVersion.get(versionKey(serviceId, specVersion))?.templateHash;
 }
 
-function isFresh(state: State, rollout: Rollout, task: Task): boolean {
+function isNewTask(state: State, rollout: Rollout, task: Task): boolean {
   const target = { serviceId: task.serviceId, specVersion: rollout.toVersion };
   return task.force >= rollout.force && hashOf(state, task) === hashOf(state, target);
 }
 
-function freshOf(state: State, rollout: Rollout): readonly Task[] {
+function newTasksOf(state: State, rollout: Rollout): readonly Task[] {
   return [...state.task.values()].filter(
     (task) =>
       task.serviceId === rollout.id &&
       task.desired === "running" &&
       task.withdrawal === undefined &&
-      isFresh(state, rollout, task),
+      isNewTask(state, rollout, task),
   );
 }
 
-/** It ended as its restart policy lets it end. */
-function isOver(state: State, task: Task): boolean {
+/** Whether the task has completed and will not be restarted. */
+function isCompleted(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   return status?.state === "complete" && status.exhausted;
 }

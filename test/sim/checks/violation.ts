@@ -1,8 +1,8 @@
-// A violated invariant and a sentence about it. The first one ends the run.
+// Records the first invariant violation of a simulation, which ends the run.
 
 export type Violation = { readonly invariant: string; readonly sentence: string; readonly atMs: number };
 
-export class Findings {
+export class ViolationRecorder {
   readonly #now: () => number;
   #first: Violation | undefined;
 
@@ -18,7 +18,7 @@ export class Findings {
     this.#first ??= { invariant, sentence, atMs: this.#now() };
   }
 
-  /** Reports unless it holds; the sentence is made only then. */
+  /** Reports a violation unless `holds` is true. The message is built only on failure. */
   check(invariant: string, holds: boolean, sentence: () => string): void {
     if (!holds) this.report(invariant, sentence());
   }

@@ -1,17 +1,17 @@
-// L6: a waiting task gets a node soon after one has room, also during faults. This check does not use the planner's filters, so it covers
-// only tasks that need nothing but CPUs and labels.
+// Checks invariant L6: a waiting task is placed soon after a node has room for it, even during faults. The check does
+// not use the planner's filters, so it covers only tasks that need nothing but CPUs and labels.
 
-import { isEnded } from "../../../src/core/facts/tasks.ts";
+import { hasTerminated } from "../../../src/core/facts/tasks.ts";
 import type { Node, Task } from "../../../src/core/model/records.ts";
 import type { TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
-import type { LastingFault } from "./lasting-check.ts";
+import type { DeadlineRule } from "./lasting-check.ts";
 import { isEngineDown } from "./node-gone.ts";
 
 /** Six seconds for other nodes to connect, a plan, a commit, and a stall in between. */
 const PLACED_WITHIN_MS = 15_000;
 
-export const NEEDLESS_WAIT: LastingFault = {
+export const NEEDLESS_WAIT_RULE: DeadlineRule = {
   invariant: "L6",
   withinMs: PLACED_WITHIN_MS,
   find: ({ queue: { state }, coordinator }) => {
@@ -26,7 +26,10 @@ export const NEEDLESS_WAIT: LastingFault = {
   },
 };
 
-/** Names a node that could run a waiting task; undefined if there is none, or if the task waits for something else. */
+/**
+ * Returns a message that names a node which could run the waiting task. Returns undefined if there is none, or if the
+ * task waits for something else.
+ */
 export function needlessWait(state: State, task: Task, isReady: (node: Node) => boolean): string | undefined {
   if (task.desired !== "running" || task.withdrawal !== undefined || task.nodeId !== undefined) return undefined;
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
@@ -41,33 +44,33 @@ export function needlessWait(state: State, task: Task, isReady: (node: Node) => 
       node.availability === "active" &&
       isReady(node) &&
       !isEngineDown(state, node.id) &&
-      wouldTake(state, node, spec.template),
+      hasRoomFor(state, node, spec.template),
   );
   return taker && `a task of ${spec.name} waits (${reason}), and ${taker.name} has room for it`;
 }
 
-function wouldTake(state: State, node: Node, template: TaskTemplate): boolean {
+function hasRoomFor(state: State, node: Node, template: TaskTemplate): boolean {
   const { cpus } = template.resources.reservations;
   const taken = [...state.task.values()]
-    .filter((task) => task.nodeId === node.id && !isEnded(state.taskStatus.get(task.id)))
+    .filter((task) => task.nodeId === node.id && !hasTerminated(state.taskStatus.get(task.id)))
     .reduce((sum, task) => sum + cpusOf(state, task), 0);
   return (
     node.confirmedDeadAtMs === undefined &&
-    meets(node, template) &&
-    // named resources have a checker of their own, and wait for a user
+    meetsConstraints(node, template) &&
+    // Generic resources have their own check, and a user must add them first.
     Object.keys(template.resources.reservations.generic).length === 0 &&
     taken + cpus <= (state.nodeStatus.get(node.id)?.resources.cpus ?? 0)
   );
 }
 
-/** The larger of both while its container is being changed. */
+/** Returns the task's reserved CPUs. During a resize this is the larger of the old and new value. */
 function cpusOf(state: State, { serviceId, specVersion, resize }: Task): number {
   const cpusIn = (version: number): number =>
     state.serviceVersion.get(versionKey(serviceId, version))?.spec.template.resources.reservations.cpus ?? 0;
   return Math.max(cpusIn(specVersion), resize === undefined ? 0 : cpusIn(resize.fromVersion));
 }
 
-export function meets(node: Node, template: TaskTemplate): boolean {
+export function meetsConstraints(node: Node, template: TaskTemplate): boolean {
   return template.placement.constraints.every(
     ({ attribute, operator, value }) =>
       (node.labels[attribute.replace("node.labels.", "")] === value) === (operator === "=="),

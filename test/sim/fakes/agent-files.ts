@@ -1,14 +1,14 @@
-// The files of an agent. A write takes time. If the process ends before it is done, the file has the old or the new text, never a part,
-// because the real one renames finished files. Files on tmpfs are lost after a reboot.
+// Simulates an agent's disk, on which writes take time. If the process dies during a write, the file has either the old
+// or the new text, because the real agent writes by atomic rename. Files on tmpfs are lost at a reboot.
 
 import type { AgentDisk } from "../../../workers/agent/held/disk.ts";
-import type { Chance } from "../kernel/chance.ts";
-import type { Life, Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
+import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
 export type DiskHealth = {
   /** Mean time of a durable write. */
   readonly syncMs: number;
-  /** What a write fails with, while it does. */
+  /** While set, writes fail with this message. */
   readonly fault?: string;
 };
 
@@ -18,14 +18,14 @@ type Contents = string | Uint8Array;
 
 export class AgentFiles {
   readonly #scheduler: Scheduler;
-  readonly #chance: Chance;
+  readonly #chance: SeededRandom;
   readonly durable = new Map<string, Contents>();
   readonly #volatile = new Map<string, string>();
   health: DiskHealth = GOOD_DISK;
-  /** Told of each durable write once it is done: file, text before, text now. */
+  /** Called after each durable write with the file name, the old text and the new text. */
   onWrite: (name: string, before: string | undefined, text: string) => void = () => {};
 
-  constructor(scheduler: Scheduler, chance: Chance) {
+  constructor(scheduler: Scheduler, chance: SeededRandom) {
     this.#scheduler = scheduler;
     this.#chance = chance;
   }
@@ -34,7 +34,7 @@ export class AgentFiles {
     this.#volatile.clear();
   }
 
-  /** Nothing is left: the host was set up anew. */
+  /** Deletes all files, as if the host was reinstalled. */
   wipe(): void {
     this.durable.clear();
     this.#volatile.clear();
@@ -45,14 +45,14 @@ export class AgentFiles {
     return typeof found === "string" ? found : undefined;
   }
 
-  /** What lies on tmpfs. */
+  /** Returns the text of a file on tmpfs. */
   volatile(name: string): string | undefined {
     return this.#volatile.get(name);
   }
 
-  /** As one process sees them. */
-  portOf(life: Life): AgentDisk {
-    const write = (name: string, contents: Contents): Promise<void> => this.#write(life, name, contents);
+  /** Returns the AgentDisk for one agent process. */
+  portOf(lifetime: Lifetime): AgentDisk {
+    const write = (name: string, contents: Contents): Promise<void> => this.#write(lifetime, name, contents);
     return {
       read: async (name) => this.text(name),
       write,
@@ -71,22 +71,22 @@ export class AgentFiles {
       writeFolder: async () => {},
       readVolatile: async (name) => this.#volatile.get(name),
       writeVolatile: (name, text) =>
-        this.#scheduler.later(0.1, life, () => {
-          if (life.isAlive) this.#volatile.set(name, text);
+        this.#scheduler.later(0.1, lifetime, () => {
+          if (lifetime.isAlive) this.#volatile.set(name, text);
         }),
       // simulated stacks have no secrets
-      showVolatile: async (name) => `/run/davit/${name}`,
+      writeVolatileMount: async (name) => `/run/davit/${name}`,
       listVolatile: async () => [],
       removeVolatile: async () => {},
     };
   }
 
-  #write(life: Life, name: string, contents: Contents): Promise<void> {
+  #write(lifetime: Lifetime, name: string, contents: Contents): Promise<void> {
     const { syncMs, fault } = this.health;
     const waitMs = syncMs * (0.5 + this.#chance.fraction());
     const doneMs = waitMs * this.#chance.fraction();
     return new Promise((resolve, reject) => {
-      this.#scheduler.after(doneMs, life, () => {
+      this.#scheduler.after(doneMs, lifetime, () => {
         if (fault !== undefined) {
           reject(new Error(fault));
           return;
@@ -94,8 +94,8 @@ export class AgentFiles {
         const before = this.text(name);
         this.durable.set(name, contents);
         if (typeof contents === "string") this.onWrite(name, before, contents);
-        // a process may end between what it asked for and hearing of it
-        this.#scheduler.after(waitMs - doneMs, life, resolve);
+        // The process may die after the write and before it gets the result.
+        this.#scheduler.after(waitMs - doneMs, lifetime, resolve);
       });
     });
   }

@@ -1,5 +1,6 @@
-// The calendar of the simulated world: the real one, which is a function of its arguments and the machine's time zones.
+// Provides the cron calendar for the simulation. It is the real one, which depends only on its arguments and the
+// machine's time zone data.
 
 import { createCalendar } from "../../../src/system/calendar.ts";
 
-export const nextTick = createCalendar();
+export const nextRunTime = createCalendar();

@@ -1,6 +1,6 @@
-// A control connection between coordinator and agent, like SSH over TCP: messages arrive in order, late or never. When the network is cut,
-// they wait until it returns or one side gives up: the coordinator by its keep-alives, the agent when it is told, which can be much later.
-// Frames use the real codec.
+// Simulates the SSH control connection between coordinator and agent, with the real frame codec. Messages arrive in
+// order, but may be late or never arrive. During a partition they wait until it heals or one side closes: the
+// coordinator after missed keep-alives, the agent only when it is notified, which can be much later.
 
 import type { AgentFrame, CoordinatorFrame, Frame } from "../../../src/core/protocol/frames.ts";
 import { MAX_QUEUED_BYTES } from "../../../src/core/protocol/frames.ts";
@@ -8,16 +8,16 @@ import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { ControlStream } from "../../../src/ports/node-session.ts";
 import type { AgentStream } from "../../../workers/agent/session/shared.ts";
-import type { Life } from "../kernel/scheduler.ts";
+import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Network } from "./network.ts";
 
-/** As src/ssh asks: three answers missed at a distance of 1.5 s. */
+/** As in src/ssh: the connection fails after three missed keep-alives, 1.5 s apart. */
 const KEEP_ALIVE_MS = 1_500;
-const MISSES = 3;
-/** Frames of a conversation that are remembered, to be told once more. */
+const MAX_MISSED_KEEP_ALIVES = 3;
+/** The number of received frames that are kept for `repeat`. */
 const KEPT_FRAMES = 30;
-/** What opens a conversation or carries a file in parts is said once. */
-const ONCE: ReadonlySet<string> = new Set([
+/** Frames that open or close a session or transfer a config are never repeated. */
+const NEVER_REPEATED: ReadonlySet<string> = new Set([
   "challenge",
   "open",
   "welcome",
@@ -27,16 +27,16 @@ const ONCE: ReadonlySet<string> = new Set([
   "noConfig",
   "wantConfig",
 ]);
-/** The largest wait until TCP tries again on a way that has opened. */
+/** The longest delay until TCP retransmits after a partition has healed. */
 const RETRY_MS = 1_000;
 
 type Message = { readonly bytes: Uint8Array; readonly what: string; readyMs: number };
 export type Side = "coordinator" | "agent";
-/** Told of each frame as it arrives. */
-export type Observer = (side: Side, frame: Frame) => void;
+/** Called for each frame when it arrives. */
+export type FrameObserver = (side: Side, frame: Frame) => void;
 
-/** One direction: messages in order, the head being carried. */
-class Flow {
+/** One direction of a connection: a queue of messages, of which the first is in transit. */
+class MessageQueue {
   readonly way: readonly string[];
   readonly messages: Message[] = [];
   bytes = 0;
@@ -48,29 +48,29 @@ class Flow {
   }
 }
 
-class End<Out extends Frame, In extends Frame> {
+class ConnectionEnd<Out extends Frame, In extends Frame> {
   readonly side: Side;
-  readonly #life: Life;
+  readonly #lifetime: Lifetime;
   readonly #connection: Connection;
   readonly #decoder = new FrameDecoder();
   #receive: ((frame: In) => void) | undefined;
   #onClose: (reason: string) => void = () => {};
   #arrived: In[] = [];
-  readonly #heard: In[] = [];
+  readonly #recentFrames: In[] = [];
   #closed: string | undefined;
 
-  constructor(side: Side, life: Life, connection: Connection) {
+  constructor(side: Side, lifetime: Lifetime, connection: Connection) {
     this.side = side;
-    this.#life = life;
+    this.#lifetime = lifetime;
     this.#connection = connection;
   }
 
   get isOpen(): boolean {
-    return this.#closed === undefined && this.#life.isAlive;
+    return this.#closed === undefined && this.#lifetime.isAlive;
   }
 
-  get life(): Life {
-    return this.#life;
+  get lifetime(): Lifetime {
+    return this.#lifetime;
   }
 
   get isFull(): boolean {
@@ -78,10 +78,10 @@ class End<Out extends Frame, In extends Frame> {
   }
 
   send(frame: Out): void {
-    if (this.isOpen) this.#connection.carry(this.side, encodeFrame(frame), frame.type);
+    if (this.isOpen) this.#connection.transmit(this.side, encodeFrame(frame), frame.type);
   }
 
-  take(bytes: Uint8Array): void {
+  receiveBytes(bytes: Uint8Array): void {
     if (!this.isOpen) return;
     try {
       const frames = this.#decoder.push(bytes) as In[];
@@ -90,28 +90,28 @@ class End<Out extends Frame, In extends Frame> {
     } catch (error) {
       this.close(reasonOf(error));
     }
-    this.#hand();
+    this.#dispatch();
   }
 
   onFrame(receive: (frame: In) => void): void {
     this.#receive = receive;
-    this.#hand();
+    this.#dispatch();
   }
 
-  #hand(): void {
+  #dispatch(): void {
     const receive = this.#receive;
     if (receive === undefined) return;
     for (const frame of this.#arrived.splice(0)) {
       if (!this.isOpen) return;
-      if (!ONCE.has(frame.type)) this.#heard.push(frame);
-      if (this.#heard.length > KEPT_FRAMES) this.#heard.shift();
+      if (!NEVER_REPEATED.has(frame.type)) this.#recentFrames.push(frame);
+      if (this.#recentFrames.length > KEPT_FRAMES) this.#recentFrames.shift();
       receive(frame);
     }
   }
 
-  /** What it heard last is said once more, in the same order. */
+  /** Delivers the most recently received frames again, in the same order. */
   repeat(): void {
-    for (const frame of this.#heard.slice()) {
+    for (const frame of this.#recentFrames.slice()) {
       if (!this.isOpen) return;
       this.#connection.observer(this.side, frame);
       this.#receive?.(frame);
@@ -123,43 +123,48 @@ class End<Out extends Frame, In extends Frame> {
     if (this.#closed !== undefined) closed(this.#closed);
   }
 
-  /** Its own side ends it. */
+  /** Closes the connection from this side. */
   close(reason: string): void {
     if (this.#closed !== undefined) return;
     this.end(reason);
-    this.#connection.closed(this.side, reason);
+    this.#connection.handleClose(this.side, reason);
   }
 
-  /** It is ended from below. */
+  /** Ends this side because the transport closed. */
   end(reason: string): void {
     if (this.#closed !== undefined) return;
     this.#closed = reason;
-    if (this.#life.isAlive) this.#onClose(reason);
+    if (this.#lifetime.isAlive) this.#onClose(reason);
   }
 }
 
 export class Connection {
   readonly #network: Network;
   readonly #ends: {
-    readonly coordinator: End<CoordinatorFrame, AgentFrame>;
-    readonly agent: End<AgentFrame, CoordinatorFrame>;
+    readonly coordinator: ConnectionEnd<CoordinatorFrame, AgentFrame>;
+    readonly agent: ConnectionEnd<AgentFrame, CoordinatorFrame>;
   };
-  readonly #flows: Readonly<Record<Side, Flow>>;
+  readonly #flows: Readonly<Record<Side, MessageQueue>>;
   readonly #stopListening: () => void;
-  readonly observer: Observer;
+  readonly observer: FrameObserver;
   #brokenSinceMs: number | undefined;
   #isOver = false;
 
-  /** `way`: addresses from the coordinator to the agent's host. */
-  constructor(network: Network, way: readonly string[], lives: Readonly<Record<Side, Life>>, observer: Observer) {
+  /** `way` lists the addresses on the path from the coordinator to the agent's host. */
+  constructor(
+    network: Network,
+    way: readonly string[],
+    lives: Readonly<Record<Side, Lifetime>>,
+    observer: FrameObserver,
+  ) {
     this.#network = network;
     this.observer = observer;
-    this.#flows = { coordinator: new Flow(way), agent: new Flow(way.toReversed()) };
+    this.#flows = { coordinator: new MessageQueue(way), agent: new MessageQueue(way.toReversed()) };
     this.#ends = {
-      coordinator: new End("coordinator", lives.coordinator, this),
-      agent: new End("agent", lives.agent, this),
+      coordinator: new ConnectionEnd("coordinator", lives.coordinator, this),
+      agent: new ConnectionEnd("agent", lives.agent, this),
     };
-    this.#stopListening = network.onChange(() => this.#look());
+    this.#stopListening = network.onChange(() => this.#handleNetworkChange());
   }
 
   get coordinator(): ControlStream {
@@ -170,11 +175,11 @@ export class Connection {
     return this.#ends.agent;
   }
 
-  /** Each side hears the last frames a second time: what was sent again because nobody knew whether it had arrived. */
+  /** Delivers the last frames to each side again, like a resend after a missing acknowledgement. */
   repeat(): void {
     for (const side of ["coordinator", "agent"] as const) {
       const end = this.#ends[side];
-      this.#network.scheduler.after(0, end.life, () => end.repeat());
+      this.#network.scheduler.after(0, end.lifetime, () => end.repeat());
     }
   }
 
@@ -182,10 +187,10 @@ export class Connection {
     return this.#flows[side].messages.some(({ bytes }, at) => at > 0 && bytes.length > MAX_QUEUED_BYTES);
   }
 
-  /** Takes what one side sends. */
-  carry(side: Side, bytes: Uint8Array, what: string): void {
+  /** Queues bytes that one side sends. */
+  transmit(side: Side, bytes: Uint8Array, what: string): void {
     const flow = this.#flows[side];
-    if (side === "coordinator" && isOverfull([...flow.messages.map((one) => one.bytes), bytes])) {
+    if (side === "coordinator" && exceedsQueueLimit([...flow.messages.map((one) => one.bytes), bytes])) {
       this.#ends.coordinator.close(`stuck: ${flow.bytes} bytes wait to be read by the agent`);
       return;
     }
@@ -203,72 +208,76 @@ export class Connection {
     const other = this.#ends[side === "coordinator" ? "agent" : "coordinator"];
     scheduler.after(head.readyMs - scheduler.nowMs, undefined, () => {
       flow.isCarrying = false;
-      // lost on the way: it is sent again when the way opens
+      // The message was lost in transit. It is resent when the path works again.
       if (!this.#network.isOpen(flow.way)) return;
       flow.messages.shift();
       flow.bytes -= head.bytes.length;
-      // what a paused process is sent waits in its socket, and in order
-      if (other.isOpen) scheduler.after(0, other.life, () => this.#deliver(other, head));
+      // Messages for a paused process wait in its socket, in order.
+      if (other.isOpen) scheduler.after(0, other.lifetime, () => this.#deliver(other, head));
       else this.#reset(side);
       this.#pump(side);
     });
   }
 
-  #deliver(end: End<CoordinatorFrame, AgentFrame> | End<AgentFrame, CoordinatorFrame>, { bytes }: Message): void {
+  #deliver(
+    end: ConnectionEnd<CoordinatorFrame, AgentFrame> | ConnectionEnd<AgentFrame, CoordinatorFrame>,
+    { bytes }: Message,
+  ): void {
     const at = this.#network.chance.below(40 * bytes.length);
-    if (at === 0 || at >= bytes.length) return end.take(bytes);
-    // a stream knows no frames: now and then one comes in two pieces
-    end.take(bytes.subarray(0, at));
-    end.take(bytes.subarray(at));
+    if (at === 0 || at >= bytes.length) return end.receiveBytes(bytes);
+    // A byte stream has no frame boundaries, so sometimes deliver a frame in two pieces.
+    end.receiveBytes(bytes.subarray(0, at));
+    end.receiveBytes(bytes.subarray(at));
   }
 
-  /** One side closed its end: the other hears of it if there is a way, else perhaps later, perhaps never. */
-  closed(side: Side, reason: string): void {
+  /** Handles a close by one side. The other side is notified if the path works, and otherwise later or never. */
+  handleClose(side: Side, reason: string): void {
     if (this.#isOver) return;
     this.#isOver = true;
     const { scheduler, chance } = this.#network;
     const flow = this.#flows[side];
     const other = this.#ends[side === "coordinator" ? "agent" : "coordinator"];
-    const tell = (): void => {
+    const notifyPeer = (): void => {
       const stop = this.#network.onChange(() => attempt());
       const attempt = (): void => {
         if (!this.#network.isOpen(flow.way)) return;
         stop();
-        // what was sent before arrives first
+        // Messages that were sent earlier arrive first.
         const waitMs = Math.max(...flow.messages.map((message) => message.readyMs - scheduler.nowMs), 0);
-        scheduler.after(waitMs + this.#network.delayMs(flow.way), other.life, () => {
-          scheduler.after(0, other.life, () => other.end(reason));
+        scheduler.after(waitMs + this.#network.delayMs(flow.way), other.lifetime, () => {
+          scheduler.after(0, other.lifetime, () => other.end(reason));
           this.#stopListening();
         });
       };
       attempt();
     };
-    // a half-open stream: nobody tells the agent's side until it is superseded
-    if (this.#network.isOpen(flow.way) || chance.happens(0.5)) tell();
+    // Without a notification the connection is half-open until a new one replaces it.
+    if (this.#network.isOpen(flow.way) || chance.happens(0.5)) notifyPeer();
     else this.#stopListening();
   }
 
-  /** A process or its machine is gone: who is still there hears of it as of a closed stream, if the machine still stands. */
+  /** Handles the end of a process. The other side sees a closed stream, provided that the machine is still up. */
   processEnded(side: Side): void {
-    this.closed(side, side === "agent" ? "the agent closed the stream" : "the connection ended");
+    this.handleClose(side, side === "agent" ? "the agent closed the stream" : "the connection ended");
   }
 
-  /** What is sent to an end that is closed is answered so. */
+  /** Resets the connection of a sender whose peer has already closed. */
   #reset(side: Side): void {
     const sender = this.#ends[side];
     const way = this.#flows[side].way.toReversed();
     if (!sender.isOpen || !this.#network.isOpen(way)) return;
-    this.#network.scheduler.after(this.#network.delayMs(way), sender.life, () =>
+    this.#network.scheduler.after(this.#network.delayMs(way), sender.lifetime, () =>
       sender.end("the connection was reset"),
     );
   }
 
-  #look(): void {
+  #handleNetworkChange(): void {
     const { scheduler, chance } = this.#network;
-    const isOpen = this.#isBothWays();
+    const isOpen = this.#isOpenBothWays();
     if (isOpen) {
-      // a machine that came back knows nothing of the connections that it had
-      for (const side of ["coordinator", "agent"] as const) if (!this.#ends[side].life.isAlive) this.processEnded(side);
+      // A rebooted machine has lost its old connections.
+      for (const side of ["coordinator", "agent"] as const)
+        if (!this.#ends[side].lifetime.isAlive) this.processEnded(side);
       if (this.#brokenSinceMs === undefined) return;
       this.#brokenSinceMs = undefined;
       for (const side of ["coordinator", "agent"] as const) {
@@ -283,18 +292,21 @@ export class Connection {
     const sinceMs = scheduler.nowMs;
     this.#brokenSinceMs = sinceMs;
     const { coordinator } = this.#ends;
-    scheduler.after(KEEP_ALIVE_MS * (MISSES + chance.fraction()), coordinator.life, () => {
+    scheduler.after(KEEP_ALIVE_MS * (MAX_MISSED_KEEP_ALIVES + chance.fraction()), coordinator.lifetime, () => {
       if (this.#brokenSinceMs === sinceMs) coordinator.close("no answer to 3 keep-alives");
     });
   }
 
-  #isBothWays(): boolean {
+  #isOpenBothWays(): boolean {
     return this.#network.isOpen(this.#flows.coordinator.way) && this.#network.isOpen(this.#flows.agent.way);
   }
 }
 
-/** The rule of src/ssh/frame-stream.ts: the first frame is being written, and one large frame may wait beside the small ones. */
-function isOverfull([_written, ...waiting]: readonly Uint8Array[]): boolean {
+/**
+ * Applies the limit of src/ssh/frame-stream.ts: apart from the frame being written, one large frame may wait along with
+ * the small ones.
+ */
+function exceedsQueueLimit([_written, ...waiting]: readonly Uint8Array[]): boolean {
   const small = waiting.filter(({ length }) => length <= MAX_QUEUED_BYTES);
   return waiting.length - small.length > 1 || small.reduce((sum, { length }) => sum + length, 0) > MAX_QUEUED_BYTES;
 }

@@ -1,8 +1,8 @@
-// The container engine as seen by an agent. Every call takes time, fails while the daemon is down, and sometimes hangs. The daemon
-// completes a call even if the caller is gone.
+// Implements the ContainerEngine that a simulated agent calls. Every call takes time, fails while the daemon is down,
+// and sometimes hangs. The daemon completes a call even if the caller has died.
 
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeWork } from "../../../src/core/model/work.ts";
+import type { VolumeAssignment } from "../../../src/core/model/work.ts";
 import {
   type ContainerEngine,
   type EngineContainer,
@@ -11,10 +11,13 @@ import {
   type EngineImage,
   type LogChunk,
 } from "../../../src/ports/container-engine.ts";
-import type { Life } from "../kernel/scheduler.ts";
-import type { Box, MachineEngine } from "./machine-engine.ts";
+import type { Lifetime } from "../kernel/scheduler.ts";
+import type { SimContainer, MachineEngine } from "./machine-engine.ts";
 
-/** As the real adapter has them: looks, starts, what a stop gets beyond its grace, and a pull that says nothing. */
+/**
+ * The timeouts of the real adapter: ordinary calls, pings, starts, the margin after a stop's grace period, and a pull
+ * without output.
+ */
 const CALL_TIMEOUT_MS = 30_000;
 const PING_TIMEOUT_MS = 4_000;
 const START_TIMEOUT_MS = 120_000;
@@ -22,9 +25,9 @@ const STOP_MARGIN_MS = 15_000;
 const PULL_SILENCE_MS = 120_000;
 const DEFAULT_GRACE_MS = 10_000;
 
-/** Mean times of the daemon. */
-const LOOK_MS = 3;
-const MAKE_MS = 30;
+/** Mean durations of the daemon's operations. */
+const QUERY_MS = 3;
+const CREATE_MS = 30;
 const START_MS = 150;
 const SIGNAL_MS = 300;
 const EVENT_MS = 2;
@@ -33,19 +36,19 @@ type Call = { readonly name: string; readonly meanMs: number; readonly timeoutMs
 
 export class EnginePort implements ContainerEngine {
   readonly #machine: MachineEngine;
-  readonly #life: Life;
+  readonly #lifetime: Lifetime;
 
-  constructor(machine: MachineEngine, life: Life) {
+  constructor(machine: MachineEngine, lifetime: Lifetime) {
     this.#machine = machine;
-    this.#life = life;
+    this.#lifetime = lifetime;
   }
 
   ping(): Promise<void> {
-    return this.#call({ name: "ping", meanMs: LOOK_MS, timeoutMs: PING_TIMEOUT_MS }, () => undefined);
+    return this.#call({ name: "ping", meanMs: QUERY_MS, timeoutMs: PING_TIMEOUT_MS }, () => undefined);
   }
 
   info(): ReturnType<ContainerEngine["info"]> {
-    return this.#look("info", () => ({
+    return this.#query("info", () => ({
       version: "20.10.24",
       labels: {},
       os: "linux",
@@ -59,98 +62,101 @@ export class EnginePort implements ContainerEngine {
 
   listContainers(label: string): Promise<readonly EngineContainer[]> {
     const [key = "", value = ""] = label.split("=");
-    return this.#look("list containers", () =>
-      [...this.#machine.boxes.values()].filter((box) => box.labels[key] === value).map(seen),
+    return this.#query("list containers", () =>
+      [...this.#machine.containers.values()]
+        .filter((container) => container.labels[key] === value)
+        .map(toEngineContainer),
     );
   }
 
   inspectContainer(id: string): Promise<EngineContainer | undefined> {
-    return this.#look("inspect container", () => {
-      const box = this.#machine.boxes.get(id);
-      return box === undefined ? undefined : seen(box);
+    return this.#query("inspect container", () => {
+      const container = this.#machine.containers.get(id);
+      return container === undefined ? undefined : toEngineContainer(container);
     });
   }
 
   createContainer(request: Parameters<ContainerEngine["createContainer"]>[0]): Promise<string> {
-    const call = { name: "create container", meanMs: MAKE_MS, timeoutMs: CALL_TIMEOUT_MS };
+    const call = { name: "create container", meanMs: CREATE_MS, timeoutMs: CALL_TIMEOUT_MS };
     return this.#call(call, () => this.#machine.create(request).id);
   }
 
   startContainer(id: string): Promise<void> {
-    this.#ask("start", id);
+    this.#reportCall("start", id);
     const call = { name: "start container", meanMs: START_MS, timeoutMs: START_TIMEOUT_MS };
-    return this.#call(call, () => this.#machine.start(this.#the(id)));
+    return this.#call(call, () => this.#machine.start(this.#requireContainer(id)));
   }
 
   updateContainer(id: string, resources: ResourceSpec): Promise<void> {
-    this.#ask("update", id);
-    return this.#call({ name: "change limits", meanMs: MAKE_MS, timeoutMs: CALL_TIMEOUT_MS }, () => {
-      const box = this.#the(id);
+    this.#reportCall("update", id);
+    return this.#call({ name: "change limits", meanMs: CREATE_MS, timeoutMs: CALL_TIMEOUT_MS }, () => {
+      const container = this.#requireContainer(id);
       if (this.#machine.chance.happens(0.1)) throw new EngineError("failed", "the kernel would not");
-      if (box.request !== undefined) box.request = { ...box.request, task: { ...box.request.task, resources } };
+      if (container.request !== undefined)
+        container.request = { ...container.request, task: { ...container.request.task, resources } };
     });
   }
 
   async stopContainer(id: string, graceMs: number = DEFAULT_GRACE_MS): Promise<void> {
-    this.#ask("stop", id);
+    this.#reportCall("stop", id);
     const machine = this.#machine;
-    const call = { name: "stop container", meanMs: LOOK_MS, timeoutMs: graceMs + STOP_MARGIN_MS };
+    const call = { name: "stop container", meanMs: QUERY_MS, timeoutMs: graceMs + STOP_MARGIN_MS };
     await this.#call(call, () => {
-      const box = machine.boxes.get(id);
-      if (box?.state !== "running") return;
-      const { startedMs } = box;
-      const isStubborn = machine.programOf(box.request?.task.container.image ?? "").isStubborn === true;
-      const takesMs = machine.chance.around(SIGNAL_MS);
+      const container = machine.containers.get(id);
+      if (container?.state !== "running") return;
+      const { startedMs } = container;
+      const isStubborn = machine.programOf(container.request?.task.container.image ?? "").isStubborn === true;
+      const takesMs = machine.chance.exponential(SIGNAL_MS);
       const isKilled = isStubborn || takesMs > graceMs;
       machine.scheduler.after(Math.min(isStubborn ? graceMs : takesMs, graceMs), machine.daemon, () => {
-        if (box.startedMs === startedMs) machine.exit(box, isKilled ? 137 : machine.chance.one(0, 143));
+        if (container.startedMs === startedMs) machine.exit(container, isKilled ? 137 : machine.chance.oneOf(0, 143));
       });
     });
-    await this.#untilDown(id, graceMs + STOP_MARGIN_MS);
+    await this.#waitUntilStopped(id, graceMs + STOP_MARGIN_MS);
   }
 
   killContainer(id: string): Promise<void> {
-    this.#ask("kill", id);
-    return this.#call({ name: "kill container", meanMs: LOOK_MS, timeoutMs: CALL_TIMEOUT_MS }, () => {
-      const box = this.#machine.boxes.get(id);
-      if (box !== undefined) this.#machine.exit(box, 137);
+    this.#reportCall("kill", id);
+    return this.#call({ name: "kill container", meanMs: QUERY_MS, timeoutMs: CALL_TIMEOUT_MS }, () => {
+      const container = this.#machine.containers.get(id);
+      if (container !== undefined) this.#machine.exit(container, 137);
     });
   }
 
   removeContainer(id: string): Promise<void> {
-    this.#ask("remove", id);
-    return this.#call({ name: "remove container", meanMs: MAKE_MS, timeoutMs: CALL_TIMEOUT_MS }, () => {
-      const box = this.#machine.boxes.get(id);
-      if (box !== undefined) this.#machine.remove(box);
+    this.#reportCall("remove", id);
+    return this.#call({ name: "remove container", meanMs: CREATE_MS, timeoutMs: CALL_TIMEOUT_MS }, () => {
+      const container = this.#machine.containers.get(id);
+      if (container !== undefined) this.#machine.remove(container);
     });
   }
 
   inspectNetwork(name: string): ReturnType<ContainerEngine["inspectNetwork"]> {
-    return this.#look("inspect network", () => this.#machine.networks.get(name));
+    return this.#query("inspect network", () => this.#machine.networks.get(name));
   }
 
   createNetwork(name: string, subnet: string, options: Readonly<Record<string, string>>): Promise<void> {
-    const call = { name: "create network", meanMs: MAKE_MS, timeoutMs: CALL_TIMEOUT_MS };
+    const call = { name: "create network", meanMs: CREATE_MS, timeoutMs: CALL_TIMEOUT_MS };
     return this.#call(call, () => void this.#machine.networks.set(name, { id: name, subnet, members: [], options }));
   }
 
   removeNetwork(name: string): Promise<void> {
-    return this.#look("remove network", () => void this.#machine.networks.delete(name));
+    return this.#query("remove network", () => void this.#machine.networks.delete(name));
   }
 
   volumeExists(name: string): Promise<boolean> {
-    return this.#look("inspect volume", () => this.#machine.volumes.has(name));
+    return this.#query("inspect volume", () => this.#machine.volumes.has(name));
   }
 
-  createVolume(volume: VolumeWork): Promise<string> {
-    return this.#look("create volume", () => {
+  createVolume(volume: VolumeAssignment): Promise<string> {
+    return this.#query("create volume", () => {
       this.#machine.volumes.add(volume.name);
       return `/var/lib/docker/volumes/${volume.name}/_data`;
     });
   }
 
   inspectImage(reference: string): Promise<EngineImage | undefined> {
-    return this.#look("inspect image", () => (this.#machine.images.has(reference) ? imageOf(reference) : undefined));
+    return this.#query("inspect image", () => (this.#machine.images.has(reference) ? imageOf(reference) : undefined));
   }
 
   pullImage(reference: string): Promise<void> {
@@ -165,11 +171,11 @@ export class EnginePort implements ContainerEngine {
   }
 
   listImages(): Promise<readonly EngineImage[]> {
-    return this.#look("list images", () => [...this.#machine.images].map(imageOf));
+    return this.#query("list images", () => [...this.#machine.images].map(imageOf));
   }
 
   removeImage(reference: string): Promise<void> {
-    return this.#look("remove image", () => void this.#machine.images.delete(reference));
+    return this.#query("remove image", () => void this.#machine.images.delete(reference));
   }
 
   events(
@@ -183,25 +189,25 @@ export class EnginePort implements ContainerEngine {
       const later = (run: () => void): void =>
         void machine.scheduler.after(
           EVENT_MS * machine.trouble.slowness + machine.trouble.eventDelayMs * machine.chance.fraction(),
-          this.#life,
+          this.#lifetime,
           run,
         );
-      if (signal.aborted) return reject(gone());
-      if (!machine.daemon.isAlive) return later(() => reject(gone()));
-      const stop = machine.follow({
-        tell: (event) => later(() => (signal.aborted ? undefined : onEvent(event))),
-        hangUp: () => later(() => reject(gone())),
+      if (signal.aborted) return reject(unreachableError());
+      if (!machine.daemon.isAlive) return later(() => reject(unreachableError()));
+      const stop = machine.subscribe({
+        onEvent: (event) => later(() => (signal.aborted ? undefined : onEvent(event))),
+        onDisconnect: () => later(() => reject(unreachableError())),
       });
       signal.addEventListener("abort", () => {
         stop();
-        reject(gone());
+        reject(unreachableError());
       });
       later(() => (signal.aborted ? undefined : onOpen()));
     });
   }
 
   async *logs(id: string): AsyncGenerator<LogChunk> {
-    const text = await this.#look("logs", () => `last words of ${this.#the(id).name}`);
+    const text = await this.#query("logs", () => `last words of ${this.#requireContainer(id).name}`);
     yield { stream: "stdout", bytes: new TextEncoder().encode(text) };
   }
 
@@ -209,45 +215,45 @@ export class EnginePort implements ContainerEngine {
     return Promise.reject(new EngineError("invalid", "this engine runs no commands"));
   }
 
-  #ask(what: string, id: string): void {
-    const box = this.#machine.boxes.get(id);
-    if (box !== undefined && this.#life.isAlive) this.#machine.witness.asked(what, box);
+  #reportCall(what: string, id: string): void {
+    const container = this.#machine.containers.get(id);
+    if (container !== undefined && this.#lifetime.isAlive) this.#machine.observer.asked(what, container);
   }
 
-  #the(id: string): Box {
-    const box = this.#machine.boxes.get(id);
-    if (box === undefined) throw new EngineError("not_found", `No such container: ${id}`);
-    return box;
+  #requireContainer(id: string): SimContainer {
+    const container = this.#machine.containers.get(id);
+    if (container === undefined) throw new EngineError("not_found", `No such container: ${id}`);
+    return container;
   }
 
-  /** The daemon answers a stop once the container is down. */
-  #untilDown(id: string, timeoutMs: number): Promise<void> {
-    const { scheduler, witness: _, daemon } = this.#machine;
+  /** Waits until the container has stopped, as the daemon does before it responds to a stop. */
+  #waitUntilStopped(id: string, timeoutMs: number): Promise<void> {
+    const { scheduler, observer: _, daemon } = this.#machine;
     const untilMs = scheduler.nowMs + timeoutMs;
     return new Promise((resolve, reject) => {
-      const look = (): void => {
-        if (!daemon.isAlive) return reject(gone());
-        if (this.#machine.boxes.get(id)?.state !== "running") return resolve();
+      const poll = (): void => {
+        if (!daemon.isAlive) return reject(unreachableError());
+        if (this.#machine.containers.get(id)?.state !== "running") return resolve();
         if (scheduler.nowMs >= untilMs) return reject(new EngineError("timeout", "stop container: no answer"));
-        scheduler.after(100, this.#life, look);
+        scheduler.after(100, this.#lifetime, poll);
       };
-      look();
+      poll();
     });
   }
 
-  #look<Result>(name: string, work: () => Result): Promise<Result> {
-    return this.#call({ name, meanMs: LOOK_MS, timeoutMs: CALL_TIMEOUT_MS }, work);
+  #query<Result>(name: string, work: () => Result): Promise<Result> {
+    return this.#call({ name, meanMs: QUERY_MS, timeoutMs: CALL_TIMEOUT_MS }, work);
   }
 
-  /** Asks the daemon, which does it at some time, and answers at a later one. */
+  /** Simulates a call. The daemon does the work after a random delay and responds after another. */
   #call<Result>({ name, meanMs, timeoutMs }: Call, work: () => Result): Promise<Result> {
     const { scheduler, chance, trouble, daemon } = this.#machine;
     return new Promise((resolve, reject) => {
-      // what a process would have asked after its end, nobody asks
-      if (!this.#life.isAlive) return;
-      const answer = (afterMs: number, run: () => void): void => void scheduler.after(afterMs, this.#life, run);
-      if (!daemon.isAlive) return answer(LOOK_MS, () => reject(gone()));
-      const takesMs = (meanMs * (0.2 + chance.around(0.8)) + 0.1) * trouble.slowness;
+      // A dead process makes no calls.
+      if (!this.#lifetime.isAlive) return;
+      const answer = (afterMs: number, run: () => void): void => void scheduler.after(afterMs, this.#lifetime, run);
+      if (!daemon.isAlive) return answer(QUERY_MS, () => reject(unreachableError()));
+      const takesMs = (meanMs * (0.2 + chance.exponential(0.8)) + 0.1) * trouble.slowness;
       const hangs = chance.happens(trouble.hangs);
       const isDoneThough = chance.happens(0.5);
       const timesOut = hangs || takesMs > timeoutMs;
@@ -266,25 +272,25 @@ export class EnginePort implements ContainerEngine {
         }
         if (isAnswered) return;
         isAnswered = true;
-        answer(takesMs - doneMs, () => (daemon.isAlive ? answered() : reject(gone())));
+        answer(takesMs - doneMs, () => (daemon.isAlive ? answered() : reject(unreachableError())));
       });
-      // a daemon that goes down before it answers leaves the question open
+      // Fail the call if the daemon went down before it responded.
       if (!timesOut)
         answer(takesMs + 1, () => {
           if (isAnswered || daemon.isAlive) return;
           isAnswered = true;
-          reject(gone());
+          reject(unreachableError());
         });
     });
   }
 }
 
-function gone(): EngineError {
+function unreachableError(): EngineError {
   return new EngineError("unreachable", "the container engine hung up");
 }
 
-function seen(box: Box): EngineContainer {
-  const { id, name, labels, state, startedAtMs, finishedAtMs, exitCode, oomKilled } = box;
+function toEngineContainer(container: SimContainer): EngineContainer {
+  const { id, name, labels, state, startedAtMs, finishedAtMs, exitCode, oomKilled } = container;
   return {
     id,
     name,

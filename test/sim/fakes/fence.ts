@@ -1,24 +1,25 @@
-// The watchdog that real hosts will get (docs/internals.md). Once a second it reads the boot clock and the agent's lease file, and kills
-// tasks whose own lease and stop time have passed. It works without agent and engine, and stops only with its machine.
+// Simulates the watchdog that is planned for real hosts (see docs/internals.md). Once a second it reads the boot clock
+// and the agent's lease file, and kills tasks whose task lease and stop grace period have expired. It needs neither
+// agent nor engine, and stops only with its machine.
 
 import type { HostClock } from "../kernel/host-clock.ts";
-import type { Life, Scheduler } from "../kernel/scheduler.ts";
+import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 import type { AgentFiles } from "./agent-files.ts";
-import type { Box, MachineEngine } from "./machine-engine.ts";
+import type { SimContainer, MachineEngine } from "./machine-engine.ts";
 
-const LOOK_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
-export class Fence {
+export class Watchdog {
   readonly #files: AgentFiles;
   readonly #engine: MachineEngine;
   readonly #clock: HostClock;
-  readonly #onKill: (box: Box, leaseEndedBootMs: number) => void;
+  readonly #onKill: (container: SimContainer, leaseEndedBootMs: number) => void;
 
   constructor(
     files: AgentFiles,
     engine: MachineEngine,
     clock: HostClock,
-    onKill: (box: Box, leaseEndedBootMs: number) => void,
+    onKill: (container: SimContainer, leaseEndedBootMs: number) => void,
   ) {
     this.#files = files;
     this.#engine = engine;
@@ -26,16 +27,16 @@ export class Fence {
     this.#onKill = onKill;
   }
 
-  /** For as long as the machine has power. */
-  start(scheduler: Scheduler, machine: Life): void {
-    scheduler.after(LOOK_MS, machine, () => {
-      this.#look();
+  /** Runs the watchdog for as long as the machine has power. */
+  start(scheduler: Scheduler, machine: Lifetime): void {
+    scheduler.after(POLL_INTERVAL_MS, machine, () => {
+      this.#killExpired();
       this.start(scheduler, machine);
     });
   }
 
-  #look(): void {
-    const bounded = this.#engine.running.filter((box) => box.request?.task.leaseMs !== undefined);
+  #killExpired(): void {
+    const bounded = this.#engine.running.filter((container) => container.request?.task.leaseMs !== undefined);
     if (bounded.length === 0) return;
     const text = this.#files.volatile("lease.json");
     const { confirmedBootMs = Number.NEGATIVE_INFINITY } =

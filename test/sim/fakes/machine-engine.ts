@@ -1,31 +1,33 @@
-// The real containers, images, volumes and networks of a machine, with a daemon that may be down. The agent reaches them through
-// engine-port.ts; checks read them directly.
+// Holds the containers, images, volumes and networks of a simulated machine, and a daemon that may be down. The agent
+// accesses them through engine-port.ts. Invariant checks read them directly.
 
 import type { ContainerRequest, EngineEvent, EngineNetwork } from "../../../src/ports/container-engine.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
-import { Life, type Scheduler } from "../kernel/scheduler.ts";
+import { Lifetime, type Scheduler } from "../kernel/scheduler.ts";
 
 /** How the program in an image behaves. */
 export type Program = {
   readonly pullMs: number;
-  /** Until its health check passes; undefined: it never does. */
+  /** The time until its health check passes. Undefined if it never passes. */
   readonly readyMs: number | undefined;
-  /** It ends by itself after about this time, with this code; a part of the times with another one. */
+  /**
+   * If set, the program exits after about `afterMs` with `exitCode`, or with code 1 at the probability `failureRatio`.
+   */
   readonly ends?: {
     readonly afterMs: number;
     readonly exitCode: number;
     readonly failureRatio?: number;
     readonly atMostMs?: number;
   };
-  /** It ignores every signal but the last. */
+  /** The program ignores every signal except SIGKILL. */
   readonly isStubborn?: boolean;
-  /** No registry has it. */
+  /** The image is in no registry. */
   readonly isMissing?: boolean;
 };
 
-export type Box = {
+export type SimContainer = {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -36,26 +38,26 @@ export type Box = {
   startedMs: number | undefined;
   startedAtMs: number | undefined;
   finishedAtMs: number | undefined;
-  /** Its health check fails although its program is good. */
+  /** The container's health check fails although its image is good. */
   isSick?: boolean;
 };
 
-export type EngineTrouble = {
-  /** Part of the exit events that nobody hears. */
+export type EngineFaults = {
+  /** The fraction of exit events that are lost. */
   readonly lostEvents: number;
-  /** Part of the calls that hang until they time out. */
+  /** The fraction of calls that hang until they time out. */
   readonly hangs: number;
-  /** What a pull fails with, now and then. */
+  /** The fraction of pulls that fail. */
   readonly badPulls: number;
-  /** Factor on the time that everything takes. */
+  /** A multiplier for the duration of every operation. */
   readonly slowness: number;
-  /** The longest that an event may be late. */
+  /** The maximum delay of an event. */
   readonly eventDelayMs: number;
-  /** Part of the names that somebody else's container has already. */
+  /** The fraction of container names that a foreign container already uses. */
   readonly takenNames: number;
 };
 
-export const NO_TROUBLE: EngineTrouble = {
+export const NO_ENGINE_FAULTS: EngineFaults = {
   lostEvents: 0,
   hangs: 0,
   badPulls: 0,
@@ -64,89 +66,90 @@ export const NO_TROUBLE: EngineTrouble = {
   takenNames: 0,
 };
 
-/** Told of what truly happens; checkers listen. */
-export type EngineWitness = {
-  readonly created: (box: Box) => void;
-  readonly started: (box: Box) => void;
-  readonly ended: (box: Box) => void;
-  /** The agent asked for a container to be started, stopped, killed or removed. */
-  readonly asked: (what: string, box: Box) => void;
+/** Callbacks through which the invariant checks observe the engine. */
+export type EngineObserver = {
+  readonly created: (container: SimContainer) => void;
+  readonly started: (container: SimContainer) => void;
+  readonly ended: (container: SimContainer) => void;
+  /** The agent asked for a container to be started, updated, stopped, killed or removed. */
+  readonly asked: (what: string, container: SimContainer) => void;
 };
 
-type Follower = { readonly tell: (event: EngineEvent) => void; readonly hangUp: () => void };
+type EventSubscriber = { readonly onEvent: (event: EngineEvent) => void; readonly onDisconnect: () => void };
 
 export class MachineEngine {
   readonly scheduler: Scheduler;
-  readonly chance: Chance;
+  readonly chance: SeededRandom;
   readonly clock: HostClock;
-  readonly #life: () => Life;
+  readonly #lifetime: () => Lifetime;
   readonly programOf: (image: string) => Program;
-  readonly boxes = new Map<string, Box>();
+  readonly containers = new Map<string, SimContainer>();
   readonly images = new Set<string>();
   readonly volumes = new Set<string>();
   readonly networks = new Map<string, EngineNetwork>();
-  readonly #followers = new Set<Follower>();
+  readonly #subscribers = new Set<EventSubscriber>();
   readonly #prefix: string;
   #count = 0;
-  #daemon = new Life("daemon");
-  #trouble: EngineTrouble = NO_TROUBLE;
-  /** When it last changed for better or worse, in true time. */
+  #daemon = new Lifetime("daemon");
+  #trouble: EngineFaults = NO_ENGINE_FAULTS;
+  /** The simulation time at which the faults last changed or the daemon restarted. */
   troubledMs = 0;
-  witness: EngineWitness = { created: () => {}, started: () => {}, ended: () => {}, asked: () => {} };
+  observer: EngineObserver = { created: () => {}, started: () => {}, ended: () => {}, asked: () => {} };
 
   constructor(
     name: string,
     scheduler: Scheduler,
-    chance: Chance,
+    chance: SeededRandom,
     clock: HostClock,
-    life: () => Life,
+    lifetime: () => Lifetime,
     programOf: (image: string) => Program,
   ) {
     this.#prefix = name;
     this.scheduler = scheduler;
     this.chance = chance;
     this.clock = clock;
-    this.#life = life;
+    this.#lifetime = lifetime;
     this.programOf = programOf;
-    this.#daemon = new Life("daemon", life());
+    this.#daemon = new Lifetime("daemon", lifetime());
   }
 
-  get trouble(): EngineTrouble {
+  get trouble(): EngineFaults {
     return this.#trouble;
   }
 
-  set trouble(trouble: EngineTrouble) {
+  set trouble(trouble: EngineFaults) {
     this.#trouble = trouble;
     this.troubledMs = this.scheduler.nowMs;
   }
 
-  get daemon(): Life {
+  get daemon(): Lifetime {
     return this.#daemon;
   }
 
-  get running(): readonly Box[] {
-    return [...this.boxes.values()].filter((box) => box.state === "running");
+  get running(): readonly SimContainer[] {
+    return [...this.containers.values()].filter((container) => container.state === "running");
   }
 
-  /** Makes a container. Rejects what a real engine rejects. */
-  create(request: ContainerRequest): Box {
+  /** Creates a container. Rejects the same requests as a real engine. */
+  create(request: ContainerRequest): SimContainer {
     const { image, mounts } = request.task.container;
     if (this.chance.happens(this.trouble.takenNames)) this.put(request.name, {}, undefined);
-    for (const box of this.boxes.values())
-      if (box.name === request.name) throw new EngineError("name_taken", `the name ${request.name} is already in use`);
+    for (const container of this.containers.values())
+      if (container.name === request.name)
+        throw new EngineError("name_taken", `the name ${request.name} is already in use`);
     if (!this.images.has(image)) throw new EngineError("image_not_found", `no such image: ${image}`);
     if (!this.networks.has(request.network)) throw new EngineError("not_found", `network ${request.network} not found`);
-    // as the real one does: a volume that is missing is made anew, empty, without a word
+    // Like the real engine, silently create a missing volume as an empty one.
     for (const mount of mounts) if (mount.kind === "volume") this.volumes.add(mount.volume);
-    const box = this.put(request.name, request.labels, request);
-    this.witness.created(box);
-    this.tell({ kind: "container", action: "create", containerId: box.id });
-    return box;
+    const container = this.put(request.name, request.labels, request);
+    this.observer.created(container);
+    this.emit({ kind: "container", action: "create", containerId: container.id });
+    return container;
   }
 
-  /** A container that is there, whoever made it. */
-  put(name: string, labels: Readonly<Record<string, string>>, request: ContainerRequest | undefined): Box {
-    const box: Box = {
+  /** Adds a container without validation. It may belong to davit or not. */
+  put(name: string, labels: Readonly<Record<string, string>>, request: ContainerRequest | undefined): SimContainer {
+    const container: SimContainer = {
       id: `${this.#prefix}-${(++this.#count).toString().padStart(4, "0")}`,
       name,
       labels,
@@ -158,109 +161,112 @@ export class MachineEngine {
       startedAtMs: undefined,
       finishedAtMs: undefined,
     };
-    this.boxes.set(box.id, box);
-    return box;
+    this.containers.set(container.id, container);
+    return container;
   }
 
-  start(box: Box): void {
-    if (box.state === "running") return;
-    const taken = this.running.find((other) => sharePort(other, box));
+  start(container: SimContainer): void {
+    if (container.state === "running") return;
+    const taken = this.running.find((other) => sharePort(other, container));
     if (taken !== undefined)
-      throw new EngineError("port_taken", `Bind for 0.0.0.0:${portsOf(box)[0]} failed: port is already allocated`);
-    const address = box.request?.task.address;
+      throw new EngineError(
+        "port_taken",
+        `Bind for 0.0.0.0:${portsOf(container)[0]} failed: port is already allocated`,
+      );
+    const address = container.request?.task.address;
     if (address !== undefined && this.running.some((other) => other.request?.task.address === address))
       throw new EngineError("failed", `Address already in use: ${address}`);
-    box.state = "running";
-    box.startedMs = this.scheduler.nowMs;
-    box.startedAtMs = this.clock.nowMs();
-    box.finishedAtMs = undefined;
-    this.witness.started(box);
-    this.tell({ kind: "container", action: "start", containerId: box.id });
-    this.#live(box);
+    container.state = "running";
+    container.startedMs = this.scheduler.nowMs;
+    container.startedAtMs = this.clock.nowMs();
+    container.finishedAtMs = undefined;
+    this.observer.started(container);
+    this.emit({ kind: "container", action: "start", containerId: container.id });
+    this.#scheduleExit(container);
   }
 
-  /** What the program does from now on. */
-  #live(box: Box): void {
-    const { ends } = this.programOf(box.request?.task.container.image ?? "");
-    const startedMs = box.startedMs;
+  /** Schedules the container's exit if its program ends. */
+  #scheduleExit(container: SimContainer): void {
+    const { ends } = this.programOf(container.request?.task.container.image ?? "");
+    const startedMs = container.startedMs;
     if (ends === undefined) return;
     const { afterMs, exitCode, failureRatio = 0, atMostMs = Number.POSITIVE_INFINITY } = ends;
-    this.scheduler.after(Math.min(this.chance.around(afterMs), atMostMs), this.#life(), () => {
-      if (box.startedMs === startedMs) this.exit(box, this.chance.happens(failureRatio) ? 1 : exitCode);
+    this.scheduler.after(Math.min(this.chance.exponential(afterMs), atMostMs), this.#lifetime(), () => {
+      if (container.startedMs === startedMs) this.exit(container, this.chance.happens(failureRatio) ? 1 : exitCode);
     });
   }
 
-  /** Its process ended. */
-  exit(box: Box, exitCode: number, oomKilled = false): void {
-    if (box.state !== "running") return;
-    this.#end(box, exitCode, oomKilled);
+  /** Simulates that the container's process exits. */
+  exit(container: SimContainer, exitCode: number, oomKilled = false): void {
+    if (container.state !== "running") return;
+    this.#markExited(container, exitCode, oomKilled);
     if (!this.chance.happens(this.trouble.lostEvents))
-      this.tell({ kind: "container", action: "die", containerId: box.id });
+      this.emit({ kind: "container", action: "die", containerId: container.id });
   }
 
-  #end(box: Box, exitCode: number, oomKilled: boolean): void {
-    box.state = "exited";
-    box.exitCode = exitCode;
-    box.oomKilled = oomKilled;
-    box.startedMs = undefined;
-    box.finishedAtMs = this.clock.nowMs();
-    this.witness.ended(box);
+  #markExited(container: SimContainer, exitCode: number, oomKilled: boolean): void {
+    container.state = "exited";
+    container.exitCode = exitCode;
+    container.oomKilled = oomKilled;
+    container.startedMs = undefined;
+    container.finishedAtMs = this.clock.nowMs();
+    this.observer.ended(container);
   }
 
-  remove(box: Box): void {
-    if (box.state === "running") this.exit(box, 137);
-    this.boxes.delete(box.id);
-    this.tell({ kind: "container", action: "destroy", containerId: box.id });
+  remove(container: SimContainer): void {
+    if (container.state === "running") this.exit(container, 137);
+    this.containers.delete(container.id);
+    this.emit({ kind: "container", action: "destroy", containerId: container.id });
   }
 
-  follow(follower: Follower): () => void {
-    this.#followers.add(follower);
-    return () => void this.#followers.delete(follower);
+  subscribe(subscriber: EventSubscriber): () => void {
+    this.#subscribers.add(subscriber);
+    return () => void this.#subscribers.delete(subscriber);
   }
 
-  tell(event: EngineEvent): void {
-    for (const follower of this.#followers) follower.tell(event);
+  emit(event: EngineEvent): void {
+    for (const follower of this.#subscribers) follower.onEvent(event);
   }
 
-  /** The daemon goes down, and takes what runs along, unless it leaves that alone. */
+  /** Stops the daemon. Running containers stop too, unless `keepsContainers` is true. */
   daemonDown(keepsContainers: boolean): void {
     this.#daemon.end();
-    for (const follower of this.#followers) follower.hangUp();
-    this.#followers.clear();
+    for (const follower of this.#subscribers) follower.onDisconnect();
+    this.#subscribers.clear();
     if (keepsContainers) return;
-    for (const box of this.running) this.#end(box, this.chance.one(0, 137, 143), false);
+    for (const container of this.running) this.#markExited(container, this.chance.oneOf(0, 137, 143), false);
   }
 
   daemonUp(): void {
-    if (this.#daemon.isAlive || !this.#life().isAlive) return;
-    this.#daemon = new Life("daemon", this.#life());
+    if (this.#daemon.isAlive || !this.#lifetime().isAlive) return;
+    this.#daemon = new Lifetime("daemon", this.#lifetime());
     this.troubledMs = this.scheduler.nowMs;
   }
 
-  /** The machine lost its power: nothing runs, and nobody was told. */
+  /** Simulates a power loss: all containers stop, and no events are emitted. */
   powerLost(): void {
     this.#daemon.end();
-    this.#followers.clear();
-    for (const box of this.running) this.#end(box, 255, false);
+    this.#subscribers.clear();
+    for (const container of this.running) this.#markExited(container, 255, false);
   }
 
-  /** Whether a task's health check passes now. */
+  /** Returns whether the container's health check passes now. */
   probe(containerId: string): { readonly ok: boolean; readonly answer: string } {
-    const box = this.boxes.get(containerId);
-    if (box?.startedMs === undefined) return { ok: false, answer: "connection refused" };
-    const { readyMs } = this.programOf(box.request?.task.container.image ?? "");
-    if (readyMs === undefined || box.isSick === true) return { ok: false, answer: "HTTP 500" };
-    return this.scheduler.nowMs - box.startedMs >= readyMs
+    const container = this.containers.get(containerId);
+    if (container?.startedMs === undefined) return { ok: false, answer: "connection refused" };
+    const { readyMs } = this.programOf(container.request?.task.container.image ?? "");
+    if (readyMs === undefined || container.isSick === true) return { ok: false, answer: "HTTP 500" };
+    return this.scheduler.nowMs - container.startedMs >= readyMs
       ? { ok: true, answer: "" }
       : { ok: false, answer: "HTTP 503" };
   }
 }
 
-export function portsOf(box: Box): readonly number[] {
-  return (box.request?.task.hostPorts ?? []).map((port) => port.published);
+export function portsOf(container: SimContainer): readonly number[] {
+  return (container.request?.task.hostPorts ?? []).map((port) => port.published);
 }
 
-function sharePort(a: Box, b: Box): boolean {
+function sharePort(a: SimContainer, b: SimContainer): boolean {
   const ports = portsOf(a);
   return portsOf(b).some((port) => ports.includes(port));
 }

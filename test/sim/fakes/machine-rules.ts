@@ -1,45 +1,45 @@
-// The routing rules in a machine's kernel. A change takes time and sometimes fails, as on hosts where other programs change rules too. The
-// rules survive the agent, but not a power loss.
+// Simulates the routing rules in a machine's kernel. A change takes time and sometimes fails, as on hosts where other
+// programs also change rules. The rules survive an agent restart, but not a power loss.
 
-import type { Standing } from "../../../src/core/model/routes.ts";
-import type { NetworkPart } from "../../../src/ports/node-network.ts";
-import type { Chance } from "../kernel/chance.ts";
-import type { Life, Scheduler } from "../kernel/scheduler.ts";
+import type { EndpointState } from "../../../src/core/model/routes.ts";
+import type { NetworkController } from "../../../src/ports/node-network.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
+import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
-/** A kernel takes a dozen milliseconds for a small change of its rules. */
+/** A real kernel needs about this long for a small rule change. */
 const APPLY_MS = 15;
 
 export type Rule = {
   readonly taskId: string;
   readonly serviceId: string;
   readonly name: string;
-  readonly standing: Standing;
+  readonly standing: EndpointState;
 };
 
 export class MachineRules {
-  /** By the endpoints' addresses. */
+  /** The rules, by endpoint address. */
   table: ReadonlyMap<string, Rule> = new Map();
-  /** Part of the changes that fail. */
+  /** The fraction of changes that fail. */
   trouble = 0;
   onChange: () => void = () => undefined;
   readonly #scheduler: Scheduler;
-  readonly #chance: Chance;
+  readonly #chance: SeededRandom;
 
-  constructor(scheduler: Scheduler, chance: Chance) {
+  constructor(scheduler: Scheduler, chance: SeededRandom) {
     this.#scheduler = scheduler;
     this.#chance = chance;
   }
 
-  /** As one agent's process drives them: the mesh, which is always there, and the rules. */
-  partsOf(life: Life): readonly NetworkPart[] {
-    return [{ name: "mesh", apply: async () => {}, remove: async () => {} }, this.#partOf(life)];
+  /** Returns the network controllers for one agent process: a mesh that always works, and the rules. */
+  partsOf(lifetime: Lifetime): readonly NetworkController[] {
+    return [{ name: "mesh", apply: async () => {}, remove: async () => {} }, this.#partOf(lifetime)];
   }
 
-  #partOf(life: Life): NetworkPart {
+  #partOf(lifetime: Lifetime): NetworkController {
     return {
       name: "rules",
       apply: ({ services }) =>
-        this.#scheduler.later(this.#chance.around(APPLY_MS), life, () => {
+        this.#scheduler.later(this.#chance.exponential(APPLY_MS), lifetime, () => {
           if (this.#chance.happens(this.trouble)) throw new Error("the kernel says no");
           this.table = new Map(
             services.flatMap(({ serviceId, name, endpoints }) =>

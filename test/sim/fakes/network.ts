@@ -1,126 +1,126 @@
-// The network between machines: which connections work, and how long messages take. They can be cut in one or both directions, and waiting
-// senders are told about changes.
+// Simulates the network between machines: which paths work, and how long messages take. Links can be cut in one or both
+// directions, and listeners are notified of changes.
 
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
 
 /** A machine as the network sees it. */
-export interface Station {
+export interface NetworkMachine {
   readonly address: string;
   readonly isUp: boolean;
 }
 
-export type Weather = {
-  /** Mean delay one way. */
+export type LinkQuality = {
+  /** The mean one-way delay. */
   readonly delayMs: number;
-  /** Part of the messages that is lost and sent again. */
+  /** The fraction of messages that are lost and retransmitted. */
   readonly loss: number;
 };
 
-export const FAIR_WEATHER: Weather = { delayMs: 1, loss: 0 };
-/** TCP waits so long before it sends again, doubling each time. */
+export const GOOD_LINK: LinkQuality = { delayMs: 1, loss: 0 };
+/** TCP's first retransmission timeout. It doubles with each retry. */
 const RESEND_MS = 200;
 const MAX_RESENDS = 5;
 
 export class Network {
   readonly scheduler: Scheduler;
-  readonly #chance: Chance;
-  readonly #stations = new Map<string, Station>();
+  readonly #chance: SeededRandom;
+  readonly #machines = new Map<string, NetworkMachine>();
   readonly #cuts = new Set<string>();
-  /** Addresses whose messages wait behind a full queue, with the extra delay. */
-  readonly #clogged = new Map<string, number>();
+  /** The extra delay of each congested address. */
+  readonly #congested = new Map<string, number>();
   readonly #listeners = new Set<() => void>();
-  weather: Weather = FAIR_WEATHER;
+  linkQuality: LinkQuality = GOOD_LINK;
 
-  constructor(scheduler: Scheduler, chance: Chance) {
+  constructor(scheduler: Scheduler, chance: SeededRandom) {
     this.scheduler = scheduler;
     this.#chance = chance;
   }
 
-  get chance(): Chance {
+  get chance(): SeededRandom {
     return this.#chance;
   }
 
-  add(station: Station): void {
-    this.#stations.set(station.address, station);
+  add(station: NetworkMachine): void {
+    this.#machines.set(station.address, station);
   }
 
   get addresses(): readonly string[] {
-    return [...this.#stations.keys()];
+    return [...this.#machines.keys()];
   }
 
-  /** Messages from one address to the other vanish. */
+  /** Drops all messages from one address to the other. */
   cut(from: string, to: string): void {
     this.#cuts.add(`${from}>${to}`);
-    this.changed();
+    this.notifyChange();
   }
 
-  /** Cuts one station from all others, both ways. */
+  /** Cuts one machine off from all others, in both directions. */
   isolate(address: string): void {
-    for (const other of this.#stations.keys()) {
+    for (const other of this.#machines.keys()) {
       if (other === address) continue;
       this.#cuts.add(`${address}>${other}`);
       this.#cuts.add(`${other}>${address}`);
     }
-    this.changed();
+    this.notifyChange();
   }
 
-  /** Messages may take longer than usual. */
-  get isTroubled(): boolean {
-    return this.#clogged.size > 0 || this.weather !== FAIR_WEATHER;
+  /** Whether messages may take longer than usual. */
+  get isDegraded(): boolean {
+    return this.#congested.size > 0 || this.linkQuality !== GOOD_LINK;
   }
 
-  clog(address: string, extraMs: number): void {
-    this.#clogged.set(address, extraMs);
+  congest(address: string, extraMs: number): void {
+    this.#congested.set(address, extraMs);
   }
 
-  /** All is well between this address and the others. */
-  mend(address: string): void {
+  /** Removes all cuts and congestion of this address. */
+  heal(address: string): void {
     for (const cut of this.#cuts) if (cut.split(">").includes(address)) this.#cuts.delete(cut);
-    this.#clogged.delete(address);
-    this.changed();
+    this.#congested.delete(address);
+    this.notifyChange();
   }
 
-  mendAll(): void {
+  healAll(): void {
     this.#cuts.clear();
-    this.#clogged.clear();
-    this.weather = FAIR_WEATHER;
-    this.changed();
+    this.#congested.clear();
+    this.linkQuality = GOOD_LINK;
+    this.notifyChange();
   }
 
-  /** Calls back whenever a way may have opened or closed; gives the way to stop it. */
+  /** Calls the listener whenever a path may have opened or closed. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
-  changed(): void {
+  notifyChange(): void {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Whether a message would get from the first address over the others to the last. */
+  /** Whether a message can travel along this path of addresses. */
   isOpen(way: readonly string[]): boolean {
     return way.every((address, at) => {
-      if (this.#stations.get(address)?.isUp !== true) return false;
+      if (this.#machines.get(address)?.isUp !== true) return false;
       const next = way[at + 1];
       return next === undefined || !this.#cuts.has(`${address}>${next}`);
     });
   }
 
-  /** How long a message takes on a way, given that it is open. */
+  /** Returns how long a message takes on a path, assuming that the path is open. */
   delayMs(way: readonly string[]): number {
     let delayMs = 0;
     for (let hop = 1; hop < way.length; hop++) {
-      delayMs += this.weather.delayMs * (0.5 + this.#chance.fraction()) + 0.05;
-      if (this.weather.loss > 0) delayMs += this.#resendsMs();
+      delayMs += this.linkQuality.delayMs * (0.5 + this.#chance.fraction()) + 0.05;
+      if (this.linkQuality.loss > 0) delayMs += this.#resendsMs();
     }
-    if (this.#clogged.size > 0) for (const address of way) delayMs += this.#clogged.get(address) ?? 0;
+    if (this.#congested.size > 0) for (const address of way) delayMs += this.#congested.get(address) ?? 0;
     return delayMs;
   }
 
   #resendsMs(): number {
     let waitMs = 0;
-    for (let resend = 0; resend < MAX_RESENDS && this.#chance.happens(this.weather.loss); resend++)
+    for (let resend = 0; resend < MAX_RESENDS && this.#chance.happens(this.linkQuality.loss); resend++)
       waitMs += RESEND_MS * 2 ** resend;
     return waitMs;
   }

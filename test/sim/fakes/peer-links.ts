@@ -1,26 +1,26 @@
-// Connections between agents, like TCP over the mesh: messages arrive in order, late or never, and wait while the network is cut. Also
-// checks whether a container answers, according to what really runs.
+// Simulates TCP connections between agents over the mesh. Messages arrive in order, may be late or never arrive, and
+// wait during a partition. Also simulates network probes of containers, based on which containers run.
 
 import type { PeerFrame } from "../../../src/core/protocol/peer-frames.ts";
 import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
-import type { Life } from "../kernel/scheduler.ts";
+import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Host } from "../world/host.ts";
-import type { Universe } from "../world/universe.ts";
+import type { Simulation } from "../world/universe.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 const ANSWER_TIMEOUT_MS = 400;
 
-/** Where an agent listens. */
-export type Door = {
+/** An agent's listening socket. */
+export type PeerListener = {
   readonly host: Host;
-  readonly life: Life;
+  readonly lifetime: Lifetime;
   readonly accept: (stream: PeerStream, from: string) => void;
 };
 
-class End implements PeerStream {
+class ConnectionEnd implements PeerStream {
   readonly host: Host;
-  readonly life: Life;
-  readonly wire: PeerWire;
+  readonly lifetime: Lifetime;
+  readonly wire: PeerConnection;
   readonly waiting: { readonly text: string; readyMs: number }[] = [];
   isCarrying = false;
   #arrived: { readonly type: string }[] = [];
@@ -28,28 +28,28 @@ class End implements PeerStream {
   #onClose: ((reason: string) => void) | undefined;
   #closed: string | undefined;
 
-  constructor(host: Host, life: Life, wire: PeerWire) {
+  constructor(host: Host, lifetime: Lifetime, wire: PeerConnection) {
     this.host = host;
-    this.life = life;
+    this.lifetime = lifetime;
     this.wire = wire;
   }
 
   get isOpen(): boolean {
-    return this.#closed === undefined && this.life.isAlive;
+    return this.#closed === undefined && this.lifetime.isAlive;
   }
 
   send(frame: PeerFrame): void {
-    if (this.isOpen) this.wire.carry(this, JSON.stringify(frame));
+    if (this.isOpen) this.wire.transmit(this, JSON.stringify(frame));
   }
 
-  take(text: string): void {
+  receiveText(text: string): void {
     this.#arrived.push(JSON.parse(text) as { readonly type: string });
-    this.#hand();
+    this.#dispatch();
   }
 
   onFrame(receive: (frame: { readonly type: string }) => void): void {
     this.#receive = receive;
-    this.#hand();
+    this.#dispatch();
   }
 
   onClose(closed: (reason: string) => void): void {
@@ -60,71 +60,75 @@ class End implements PeerStream {
   close(reason: string): void {
     if (this.#closed !== undefined) return;
     this.end(reason);
-    this.wire.closed(this);
+    this.wire.handleClose(this);
   }
 
   end(reason: string): void {
     if (this.#closed !== undefined) return;
     this.#closed = reason;
-    if (this.life.isAlive) this.#onClose?.(reason);
+    if (this.lifetime.isAlive) this.#onClose?.(reason);
   }
 
-  #hand(): void {
+  #dispatch(): void {
     const receive = this.#receive;
     if (receive === undefined) return;
     for (const frame of this.#arrived.splice(0)) if (this.isOpen) receive(frame);
   }
 }
 
-export class PeerWire {
-  readonly #universe: Universe;
-  readonly #ends: readonly [End, End];
+export class PeerConnection {
+  readonly #simulation: Simulation;
+  readonly #ends: readonly [ConnectionEnd, ConnectionEnd];
   readonly #stopListening: () => void;
 
-  constructor(universe: Universe, from: { host: Host; life: Life }, to: { host: Host; life: Life }) {
-    this.#universe = universe;
-    this.#ends = [new End(from.host, from.life, this), new End(to.host, to.life, this)];
-    this.#stopListening = universe.network.onChange(() => this.#ends.forEach((end) => this.#pump(end)));
-    for (const { host } of this.#ends) host.wires.add(this);
+  constructor(
+    simulation: Simulation,
+    from: { host: Host; lifetime: Lifetime },
+    to: { host: Host; lifetime: Lifetime },
+  ) {
+    this.#simulation = simulation;
+    this.#ends = [new ConnectionEnd(from.host, from.lifetime, this), new ConnectionEnd(to.host, to.lifetime, this)];
+    this.#stopListening = simulation.network.onChange(() => this.#ends.forEach((end) => this.#pump(end)));
+    for (const { host } of this.#ends) host.peerConnections.add(this);
   }
 
-  get speaker(): PeerStream {
+  get client(): PeerStream {
     return this.#ends[0];
   }
 
-  get listener(): PeerStream {
+  get server(): PeerStream {
     return this.#ends[1];
   }
 
-  carry(from: End, text: string): void {
-    const { scheduler, network } = this.#universe;
-    from.waiting.push({ text, readyMs: scheduler.nowMs + network.delayMs(this.#way(from)) });
+  transmit(from: ConnectionEnd, text: string): void {
+    const { scheduler, network } = this.#simulation;
+    from.waiting.push({ text, readyMs: scheduler.nowMs + network.delayMs(this.#pathFrom(from)) });
     this.#pump(from);
   }
 
-  /** One side closed its end: the other hears of it when there is a way. */
-  closed(by: End): void {
-    const { scheduler, network } = this.#universe;
+  /** Handles a close by one side. The other side is notified only if the path works. */
+  handleClose(by: ConnectionEnd): void {
+    const { scheduler, network } = this.#simulation;
     const other = this.#other(by);
-    this.#forget();
-    if (!network.isOpen(this.#way(by))) return;
-    scheduler.after(network.delayMs(this.#way(by)), other.life, () => other.end("the connection ended"));
+    this.#unregister();
+    if (!network.isOpen(this.#pathFrom(by))) return;
+    scheduler.after(network.delayMs(this.#pathFrom(by)), other.lifetime, () => other.end("the connection ended"));
   }
 
-  /** The agent of a machine was killed: its system closes what it had open. */
+  /** Handles the death of a machine's agent: the operating system closes its connections. */
   processEnded(host: Host): void {
-    for (const end of this.#ends) if (end.host === host) this.closed(end);
+    for (const end of this.#ends) if (end.host === host) this.handleClose(end);
   }
 
-  /** A machine lost its power: what it had not sent is gone, and it knows of no connection any more. */
+  /** Handles a power loss: the machine's unsent messages are dropped. */
   powerLost(host: Host): void {
     for (const end of this.#ends) if (end.host === host) end.waiting.length = 0;
   }
 
-  #pump(from: End): void {
-    const { scheduler, network } = this.#universe;
+  #pump(from: ConnectionEnd): void {
+    const { scheduler, network } = this.#simulation;
     const [head] = from.waiting;
-    const way = this.#way(from);
+    const way = this.#pathFrom(from);
     if (head === undefined || from.isCarrying || !network.isOpen(way)) return;
     from.isCarrying = true;
     const other = this.#other(from);
@@ -132,86 +136,88 @@ export class PeerWire {
       from.isCarrying = false;
       if (from.waiting[0] !== head || !network.isOpen(way)) return;
       from.waiting.shift();
-      if (other.isOpen) scheduler.after(0, other.life, () => (other.isOpen ? other.take(head.text) : undefined));
+      if (other.isOpen)
+        scheduler.after(0, other.lifetime, () => (other.isOpen ? other.receiveText(head.text) : undefined));
       else this.#reset(from);
       this.#pump(from);
     });
   }
 
-  /** Nobody is there any more to take it. */
-  #reset(from: End): void {
-    const { scheduler, network } = this.#universe;
-    this.#forget();
-    const back = this.#way(this.#other(from));
+  /** Resets the connection of a sender whose peer has already closed. */
+  #reset(from: ConnectionEnd): void {
+    const { scheduler, network } = this.#simulation;
+    this.#unregister();
+    const back = this.#pathFrom(this.#other(from));
     if (from.isOpen && network.isOpen(back))
-      scheduler.after(network.delayMs(back), from.life, () => from.end("the connection was reset"));
+      scheduler.after(network.delayMs(back), from.lifetime, () => from.end("the connection was reset"));
   }
 
-  #forget(): void {
+  #unregister(): void {
     this.#stopListening();
-    for (const { host } of this.#ends) host.wires.delete(this);
+    for (const { host } of this.#ends) host.peerConnections.delete(this);
   }
 
-  #other(end: End): End {
+  #other(end: ConnectionEnd): ConnectionEnd {
     return end === this.#ends[0] ? this.#ends[1] : this.#ends[0];
   }
 
-  #way(from: End): readonly string[] {
+  #pathFrom(from: ConnectionEnd): readonly string[] {
     return [from.host.address, this.#other(from).host.address];
   }
 }
 
-/** As one agent's process has them. */
+/** The peer connections of one agent process. */
 export class SimPeerLinks implements PeerLinks {
-  readonly #universe: Universe;
+  readonly #simulation: Simulation;
   readonly #host: Host;
-  readonly #life: Life;
+  readonly #lifetime: Lifetime;
 
-  constructor(universe: Universe, host: Host, life: Life) {
-    this.#universe = universe;
+  constructor(simulation: Simulation, host: Host, lifetime: Lifetime) {
+    this.#simulation = simulation;
     this.#host = host;
-    this.#life = life;
+    this.#lifetime = lifetime;
   }
 
   async dial(address: string): Promise<PeerStream> {
-    const { scheduler, network, doors } = this.#universe;
-    const target = this.#universe.hosts.find((host) => host.meshAddress === address);
+    const { scheduler, network, peerListeners: doors } = this.#simulation;
+    const target = this.#simulation.hosts.find((host) => host.meshAddress === address);
     const way = [this.#host.address, target?.address ?? ""];
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(way.toReversed());
     const delayMs = network.delayMs(way) + network.delayMs(way.toReversed());
     if (!isOpen() || delayMs > DIAL_TIMEOUT_MS)
-      return await scheduler.later(DIAL_TIMEOUT_MS, this.#life, () => refuse("no answer"));
-    return await scheduler.later(delayMs, this.#life, () => {
+      return await scheduler.later(DIAL_TIMEOUT_MS, this.#lifetime, () => refuse("no answer"));
+    return await scheduler.later(delayMs, this.#lifetime, () => {
       const door = doors.get(address);
-      if (door?.life.isAlive !== true || !isOpen()) return refuse("connection refused");
-      const wire = new PeerWire(this.#universe, { host: this.#host, life: this.#life }, door);
-      scheduler.after(0, door.life, () => door.accept(wire.listener, this.#host.meshAddress));
-      return wire.speaker;
+      if (door?.lifetime.isAlive !== true || !isOpen()) return refuse("connection refused");
+      const wire = new PeerConnection(this.#simulation, { host: this.#host, lifetime: this.#lifetime }, door);
+      scheduler.after(0, door.lifetime, () => door.accept(wire.server, this.#host.meshAddress));
+      return wire.client;
     });
   }
 
-  async listenAt(address: string, accept: Door["accept"]): Promise<void> {
-    const { doors } = this.#universe;
-    if (doors.get(address)?.life !== this.#life) doors.set(address, { host: this.#host, life: this.#life, accept });
+  async listenAt(address: string, accept: PeerListener["accept"]): Promise<void> {
+    const { peerListeners: doors } = this.#simulation;
+    if (doors.get(address)?.lifetime !== this.#lifetime)
+      doors.set(address, { host: this.#host, lifetime: this.#lifetime, accept });
   }
 
   answers(address: string): Promise<boolean> {
-    const { scheduler, network, hosts } = this.#universe;
+    const { scheduler, network, hosts } = this.#simulation;
     const isThere = (): boolean =>
       hosts.some(
         (host) =>
           network.isOpen([this.#host.address, host.address]) &&
           network.isOpen([host.address, this.#host.address]) &&
-          host.engine.running.some((box) => box.request?.task.address === address),
+          host.engine.running.some((container) => container.request?.task.address === address),
       );
     const delayMs = network.delayMs([this.#host.address, "somewhere"]) * 2;
     const isInTime = delayMs < ANSWER_TIMEOUT_MS && isThere();
-    return scheduler.later(isInTime ? delayMs : ANSWER_TIMEOUT_MS, this.#life, () => isInTime && isThere());
+    return scheduler.later(isInTime ? delayMs : ANSWER_TIMEOUT_MS, this.#lifetime, () => isInTime && isThere());
   }
 
   close(): void {
-    for (const [address, { life }] of this.#universe.doors)
-      if (life === this.#life) this.#universe.doors.delete(address);
+    for (const [address, { lifetime: life }] of this.#simulation.peerListeners)
+      if (life === this.#lifetime) this.#simulation.peerListeners.delete(address);
   }
 }
 

@@ -1,39 +1,39 @@
-// The coordinator's database in memory, with synced and unsynced transactions. Both survive the end of the process. A power loss can drop
-// any part of the unsynced ones, and an incomplete transaction is dropped as a whole.
+// Simulates the coordinator's database in memory, with synced and unsynced transactions. Both survive a process crash.
+// A power loss can drop an unsynced transaction, always as a whole.
 
 import { invariant } from "../../../src/core/model/invariant.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { AuditEntry, DavitEvent } from "../../../src/core/model/records.ts";
 import { applyChanges, copyState, emptyState, type MutableState } from "../../../src/core/model/world.ts";
-import type { Commit, Committed, Guard, Loaded, Store } from "../../../src/ports/store.ts";
+import type { Commit, CommitResult, Precondition, LoadedState, Store } from "../../../src/ports/store.ts";
 import { combineRefusals, type Refusal } from "../../../src/core/model/refusals.ts";
-import type { Chance } from "../kernel/chance.ts";
-import type { Life, Scheduler } from "../kernel/scheduler.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
+import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
-/** As the real one keeps of events and of audit each. */
+/** The number of events, and of audit entries, that the real store keeps. */
 export const KEPT_ENTRIES = 10_000;
 
 export type StoreHealth = {
   readonly syncMs: number;
-  /** What a write fails with; whether it is on the disk all the same is not known to whoever asked. */
+  /** While set, writes fail with this message. The caller cannot know whether a failed write reached the disk. */
   readonly fault?: string;
 };
 
 export const GOOD_STORE: StoreHealth = { syncMs: 3 };
 
-/** One transaction as it lies in the log. */
-type Entry = {
+/** One transaction in the log. */
+type LogEntry = {
   readonly commit: Commit;
   readonly revision: number;
   readonly events: readonly DavitEvent[];
   readonly audit: readonly AuditEntry[];
 };
 
-/** Told of each transaction when it is durable, and how it came to be so. */
-export type CommitWitness = (commit: Commit, revision: number, state: MutableState) => void;
+/** Called for each transaction when it becomes durable. */
+export type DurableCallback = (commit: Commit, revision: number, state: MutableState) => void;
 
-/** The file on one machine's disk. */
+/** The database file on one machine's disk. */
 export class StoreFile {
   state: MutableState = emptyState();
   revision = 0;
@@ -43,15 +43,15 @@ export class StoreFile {
   audit: AuditEntry[] = [];
   eventSeq = 0;
   auditSeq = 0;
-  /** Written and not synced: at most one, because one commit is in flight. */
-  unsynced: Entry | undefined;
+  /** The transaction that is written but not synced. There is at most one, because only one commit is in flight. */
+  unsynced: LogEntry | undefined;
   health: StoreHealth = GOOD_STORE;
-  onDurable: CommitWitness = () => {};
-  /** Told of each transaction as it is handed over, before anything is written. */
+  onDurable: DurableCallback = () => {};
+  /** Called for each transaction when it is submitted, before anything is written. */
   onSubmit: (commit: Commit) => void = () => {};
   onEpoch: (chain: readonly Epoch[]) => void = () => {};
 
-  /** What somebody copied of it, as an old backup or a clone of the machine. */
+  /** Returns a copy of the file, like an old backup or a clone of the machine. */
   copy(): StoreFile {
     const copy = new StoreFile();
     copy.state = copyState(this.state);
@@ -80,55 +80,63 @@ export class StoreFile {
     this.onDurable(entry.commit, entry.revision, this.state);
   }
 
-  /** The operating system has what was written: a process that ends takes nothing with it. */
+  /** A process crash loses nothing, because the operating system already has the written data. */
   processEnded(): void {
     this.sync();
   }
 
-  /** `keep`: whether the last page of the unsynced end made it to the disk. A torn transaction is dropped by its checksum. */
+  /**
+   * `keep` says whether the unsynced transaction reached the disk completely. A torn one fails its checksum and is
+   * dropped.
+   */
   powerLost(keep: boolean): void {
     if (keep) this.sync();
     this.unsynced = undefined;
   }
 }
 
-/** The file as one process has it open. */
+/** The Store through which one process uses the file. */
 export class SimStore implements Store {
   readonly #file: StoreFile;
   readonly #scheduler: Pick<Scheduler, "after" | "later">;
-  readonly #chance: Chance;
-  readonly #life: Life;
+  readonly #chance: SeededRandom;
+  readonly #lifetime: Lifetime;
 
-  constructor(file: StoreFile, scheduler: Pick<Scheduler, "after" | "later">, chance: Chance, life: Life) {
+  constructor(
+    file: StoreFile,
+    scheduler: Pick<Scheduler, "after" | "later">,
+    chance: SeededRandom,
+    lifetime: Lifetime,
+  ) {
     this.#file = file;
     this.#scheduler = scheduler;
     this.#chance = chance;
-    this.#life = life;
+    this.#lifetime = lifetime;
   }
 
-  load(): Promise<Loaded> {
-    return this.#soon(() => {
+  load(): Promise<LoadedState> {
+    return this.#afterDiskDelay(() => {
       const { state, revision, chain, settings } = this.#file;
       return { state: copyState(state), revision, chain, settings: new Map(settings) };
     });
   }
 
   beginEpoch(next: Epoch): Promise<void> {
-    return this.#soon(() => {
-      const newest = newestOf(this.#file);
-      if (next.epoch !== newest + 1) throw forked(next.epoch, newest);
+    return this.#afterDiskDelay(() => {
+      const newest = newestEpoch(this.#file);
+      if (next.epoch !== newest + 1) throw staleCoordinatorError(next.epoch, newest);
       this.#file.chain = [...this.#file.chain, next];
       this.#file.onEpoch(this.#file.chain);
     });
   }
 
-  commit(commit: Commit): Promise<Committed> {
+  commit(commit: Commit): Promise<CommitResult> {
     const file = this.#file;
     file.onSubmit(commit);
     const { syncMs, fault } = file.health;
     const waitMs = syncMs * (0.5 + this.#chance.fraction());
     return new Promise((resolve, reject) => {
-      this.#scheduler.after(waitMs * this.#chance.fraction(), this.#life, () => {
+      this.#scheduler.after(waitMs * this.#chance.fraction(), this.#lifetime, () => {
         try {
           this.#write(commit);
         } catch (error) {
@@ -136,9 +144,9 @@ export class SimStore implements Store {
           return;
         }
         const { unsynced } = file;
-        this.#scheduler.after(waitMs / 2, this.#life, () => {
+        this.#scheduler.after(waitMs / 2, this.#lifetime, () => {
           if (fault !== undefined) {
-            // the caller may not know: the log may hold it or not
+            // A failed write may or may not be in the log.
             file.powerLost(this.#chance.happens(0.5));
             reject(new DavitError("storage_failed", `use the store: ${fault}`));
             return;
@@ -151,8 +159,8 @@ export class SimStore implements Store {
   }
 
   putSetting(epoch: number, name: string, value: string): Promise<void> {
-    return this.#soon(() => {
-      if (epoch !== newestOf(this.#file)) throw forked(epoch, newestOf(this.#file));
+    return this.#afterDiskDelay(() => {
+      if (epoch !== newestEpoch(this.#file)) throw staleCoordinatorError(epoch, newestEpoch(this.#file));
       this.#file.settings.set(name, value);
     });
   }
@@ -161,7 +169,7 @@ export class SimStore implements Store {
     sinceSeq: number,
     limit: number,
   ): Promise<{ readonly events: readonly DavitEvent[]; readonly oldestSeq: number; readonly newestSeq: number }> {
-    return this.#soon(() => {
+    return this.#afterDiskDelay(() => {
       const kept = this.#file.events.slice(-KEPT_ENTRIES);
       const events = kept.filter((event) => event.seq > sinceSeq).slice(0, limit);
       return { events, oldestSeq: kept[0]?.seq ?? 0, newestSeq: kept.at(-1)?.seq ?? 0 };
@@ -169,7 +177,7 @@ export class SimStore implements Store {
   }
 
   audit(sinceSeq: number, limit: number): Promise<readonly AuditEntry[]> {
-    return this.#soon(() =>
+    return this.#afterDiskDelay(() =>
       this.#file.audit
         .slice(-KEPT_ENTRIES)
         .filter((entry) => entry.seq > sinceSeq)
@@ -179,8 +187,8 @@ export class SimStore implements Store {
 
   refused(epoch: number, refusals: readonly Refusal[]): Promise<void> {
     const file = this.#file;
-    return this.#soon(() => {
-      if (epoch !== newestOf(file)) throw forked(epoch, newestOf(file));
+    return this.#afterDiskDelay(() => {
+      if (epoch !== newestEpoch(file)) throw staleCoordinatorError(epoch, newestEpoch(file));
       const { gone, entries } = combineRefusals(
         file.audit.filter(({ outcome }) => outcome === "refused"),
         refusals,
@@ -192,15 +200,15 @@ export class SimStore implements Store {
   }
 
   close(): Promise<void> {
-    return this.#soon(() => this.#file.sync());
+    return this.#afterDiskDelay(() => this.#file.sync());
   }
 
   #write(commit: Commit): void {
     const file = this.#file;
-    const newest = newestOf(file);
-    if (commit.epoch !== newest) throw forked(commit.epoch, newest);
-    for (const guard of commit.guards) check(file.state, guard);
-    for (const change of commit.changes) if (change.op === "put") checkWhole(change.kind, change.record);
+    const newest = newestEpoch(file);
+    if (commit.epoch !== newest) throw staleCoordinatorError(commit.epoch, newest);
+    for (const guard of commit.guards) checkPrecondition(file.state, guard);
+    for (const change of commit.changes) if (change.op === "put") checkIntegers(change.kind, change.record);
     const revision = file.revision + 1;
     const { atMs } = commit;
     file.unsynced = {
@@ -211,29 +219,29 @@ export class SimStore implements Store {
     };
   }
 
-  #soon<Result>(work: () => Result): Promise<Result> {
-    return this.#scheduler.later(this.#file.health.syncMs * this.#chance.fraction(), this.#life, work);
+  #afterDiskDelay<Result>(work: () => Result): Promise<Result> {
+    return this.#scheduler.later(this.#file.health.syncMs * this.#chance.fraction(), this.#lifetime, work);
   }
 }
 
-function newestOf(file: StoreFile): number {
+function newestEpoch(file: StoreFile): number {
   return file.chain.at(-1)?.epoch ?? 0;
 }
 
-function check(state: MutableState, { kind, id, index }: Guard): void {
+function checkPrecondition(state: MutableState, { kind, id, index }: Precondition): void {
   const record = state[kind].get(id) as { readonly index?: number } | undefined;
   const found = record?.index ?? 0;
   if (found !== index)
     throw new DavitError("out_of_sequence", `cannot change ${kind} ${id}: its index is ${found}, not ${index}`);
 }
 
-/** As the database does: its tables are strict, and what is a column is a whole number. */
-function checkWhole(kind: string, record: object): void {
+/** Rejects fractional numbers, as the strict tables of the real database do. */
+function checkIntegers(kind: string, record: object): void {
   for (const [name, value] of Object.entries(record) as readonly (readonly [string, unknown])[])
     invariant(typeof value !== "number" || Number.isInteger(value), `${kind}.${name} is ${String(value)}`);
 }
 
-function forked(wanted: number, newest: number): DavitError {
+function staleCoordinatorError(wanted: number, newest: number): DavitError {
   return new DavitError(
     "forked_history",
     `cannot save the change: another coordinator uses this database (its epoch is ${newest}, that of this one ${wanted})`,

@@ -1,16 +1,17 @@
-// Signatures without cryptography: a token names the key that signed it. The real code on both sides checks what a token claims.
+// Fakes signatures without cryptography: a token contains the ID of the key that signed it. The real code on both sides
+// still checks the token's claims.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { IssuerKey } from "../../../src/core/model/records.ts";
 import type { Hasher } from "../../../src/ports/hasher.ts";
 import type { Claims, Signer, Verifier } from "../../../src/ports/signer.ts";
 
-/** A public key as the real code knows it: a JWK text with a key id. */
+/** Returns a public key in the form that the real code expects: a JWK text with a key ID. */
 export function publicKey(kid: string): string {
   return JSON.stringify({ kid });
 }
 
-/** A signing key of the cluster as it is stored. */
+/** Returns the stored record of a cluster signing key. */
 export function issuerKey(id: string, createdAtMs: number): IssuerKey {
   return { id, publicJwk: publicKey(id), sealedPrivateJwk: "", createdAtMs };
 }
@@ -19,7 +20,7 @@ export function signerBy(kid: () => string): Signer {
   return { sign: async (claims) => `${kid()}|${JSON.stringify(claims)}` };
 }
 
-/** Accepts what any of these keys (JWK texts) signed. */
+/** Returns a verifier that accepts tokens signed by any of these keys (JWK texts). */
 export function verifierOf(keys: () => readonly string[]): Verifier {
   return {
     verify: async (token) => {
@@ -31,7 +32,7 @@ export function verifierOf(keys: () => readonly string[]): Verifier {
   };
 }
 
-/** Not SHA-256: only equality counts here. */
+/** A fast hash instead of SHA-256, because only equality matters here. */
 export const simHasher: Hasher = {
   hash: (text) => Bun.hash(text).toString(16).padStart(64, "0"),
   hashBytes: (bytes) => Bun.hash(bytes).toString(16).padStart(64, "0"),

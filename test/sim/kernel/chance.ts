@@ -1,9 +1,9 @@
-// Random numbers from a seed. Each part of a simulation has its own generator, so that an additional number in one part does not change the
-// others.
+// Generates random numbers from a seed. Each part of a simulation has its own generator, so that an extra draw in one
+// part does not affect the others.
 
 import type { Random } from "../../../src/ports/random.ts";
 
-export class Chance {
+export class SeededRandom {
   readonly #seed: string;
   #a: number;
   #b: number;
@@ -16,36 +16,36 @@ export class Chance {
     this.#b = Bun.hash.murmur32v3(seed, 2);
     this.#c = Bun.hash.murmur32v3(seed, 3);
     this.#d = 1;
-    for (let round = 0; round < 12; round++) this.#word();
+    for (let round = 0; round < 12; round++) this.#nextUint32();
   }
 
-  /** Another source of chance, whose draws are its own. */
-  fork(name: string): Chance {
-    return new Chance(`${this.#seed}/${name}`);
+  /** Returns an independent generator, derived from this seed and the name. */
+  fork(name: string): SeededRandom {
+    return new SeededRandom(`${this.#seed}/${name}`);
   }
 
   /** 0 ≤ x < 1. */
   fraction(): number {
-    return this.#word() / 4_294_967_296;
+    return this.#nextUint32() / 4_294_967_296;
   }
 
-  /** A whole number, 0 ≤ x < `below`. */
+  /** Returns an integer with 0 ≤ x < `below`. */
   below(below: number): number {
     return Math.floor(this.fraction() * below);
   }
 
-  /** A number between two others. */
+  /** Returns a number with `from` ≤ x < `to`. */
   between(from: number, to: number): number {
     return from + this.fraction() * (to - from);
   }
 
-  /** True with this probability. */
+  /** Returns true with this probability. */
   happens(probability: number): boolean {
     return this.fraction() < probability;
   }
 
-  /** Exponentially distributed. */
-  around(mean: number): number {
+  /** Returns an exponentially distributed number with this mean. */
+  exponential(mean: number): number {
     return -Math.log(1 - this.fraction()) * mean;
   }
 
@@ -53,21 +53,21 @@ export class Chance {
     return items[this.below(items.length)];
   }
 
-  /** One of several, of which there is at least one. */
-  one<Item>(first: Item, ...others: readonly Item[]): Item {
+  /** Returns one of the arguments at random. */
+  oneOf<Item>(first: Item, ...others: readonly Item[]): Item {
     return others[this.below(others.length + 1) - 1] ?? first;
   }
 
-  /** As the code under test knows chance. */
+  /** This generator as the Random interface that the code under test uses. */
   get port(): Random {
     return {
-      bytes: (length) => Uint8Array.from({ length }, () => this.#word() & 255),
+      bytes: (length) => Uint8Array.from({ length }, () => this.#nextUint32() & 255),
       fraction: () => this.fraction(),
     };
   }
 
-  /** Small Fast Counter, 32 bits (Chris Doty-Humphrey). */
-  #word(): number {
+  /** The SFC32 generator (Small Fast Counter, by Chris Doty-Humphrey). */
+  #nextUint32(): number {
     const sum = (this.#a + this.#b + this.#d) | 0;
     this.#d = (this.#d + 1) | 0;
     this.#a = this.#b ^ (this.#b >>> 9);

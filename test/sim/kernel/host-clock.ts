@@ -1,21 +1,22 @@
-// The clocks of a machine: they run slightly fast or slow, the wall clock can be set, and the boot clock restarts at each boot.
+// Simulates the clocks of a machine. They run slightly fast or slow, the wall clock can be stepped, and the boot clock
+// restarts at each boot.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { Life, Scheduler } from "./scheduler.ts";
+import type { Lifetime, Scheduler } from "./scheduler.ts";
 
-/** What the wall shows at the beginning: some day in 2027. */
+/** The wall clock time at the start of a simulation, a day in 2027. */
 const WALL_START_MS = 1_800_000_000_000;
-/** A timer may not fire before its time by the clock that set it, whatever is lost in rounding. */
+/** Added to each delay, so that rounding never makes a timer fire early by its own clock. */
 const ROUNDING_MS = 0.01;
 
 export class HostClock {
   readonly #scheduler: Scheduler;
-  /** Milliseconds of this clock in a true one. */
+  /** Milliseconds on this clock per millisecond of simulation time. */
   readonly rate: number;
   #bootedMs: number;
   #wallOffsetMs = 0;
   #boots = 0;
-  #believedMs = 0;
+  #undetectedStepsMs = 0;
 
   constructor(scheduler: Scheduler, rate: number, uptimeMs: number) {
     this.#scheduler = scheduler;
@@ -32,8 +33,8 @@ export class HostClock {
     this.#wallOffsetMs += byMs;
   }
 
-  /** Its wall clock is right again. */
-  setWall(): void {
+  /** Resets the wall clock to the correct time. */
+  resetWall(): void {
     this.#wallOffsetMs = 0;
   }
 
@@ -49,20 +50,20 @@ export class HostClock {
     return `boot ${this.#boots}`;
   }
 
-  /** What its wall would show if nobody had ever set it, but for what nobody could know any more. */
+  /** Returns the wall clock time without steps, except for those that can no longer be detected. */
   steadyMs(): number {
-    return Math.floor(WALL_START_MS + this.#scheduler.nowMs * this.rate + this.#believedMs);
+    return Math.floor(WALL_START_MS + this.#scheduler.nowMs * this.rate + this.#undetectedStepsMs);
   }
 
-  /** It was set by so much, and boots before anybody noticed: that counts as time that passed. */
-  believe(byMs: number): void {
-    this.#believedMs += byMs;
+  /** Counts a step as elapsed time, because the machine reboots before the step is detected. */
+  countStepAsElapsed(byMs: number): void {
+    this.#undetectedStepsMs += byMs;
   }
 
-  /** As one process sees it: its timers end with it. */
-  portOf(life: Life): Clock {
+  /** Returns the Clock for one process. Its timers end with the process. */
+  portOf(lifetime: Lifetime): Clock {
     const after = (delayMs: number, run: () => void): Timer =>
-      this.#scheduler.after(Math.max(0, delayMs) / this.rate + ROUNDING_MS, life, run);
+      this.#scheduler.after(Math.max(0, delayMs) / this.rate + ROUNDING_MS, lifetime, run);
     return {
       nowMs: () => this.nowMs(),
       bootMs: () => this.bootMs(),

@@ -1,9 +1,10 @@
-// Exact moments for faults, for example a process that ends between writing a file and knowing that it is written.
+// Triggers faults at exact points in the code, such as killing a process after a file write and before it gets the
+// result.
 
-export class Moments<Name extends string> {
+export class CrashPoints<Name extends string> {
   readonly #armed = new Map<Name, () => void>();
 
-  /** `run` happens the next time that the moment is reached, once. */
+  /** Runs the callback once, the next time that this point is reached. */
   once(name: Name, run: () => void): void {
     this.#armed.set(name, run);
   }
@@ -15,7 +16,7 @@ export class Moments<Name extends string> {
     run();
   }
 
-  /** What has not happened by now does not happen any more. */
+  /** Cancels all pending callbacks. */
   clear(): void {
     this.#armed.clear();
   }

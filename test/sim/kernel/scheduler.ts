@@ -1,18 +1,21 @@
-// Virtual time. Events lie in a heap by time and order of making; one is taken out, run, and all that it set going runs to its end before
-// the next: JSC's `drainMicrotasks` empties the queue of promise reactions, at once and to the last, without a turn of the real event loop.
-// So nothing of the process's own timers or threads can come in between, and the same events always happen in the same order.
+// Runs events in virtual time, from a heap ordered by time and then by creation. After each event, JSC's
+// `drainMicrotasks` runs all pending promise callbacks without a turn of the real event loop. Real timers and threads
+// therefore cannot interfere, and the order of events is deterministic.
 
 import { drainMicrotasks } from "bun:jsc";
 import type { Timer } from "../../../src/ports/clock.ts";
 
-/** A process, or a machine with its processes. What it was to do after its end is never done; while it is paused, later. */
-export class Life {
+/**
+ * The lifetime of a process, or of a machine with its processes. Its events are dropped after it ends, and postponed
+ * while it is paused.
+ */
+export class Lifetime {
   readonly name: string;
-  readonly #parent: Life | undefined;
+  readonly #parent: Lifetime | undefined;
   #isEnded = false;
   #pausedUntilMs = 0;
 
-  constructor(name: string, parent?: Life) {
+  constructor(name: string, parent?: Lifetime) {
     this.name = name;
     this.#parent = parent;
   }
@@ -33,22 +36,22 @@ export class Life {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, atMs);
   }
 
-  /** Whatever holds it up is over. */
+  /** Ends a pause immediately. */
   unpause(): void {
     this.#pausedUntilMs = 0;
   }
 }
 
-/** So many events in so little time are a loop that waits for nothing. */
+/** This many events within LIVELOCK_WINDOW_MS indicate a busy loop. */
 const MAX_EVENTS = 100_000;
-const STANDSTILL_MS = 100;
+const LIVELOCK_WINDOW_MS = 100;
 
 type Event = {
   atMs: number;
   readonly order: number;
-  readonly life: Life | undefined;
+  readonly lifetime: Lifetime | undefined;
   run: (() => void) | undefined;
-  /** Its time has come while its process was paused. */
+  /** The event became due while its process was paused. */
   isPostponed: boolean;
 };
 
@@ -57,19 +60,19 @@ export class Scheduler {
   #sinceMs = 0;
   #events = 0;
   #order = 0;
-  /** True time in milliseconds since the beginning. */
+  /** The simulation time in milliseconds since the start. */
   nowMs = 0;
-  /** Events that were run. */
+  /** The number of events run so far. */
   count = 0;
-  /** Called after each event, when all that it set going has come to rest. */
+  /** Called after each event and its promise callbacks. */
   afterEach: () => void = () => {};
 
-  /** Runs something later. `life`: whose doing it is; undefined for the world's. */
-  after(delayMs: number, life: Life | undefined, run: () => void): Timer {
+  /** Schedules a callback. `life` is the process or machine that owns it, or undefined for the simulation itself. */
+  after(delayMs: number, lifetime: Lifetime | undefined, run: () => void): Timer {
     const event: Event = {
       atMs: this.nowMs + Math.max(0, delayMs),
       order: this.#order++,
-      life,
+      lifetime,
       run,
       isPostponed: false,
     };
@@ -77,10 +80,13 @@ export class Scheduler {
     return { cancel: () => void (event.run = undefined) };
   }
 
-  /** A promise of a port: it is kept only if `life` is there to see it. `work` runs at that time and may throw. */
-  later<Result>(delayMs: number, life: Life | undefined, work: () => Result): Promise<Result> {
+  /**
+   * Runs `work` after a delay and returns a promise for its result or error. The promise never settles if `life` ends
+   * first.
+   */
+  later<Result>(delayMs: number, lifetime: Lifetime | undefined, work: () => Result): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.after(delayMs, life, () => {
+      this.after(delayMs, lifetime, () => {
         try {
           resolve(work());
         } catch (error) {
@@ -90,15 +96,15 @@ export class Scheduler {
     });
   }
 
-  /** Somebody is paused no longer: what waited for that happens now, in its order, before anything that comes after it. */
-  resumed(): void {
+  /** Call after a pause ends early. Postponed events then run now, in their original order and before later events. */
+  releasePostponed(): void {
     for (const event of this.#heap)
-      if (event.isPostponed && (event.life?.pausedUntilMs ?? 0) <= this.nowMs) event.atMs = this.nowMs;
+      if (event.isPostponed && (event.lifetime?.pausedUntilMs ?? 0) <= this.nowMs) event.atMs = this.nowMs;
     // a sorted list is a heap
     this.#heap.sort((a, b) => a.atMs - b.atMs || a.order - b.order);
   }
 
-  /** Runs events until that time; false once `stop` says so. */
+  /** Runs events up to that time. Returns false as soon as `stop` returns true. */
   runUntil(atMs: number, stop: () => boolean = () => false): boolean {
     drainMicrotasks();
     for (let next = this.#heap[0]; next !== undefined && next.atMs <= atMs; next = this.#heap[0]) {
@@ -111,7 +117,7 @@ export class Scheduler {
   }
 
   #run(event: Event): void {
-    const { life, run } = event;
+    const { lifetime: life, run } = event;
     if (run === undefined || life?.isAlive === false) return;
     const pausedUntilMs = life?.pausedUntilMs ?? 0;
     if (pausedUntilMs > event.atMs) {
@@ -120,9 +126,10 @@ export class Scheduler {
       this.#push(event);
       return;
     }
-    this.#events = event.atMs - this.#sinceMs < STANDSTILL_MS ? this.#events + 1 : 0;
+    this.#events = event.atMs - this.#sinceMs < LIVELOCK_WINDOW_MS ? this.#events + 1 : 0;
     if (this.#events === 0) this.#sinceMs = event.atMs;
-    if (this.#events > MAX_EVENTS) throw new Error(`${MAX_EVENTS} events within ${STANDSTILL_MS} ms: something spins`);
+    if (this.#events > MAX_EVENTS)
+      throw new Error(`${MAX_EVENTS} events within ${LIVELOCK_WINDOW_MS} ms: something spins`);
     this.nowMs = event.atMs;
     this.count += 1;
     run();

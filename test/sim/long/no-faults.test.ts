@@ -15,7 +15,7 @@ const TIMEOUT_MS = 600_000;
 
 function running(seed: string, nodes = 3): Cluster {
   const cluster = new Cluster({ seed, nodes, drift: 0.002 });
-  cluster.universe.peerIntervalMs = 30_000;
+  cluster.simulation.peerIntervalMs = 30_000;
   cluster.start();
   cluster.run(3_000);
   const health = { ...template().health, probe: { kind: "http", port: 80, path: "/" } } as const;
@@ -36,7 +36,7 @@ function ask(cluster: Cluster, command: Command<unknown>): void {
 }
 
 function started(cluster: Cluster): readonly string[] {
-  return cluster.nodes.flatMap((host) => host.engine.running.map((box) => box.name)).sort();
+  return cluster.nodes.flatMap((host) => host.engine.running.map((container) => container.name)).sort();
 }
 
 describe("a cluster without faults", { timeout: TIMEOUT_MS }, () => {
@@ -85,6 +85,6 @@ describe("node capacity", { timeout: TIMEOUT_MS }, () => {
     expect(task?.waiting).toMatch(/draining|paused/);
     ask(cluster, updateNode({ ref: first.id, patch: { availability: "active" } }));
     cluster.run(30_000);
-    expect(first.engine.running.some((box) => box.name.startsWith("big_one.1"))).toBe(true);
+    expect(first.engine.running.some((container) => container.name.startsWith("big_one.1"))).toBe(true);
   });
 });

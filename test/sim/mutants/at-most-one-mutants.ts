@@ -1,8 +1,9 @@
-// Mutants of services that must never run twice: what each of their rules in docs/internals.md is for.
+// Defines mutants (deliberate bugs) for services that must never run twice. Each breaks one of their rules in
+// docs/internals.md.
 
 import type { Mutant } from "./mutant.ts";
 
-const CUTS = ["node cut from coordinator", "node isolated", "node clogged", "coordinator killed"] as const;
+const PARTITION_FAULTS = ["node cut from coordinator", "node isolated", "node clogged", "coordinator killed"] as const;
 
 export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
@@ -10,28 +11,28 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "goneAfterMs",
     find: "return (leaseMs + template.container.stopGraceMs) * (1 + 2 * CLOCK_RATE_ERROR) + KILL_SLACK_MS;",
     replace: "return 0;",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
   {
     name: "the grace of the one before is not waited for",
     in: "goneAfterMs",
     find: "return (leaseMs + template.container.stopGraceMs) * (1 + 2 * CLOCK_RATE_ERROR) + KILL_SLACK_MS;",
     replace: "return leaseMs * (1 + 2 * CLOCK_RATE_ERROR);",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
   {
     name: "a grant renews leases of tasks whatever work the node has",
     in: "confirmLease",
     find: "const isHeld = ({ work }: Confirmation): boolean => held !== undefined && comparePositions(work, held) <= 0;",
     replace: "const isHeld = (_: Confirmation): boolean => held !== undefined;",
-    faults: [...CUTS, "agent's disk slow"],
+    faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },
   {
     name: "a grant names the work that the node says it has",
     in: "NodeSession.#grant",
     find: "...(work === undefined ? {} : { work })",
     replace: "work: { epoch: 0, generation: 0 }",
-    faults: [...CUTS, "agent's disk slow"],
+    faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },
   {
     name: "the lease of a task counts from the grant",
@@ -39,7 +40,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     find: "const granted = work === undefined ? [] : [{ sentMs, work }];",
     replace:
       "const granted = work === undefined ? [] : [{ sentMs: (lease.sent.get(lease.nextSeq - 1) ?? sentMs) + 8_000, work }];",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
   {
     name: "an agent that restarts has leases for its tasks",
@@ -74,34 +75,34 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "ClusterView.mayRun",
     find: "if (world.routesGeneration < (task.endsFrom ?? 0)) return true;",
     replace: "",
-    faults: [...CUTS, "coordinator's disk slow"],
+    faults: [...PARTITION_FAULTS, "coordinator's disk slow"],
   },
   {
     name: "a lost node's task counts as gone",
     in: "ClusterView.mayRun",
     find: "if (!hasOwnLease(world, task)) return !isOnLostNode(world, task);",
     replace: "if (isOnLostNode(world, task)) return false;",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
   {
     name: "what must never run twice is placed beside another of its slot",
     in: "PlanBuilder.#besideWhom",
     find: 'if (task.slot === 0 || template.onLeaseLost !== "stop") return undefined;',
     replace: "if (task.slot >= 0) return undefined;",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
   {
     name: "silence goes on counting over a stall of the coordinator",
     in: "silenceOf",
     find: "Math.max(0, Math.min(bootMs, tickedMs + everyMs) - receivedMs)",
     replace: "(Math.min(bootMs, tickedMs + everyMs) - receivedMs) * 4",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
   {
     name: "nobody has patience with a lost node",
     in: "waitForReturn",
     find: "if (replaceAfterMs === undefined || nodeId === undefined || view.isSilentFor(nodeId, replaceAfterMs))",
     replace: "if (nodeId !== undefined)",
-    faults: CUTS,
+    faults: PARTITION_FAULTS,
   },
 ];

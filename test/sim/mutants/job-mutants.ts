@@ -1,14 +1,15 @@
-// Mutants of jobs: what others' schedulers did to ticks, overlaps, dependent jobs and histories.
+// Defines mutants (deliberate bugs) for jobs, modelled on bugs of other schedulers in schedules, overlapping runs,
+// dependent jobs and run history.
 
 import type { Mutant } from "./mutant.ts";
 
-const COORDINATOR_AWAY = [
+const COORDINATOR_OUTAGES = [
   "coordinator killed",
   "coordinator loses power",
   "coordinator killed after a commit",
 ] as const;
 
-/** The third of a stack follows both others now and then. */
+/** With three jobs per stack, the third sometimes depends on both others. */
 const JOBS = 3;
 
 export const JOB_MUTANTS: readonly Mutant[] = [
@@ -25,7 +26,7 @@ export const JOB_MUTANTS: readonly Mutant[] = [
     find: "const lateMs = nowMs - tickAtMs;",
     replace:
       'const lateMs = nowMs - tickAtMs;\n  if (missed > 0) return void builder.steps.push({ kind: "job", job: answered.job });',
-    faults: COORDINATOR_AWAY,
+    faults: COORDINATOR_OUTAGES,
     jobs: JOBS,
   },
   {
@@ -33,7 +34,7 @@ export const JOB_MUTANTS: readonly Mutant[] = [
     in: "planTick",
     find: "const tick = { tickAtMs, ...(missed === 0 ? {} : { missed }) };",
     replace: "const tick = { tickAtMs };",
-    faults: COORDINATOR_AWAY,
+    faults: COORDINATOR_OUTAGES,
     jobs: JOBS,
   },
   {

@@ -1,8 +1,9 @@
-// Bugs in what moves and holds tasks without a new version: rebalances, drains, changes in place, named resources, depends_on.
+// Defines mutants (deliberate bugs) in the code that moves or delays tasks without a new version: rebalances, drains,
+// in-place updates, generic resources and depends_on.
 
 import type { Mutant } from "./mutant.ts";
 
-export const MOVES: readonly Mutant[] = [
+export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "one device is given to two tasks",
     in: "idsFor",

@@ -1,14 +1,15 @@
-// A mutant: one change of one function's text.
+// Defines the type of a mutant: a deliberate bug, given as one text replacement in one function, that the simulator
+// must catch.
 
 export type Mutant = {
   readonly name: string;
-  /** The function, constant or Class.method that has the bug, in whichever file it is. */
+  /** The function, constant or Class.method to change. It may be in any file. */
   readonly in: string;
-  /** Must be there exactly once. Spaces, line breaks and trailing commas do not count. */
+  /** The text to replace. It must occur exactly once. Whitespace and trailing commas are ignored. */
   readonly find: string;
   readonly replace: string;
-  /** Faults that bring it to light; absent: any. */
+  /** The faults that expose the bug. If absent, any faults are used. */
   readonly faults?: readonly string[];
-  /** So many jobs in each stack bring it to light; absent: as they come. */
+  /** The number of jobs per stack that exposes the bug. If absent, the number is random. */
   readonly jobs?: number;
 };

@@ -1,9 +1,10 @@
-// Bugs that others have had, or that this project had: each is one change of one function's text, made while the simulator's own process loads
-// it. Nothing of it is in the code that is built. A change that fits nowhere any more is an error, so that none is lost silently.
+// Lists the mutants: bugs that this or other projects have had, each as one text replacement in one function. They are
+// applied only when the simulator loads the source, never in a build. A mutant that no longer matches the source is an
+// error, so that none is lost silently.
 
 import { AT_MOST_ONE_MUTANTS } from "./at-most-one-mutants.ts";
 import { JOB_MUTANTS } from "./job-mutants.ts";
-import { MOVES } from "./moves.ts";
+import { MOVE_MUTANTS } from "./moves.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
@@ -70,7 +71,7 @@ const LEASES: readonly Mutant[] = [
     faults: ["coordinator isolated", "node isolated", "host loses power"],
   },
   {
-    // all, and suspended failover would save them
+    // If no lease were renewed, suspended failover would hide the bug.
     name: "a stalled coordinator renews all but one",
     in: "tickLeases",
     find: "nodes.set(id, stalled ? fresh(bootMs) : lease);",
@@ -341,7 +342,7 @@ const AGENTS: readonly Mutant[] = [
   },
 ];
 
-/** The one that takes longest to be caught is among the first: other workers do the rest meanwhile. */
+/** The mutant that takes longest to catch is near the start, so that other workers can run the rest meanwhile. */
 export const MUTANTS: readonly Mutant[] = [
   ...AGENTS,
   ...LEASES,
@@ -351,5 +352,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRIAL_MUTANTS,
   ...JOB_MUTANTS,
   ...ROUTE_MUTANTS,
-  ...MOVES,
+  ...MOVE_MUTANTS,
 ];

@@ -1,30 +1,30 @@
-// Finds the place of a mutant by its function's name and its text without spaces. So moving a function, merging files and formatting
-// need no change of the mutants; only a changed decision does.
+// Applies a mutant to the source. It finds the location by function name and by text without whitespace, so mutants
+// survive moving a function, merging files and reformatting.
 
 import { sources, type Source } from "../../tidy/sources.ts";
 import type { Mutant } from "./mutant.ts";
 
-/** A function, constant or class of a file; oxfmt begins such lines in the first column. */
+/** Matches a top-level declaration. oxfmt starts these in the first column. */
 const DECLARATION = /^(?:export )?(?:abstract )?(?:async )?(?:function\*?|const|class|type) (\w+)/;
 const MEMBER = /^ {2}(?:(?:static|async|readonly|get|set) )*\*?(#?\w+)(?:<[^(]*>)?[(:;=]/;
 
-/** A piece of a file's text, from its declaration to the next one. */
-type Piece = { readonly name: string; readonly path: string; readonly from: number; to: number };
-type Place = { readonly path: string; readonly from: number; readonly to: number };
+/** A range of a file's text, from one declaration to the next. */
+type DeclarationRange = { readonly name: string; readonly path: string; readonly from: number; to: number };
+type TextRange = { readonly path: string; readonly from: number; readonly to: number };
 
-export type Code = { readonly files: readonly Source[]; readonly pieces: readonly Piece[] };
+export type SourceIndex = { readonly files: readonly Source[]; readonly pieces: readonly DeclarationRange[] };
 
-/** Cuts files into functions and methods: without others, all that the simulator may run. */
-export function readCode(files = sources((path) => /^(src|workers)\/.*\.ts$/.test(path))): Code {
-  return { files, pieces: files.flatMap(piecesOf) };
+/** Splits files into functions and methods. By default it reads all sources that the simulator may run. */
+export function readCode(files = sources((path) => /^(src|workers)\/.*\.ts$/.test(path))): SourceIndex {
+  return { files, pieces: files.flatMap(declarationsOf) };
 }
 
-/** The file that has the bug, and its text with the bug in it. Throws unless it fits exactly one place. */
-export function mutate(mutant: Mutant, { files, pieces }: Code): Source {
+/** Returns the affected file with the mutant applied. Throws unless the mutant matches exactly once. */
+export function mutate(mutant: Mutant, { files, pieces }: SourceIndex): Source {
   const texts = new Map(files.map(({ path, text }) => [path, text]));
   const places = pieces
     .filter(({ name }) => name === mutant.in)
-    .flatMap((piece) => placesIn(piece, texts.get(piece.path) ?? "", mutant.find));
+    .flatMap((piece) => findMatches(piece, texts.get(piece.path) ?? "", mutant.find));
   const [place] = places;
   if (place === undefined || places.length > 1)
     throw new Error(`"${mutant.name}" does not fit ${mutant.in} any more: its text is there ${places.length} times`);
@@ -32,8 +32,8 @@ export function mutate(mutant: Mutant, { files, pieces }: Code): Source {
   return { path: place.path, text: text.slice(0, place.from) + mutant.replace + text.slice(place.to) };
 }
 
-function piecesOf({ path, text }: Source): readonly Piece[] {
-  const pieces: Piece[] = [];
+function declarationsOf({ path, text }: Source): readonly DeclarationRange[] {
+  const pieces: DeclarationRange[] = [];
   let className: string | undefined;
   let from = 0;
   for (const line of text.split("\n")) {
@@ -49,13 +49,13 @@ function piecesOf({ path, text }: Source): readonly Piece[] {
   return pieces;
 }
 
-function placesIn({ path, from, to }: Piece, text: string, find: string): readonly Place[] {
-  const counting = countingCharacters(text.slice(from, to));
+function findMatches({ path, from, to }: DeclarationRange, text: string, find: string): readonly TextRange[] {
+  const counting = significantCharacters(text.slice(from, to));
   const letters = counting.map(({ letter }) => letter).join("");
-  const wanted = countingCharacters(find)
+  const wanted = significantCharacters(find)
     .map(({ letter }) => letter)
     .join("");
-  const places: Place[] = [];
+  const places: TextRange[] = [];
   for (let at = letters.indexOf(wanted); at !== -1; at = letters.indexOf(wanted, at + 1)) {
     const first = counting[at]?.at ?? 0;
     const last = counting[at + wanted.length - 1]?.at ?? 0;
@@ -64,7 +64,7 @@ function placesIn({ path, from, to }: Piece, text: string, find: string): readon
   return places;
 }
 
-/** What is no space and no trailing comma, and where it is in the text. */
-function countingCharacters(text: string): readonly { readonly letter: string; readonly at: number }[] {
+/** Returns each character with its offset, leaving out whitespace and trailing commas. */
+function significantCharacters(text: string): readonly { readonly letter: string; readonly at: number }[] {
   return [...text.matchAll(/,(?!\s*[)\]}])|[^\s,]/g)].map(({ 0: letter, index }) => ({ letter, at: index }));
 }

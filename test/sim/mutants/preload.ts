@@ -1,5 +1,5 @@
-// Loaded before the simulator when a mutant is to be run: hands out the file that has the bug with its text changed. The name comes in
-// SIM_MUTANT.
+// Registers a Bun plugin that applies the mutant named in SIM_MUTANT when its source file is loaded. It is preloaded
+// before the simulator.
 
 import { join } from "node:path";
 import { plugin } from "bun";

@@ -1,5 +1,5 @@
-// Mutants of routes: what is still routed to, acknowledged too early, shown after it was withdrawn, or not hidden
-// though its own node says that it ended.
+// Defines mutants (deliberate bugs) for routes: ended or deregistered tasks that still get traffic, early
+// acknowledgements, and ignored health reports from peers.
 
 import type { Mutant } from "./mutant.ts";
 

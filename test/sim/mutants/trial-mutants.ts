@@ -1,4 +1,4 @@
-// Mutants of changes on trial: see mutants.ts.
+// Defines mutants (deliberate bugs) for canary and blue-green updates. See mutants.ts.
 
 import type { Mutant } from "./mutant.ts";
 

@@ -1,28 +1,29 @@
-// A process with a thousand agents: each speaks the control protocol over a unix socket as a real one does over SSH, and pretends that its
-// containers start within a second. Routes that all of them get are parsed once: it is the coordinator that is measured.
-// Usage: bun agents.ts SOCKET; commands come as lines of JSON on its input, answers go as lines to its output.
+// Simulates up to thousands of agents in one process for the scale test. Each speaks the real control protocol over a
+// Unix socket and pretends that its containers start within a second. Identical routes frames are parsed once, because
+// only the coordinator is measured. Usage: `bun agents.ts SOCKET`, with JSON lines for commands on stdin and responses
+// on stdout.
 
 import { createServer, type Socket } from "node:net";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskWork, WorkDelta, WorkPosition } from "../../../src/core/model/work.ts";
+import type { TaskAssignment, AssignmentsDelta, DocumentVersion } from "../../../src/core/model/work.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
 import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
 import {
   type AgentFrame,
   type CoordinatorFrame,
-  type Open,
-  OPENING_VERSION,
+  type OpenFrame,
+  HANDSHAKE_VERSION,
   type RoutesFrame,
 } from "../../../src/core/protocol/frames.ts";
 import { signerBy } from "../fakes/trust.ts";
-import { obeyLines } from "./command-lines.ts";
+import { serveCommands } from "./command-lines.ts";
 import type { AgentsCommand } from "./messages.ts";
 
-/** A container is made and started within these, and healthy a second later. */
+/** A container is created and started within this range, and is healthy a second later. */
 const START_MS = [150, 900] as const;
 const SETTLE_MS = 1_000;
 const STOP_MS = 200;
-/** As the real agent collects what it tells. */
+/** Status reports are batched for as long as in the real agent. */
 const OBSERVE_BATCH_MS = 30;
 const MEASURE_MS = 10_000;
 const LONG_BYTES = 2_048;
@@ -34,14 +35,14 @@ const agents = new Map<number, Agent>();
 const longFrames = new Map<number | bigint, CoordinatorFrame>();
 let heartbeats = 0;
 
-/** What one agent knows, over its sessions. */
+/** One simulated agent. It keeps its state across sessions. */
 class Agent {
   readonly #number: number;
   readonly #statuses = new Map<string, TaskStatus>();
   readonly #changed = new Map<string, TaskStatus>();
   readonly #gone = new Set<string>();
-  #held: WorkPosition | undefined;
-  #routes: WorkPosition | undefined;
+  #held: DocumentVersion | undefined;
+  #routes: DocumentVersion | undefined;
   readonly #routeHashes = new Map<string, string>();
   readonly #routeParts: RoutesFrame["delta"][] = [];
   #socket: Socket | undefined;
@@ -67,11 +68,11 @@ class Agent {
     this.#socket = socket;
     const decoder = new SharedDecoder();
     socket.on("data", (bytes: Uint8Array) => {
-      for (const frame of decoder.push(bytes)) this.#take(frame);
+      for (const frame of decoder.push(bytes)) this.#handleFrame(frame);
     });
     this.#send({
       type: "challenge",
-      protocol: OPENING_VERSION,
+      protocol: HANDSHAKE_VERSION,
       agentVersion: "1.0.0",
       nodeId: nodeIdOf(this.#number),
       nonce: `${Math.random()}`,
@@ -90,14 +91,14 @@ class Agent {
     this.#socket?.write(encodeFrame(frame));
   }
 
-  #take(frame: CoordinatorFrame): void {
+  #handleFrame(frame: CoordinatorFrame): void {
     if (frame.type === "open") void this.#open(frame);
-    else if (frame.type === "work") this.#work(frame.delta);
-    else if (frame.type === "routes") this.#takeRoutes(frame);
+    else if (frame.type === "work") this.#applyAssignments(frame.delta);
+    else if (frame.type === "routes") this.#applyRoutes(frame);
   }
 
-  /** Routes are in force at once here; a real agent takes some milliseconds. */
-  #takeRoutes({ delta, more }: RoutesFrame): void {
+  /** Applies routes immediately. A real agent needs a few milliseconds. */
+  #applyRoutes({ delta, more }: RoutesFrame): void {
     this.#routeParts.push(delta);
     if (more === true) return this.#send({ type: "moreRoutes" });
     for (const { put, drop } of this.#routeParts.splice(0)) {
@@ -114,7 +115,7 @@ class Agent {
     this.#send({ type: "applied", received: held, applied: held, ...routes });
   }
 
-  async #open(frame: Open): Promise<void> {
+  async #open(frame: OpenFrame): Promise<void> {
     const iss = nodeIdOf(this.#number);
     const claims = {
       iss,
@@ -147,18 +148,18 @@ class Agent {
       },
       tasks: [...this.#statuses.values()],
     });
-    this.#beating();
-    this.#measuring();
+    this.#sendHeartbeats();
+    this.#sendMetrics();
   }
 
-  #beating(): void {
+  #sendHeartbeats(): void {
     if (!this.#isOpen) return;
     heartbeats += 1;
     this.#send({ type: "beat", seq: ++this.#seq });
-    this.#heartbeat = setTimeout(() => this.#beating(), HEARTBEAT_INTERVAL_MS);
+    this.#heartbeat = setTimeout(() => this.#sendHeartbeats(), HEARTBEAT_INTERVAL_MS);
   }
 
-  #measuring(): void {
+  #sendMetrics(): void {
     if (!this.#isOpen) return;
     const measured = {
       cpuFraction: Math.random() / 2,
@@ -167,30 +168,30 @@ class Agent {
       diskTotalBytes: 2e11,
     };
     this.#send({ type: "measured", measured });
-    this.#measure = setTimeout(() => this.#measuring(), MEASURE_MS);
+    this.#measure = setTimeout(() => this.#sendMetrics(), MEASURE_MS);
   }
 
-  #work(delta: WorkDelta): void {
+  #applyAssignments(delta: AssignmentsDelta): void {
     const position = { epoch: delta.epoch, generation: delta.generation };
     this.#held = position;
-    for (const { content } of Object.values(delta.put)) if (content.kind === "task") this.#task(content);
+    for (const { content } of Object.values(delta.put)) if (content.kind === "task") this.#applyTask(content);
     this.#acknowledge();
   }
 
-  #task({ taskId: id, desired }: TaskWork): void {
+  #applyTask({ taskId: id, desired }: TaskAssignment): void {
     const known = this.#statuses.get(id);
     if (desired === "running" && known === undefined) {
       const base = { id, attempt: 1, reason: "", exhausted: false, containerId: `c-${id}` } as const;
-      this.#tell({ ...base, state: "preparing", stateAtMs: Date.now() });
+      this.#report({ ...base, state: "preparing", stateAtMs: Date.now() });
       after(between(...START_MS), () => {
         const startedAtMs = Date.now();
-        this.#tell({ ...base, state: "running", stateAtMs: startedAtMs, startedAtMs });
+        this.#report({ ...base, state: "running", stateAtMs: startedAtMs, startedAtMs });
         after(SETTLE_MS, () =>
-          this.#tell({ ...base, state: "running", stateAtMs: startedAtMs, startedAtMs, healthy: true }),
+          this.#report({ ...base, state: "running", stateAtMs: startedAtMs, startedAtMs, healthy: true }),
         );
       });
     } else if (desired === "shutdown" && known !== undefined && known.state !== "shutdown") {
-      after(STOP_MS, () => this.#tell({ ...known, state: "shutdown", stateAtMs: Date.now(), healthy: false }));
+      after(STOP_MS, () => this.#report({ ...known, state: "shutdown", stateAtMs: Date.now(), healthy: false }));
     } else if (desired === "remove") {
       this.#statuses.delete(id);
       this.#gone.add(id);
@@ -198,7 +199,7 @@ class Agent {
     }
   }
 
-  #tell(status: TaskStatus): void {
+  #report(status: TaskStatus): void {
     const known = this.#statuses.get(status.id);
     if (known?.state === "shutdown") return;
     this.#statuses.set(status.id, status);
@@ -219,7 +220,9 @@ class Agent {
   }
 }
 
-/** Frames of one connection; a long one that another agent got already, byte by byte, is not parsed again. */
+/**
+ * Decodes the frames of one connection. A large frame that another agent has already received is taken from a cache.
+ */
 class SharedDecoder {
   #pending: Uint8Array[] = [];
 
@@ -228,7 +231,7 @@ class SharedDecoder {
     let from = 0;
     for (let end = chunk.indexOf(10); end !== -1; end = chunk.indexOf(10, from)) {
       this.#pending.push(chunk.subarray(from, end + 1));
-      frames.push(parsed(Buffer.concat(this.#pending)));
+      frames.push(parseFrameCached(Buffer.concat(this.#pending)));
       this.#pending = [];
       from = end + 1;
     }
@@ -237,7 +240,7 @@ class SharedDecoder {
   }
 }
 
-function parsed(line: Uint8Array): CoordinatorFrame {
+function parseFrameCached(line: Uint8Array): CoordinatorFrame {
   const key = line.length < LONG_BYTES ? undefined : Bun.hash(line);
   const known = key === undefined ? undefined : longFrames.get(key);
   if (known !== undefined) return known;
@@ -263,7 +266,7 @@ function nodeIdOf(number: number): string {
 
 const server = createServer((socket) => {
   socket.on("error", () => {});
-  // the first line says whom the coordinator wants to speak to
+  // The first line contains the number of the agent that the coordinator wants to reach.
   socket.once("data", (bytes: Uint8Array) => {
     const number = Number(new TextDecoder().decode(bytes).trim());
     if (dead.has(number)) return void socket.destroy();
@@ -274,7 +277,7 @@ const server = createServer((socket) => {
 });
 server.listen(socketPath, () => console.log(JSON.stringify({ ready: true })));
 
-async function obey(command: AgentsCommand): Promise<unknown> {
+async function handleCommand(command: AgentsCommand): Promise<unknown> {
   switch (command.what) {
     case "kill":
       for (let number = 1; number <= command.count; number++) dead.add(number);
@@ -291,4 +294,4 @@ async function obey(command: AgentsCommand): Promise<unknown> {
   }
 }
 
-obeyLines((command) => obey(command as AgentsCommand));
+serveCommands((command) => handleCommand(command as AgentsCommand));

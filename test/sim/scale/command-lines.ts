@@ -1,12 +1,13 @@
-// How a process of the measurement is told what to do: a line of JSON for each command, a line for each answer. It ends when its input does.
+// Implements the command loop of the scale test's helper processes: one JSON line per command on stdin, and one per
+// response on stdout. The process exits when stdin closes.
 
 import { createInterface } from "node:readline";
 
-/** Obeys the commands of the input, and says that it is ready. */
-export function obeyLines(obey: (command: unknown) => Promise<unknown>): void {
+/** Passes each command from stdin to the handler and prints its response. */
+export function serveCommands(handle: (command: unknown) => Promise<unknown>): void {
   createInterface({ input: process.stdin }).on("line", (line) => {
     const { id, command } = JSON.parse(line) as { readonly id: number; readonly command: unknown };
-    void obey(command).then((answer) => console.log(JSON.stringify({ id, answer })));
+    void handle(command).then((answer) => console.log(JSON.stringify({ id, answer })));
   });
   process.stdin.on("end", () => process.exit(0));
 }

@@ -1,6 +1,6 @@
-// The real coordinator in a process of its own, so that its memory and processor time are its own: store on SQLite, commit queue, loops,
-// sessions with the real codec, HTTP API. Only the way to agents is another (unix sockets for SSH), and signatures are not computed.
-// Usage: bun coordinator.ts NODES TASKS; prints one line of JSON.
+// Runs the real coordinator for the scale test, in its own process so that its memory and CPU time can be measured. The
+// SQLite store, commit queue, controllers, sessions and HTTP API are real. Unix sockets replace SSH, and signatures are
+// faked. Usage: `bun coordinator.ts NODES TASKS`. Prints one line of JSON.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Backend } from "../../../src/api/backend.ts";
 import { serveApi } from "../../../src/api/serve.ts";
-import { assembleCoordinator, beginState } from "../../../src/coordinator/assemble.ts";
+import { assembleCoordinator, initializeState } from "../../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
 import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
 import type { CommandContext } from "../../../src/core/commands/command.ts";
@@ -29,21 +29,21 @@ import { issuerKey, publicKey, signerBy, verifierOf } from "../fakes/trust.ts";
 import { HelperProcess } from "./helper-process.ts";
 import {
   type AgentsCommand,
-  type Count,
-  type Measured,
-  type Part,
-  PARTS,
+  type AgentCounts,
+  type ScaleResult,
+  type ScalePhase,
+  SCALE_PHASES,
   type ReaderCommand,
-  type Reads,
+  type ReadLatencies,
 } from "./messages.ts";
 
 const REPLICAS = 100;
 const SERVICES_PER_STACK = 10;
 const LOST_NODES = 50;
-const REST_MS = 20_000;
-/** Asking for the memory costs half a millisecond. */
-const MEMORY_MS = 500;
-const GIVE_UP_MS = 120_000;
+const IDLE_MS = 20_000;
+/** The interval for sampling memory use, which costs half a millisecond each time. */
+const MEMORY_SAMPLE_INTERVAL_MS = 500;
+const WAIT_TIMEOUT_MS = 120_000;
 
 const nodes = Number(process.argv[2]);
 const tasks = Number(process.argv[3]);
@@ -53,29 +53,36 @@ const clock = createSystemClock();
 const ISSUER = issuerKey("issuer", clock.nowMs());
 const random = createSystemRandom();
 const hasher = createHasher();
-const nextTick = createCalendar();
+const nextRunTime = createCalendar();
 
-async function begin(agentsSocket: string) {
+async function createCoordinator(agentsSocket: string) {
   const { store } = await openStore({ dataDir: dir, clock });
   const loaded = await store.load();
   const fatal = (error: Error): void => {
     console.error(error);
     process.exit(1);
   };
-  const begun = await beginState({ store, loaded, clock, random, founding: async () => founding(), fatal });
+  const begun = await initializeState({
+    store,
+    loaded,
+    clock,
+    random,
+    initialRecords: async () => initialRecords(),
+    fatal,
+  });
   const { coordinator, controllers } = assembleCoordinator({
     ...begun,
     clock,
     random,
     hasher,
-    nextTick,
+    nextRunTime,
     log: createLog("coordinator"),
     dialer: { control: (node) => dial(agentsSocket, node) },
     signerOf: () => signerBy(() => ISSUER.id),
     verifierOf: (jwk) => verifierOf(() => [jwk]),
     newIssuerKey: async () => ISSUER,
     unseal: (sealed) => sealed,
-    forget: () => {},
+    onNodeRemoved: () => {},
     fatal,
   });
   const runner = new ControllerRunner(controllers, createLog("coordinator"));
@@ -88,7 +95,7 @@ async function begin(agentsSocket: string) {
   };
 }
 
-/** A real frame stream; the first line says whom it is for. */
+/** Opens a real frame stream to a simulated agent. The first line selects the agent. */
 function dial(path: string, node: Node): Promise<ControlStream> {
   const { promise, resolve, reject } = Promise.withResolvers<ControlStream>();
   const socket = connect(path);
@@ -100,7 +107,7 @@ function dial(path: string, node: Node): Promise<ControlStream> {
   return promise;
 }
 
-function founding(): readonly Change[] {
+function initialRecords(): readonly Change[] {
   const cluster = {
     id: asId<"cluster">("c".repeat(25)),
     name: "default",
@@ -137,7 +144,7 @@ function contextNow(): CommandContext {
     newId: idSourceFrom(idFromBytes(random.bytes(ID_BYTES))),
     hash: (text) => hasher.hash(text),
     hashBytes: (bytes) => hasher.hashBytes(bytes),
-    nextTick,
+    nextRunTime,
   };
 }
 
@@ -157,22 +164,23 @@ async function deploy(queue: CommitQueue): Promise<void> {
   }
 }
 
-/** Seconds until something holds. */
-async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<number> {
+/** Waits until a condition holds and returns the elapsed seconds. */
+async function secondsUntil(what: string, holds: () => boolean | Promise<boolean>): Promise<number> {
   const startedMs = performance.now();
   while (!(await holds())) {
-    if (performance.now() - startedMs > GIVE_UP_MS) throw new Error(`${what}: not within ${GIVE_UP_MS / 1_000} s`);
+    if (performance.now() - startedMs > WAIT_TIMEOUT_MS)
+      throw new Error(`${what}: not within ${WAIT_TIMEOUT_MS / 1_000} s`);
     await Bun.sleep(50);
   }
   return (performance.now() - startedMs) / 1_000;
 }
 
-type Stalls = Record<Part, number>;
+type Stalls = Record<ScalePhase, number>;
 
-/** The process's own look at itself: memory, and how long its event loop stands still. */
-function watch() {
-  const seen = { rssMegabytes: 0, longestStallMs: Object.fromEntries(PARTS.map((one) => [one, 0])) as Stalls };
-  let part: Part = "connecting";
+/** Monitors the peak memory and the longest event loop stall of this process. */
+function monitorProcess() {
+  const seen = { rssMegabytes: 0, longestStallMs: Object.fromEntries(SCALE_PHASES.map((one) => [one, 0])) as Stalls };
+  let part: ScalePhase = "connecting";
   let memoryMs = 0;
   let lastMs = performance.now();
   const timer = setInterval(() => {
@@ -180,16 +188,16 @@ function watch() {
     seen.longestStallMs[part] = Math.max(seen.longestStallMs[part], nowMs - lastMs - 20);
     lastMs = nowMs;
     if (nowMs < memoryMs) return;
-    memoryMs = nowMs + MEMORY_MS;
+    memoryMs = nowMs + MEMORY_SAMPLE_INTERVAL_MS;
     seen.rssMegabytes = Math.max(seen.rssMegabytes, process.memoryUsage.rss() / 1_048_576);
   }, 20);
-  return { seen, begin: (next: Part) => void (part = next), stop: () => clearInterval(timer) };
+  return { seen, begin: (next: ScalePhase) => void (part = next), stop: () => clearInterval(timer) };
 }
 
 async function main(): Promise<void> {
   const agents = await HelperProcess.start<AgentsCommand>("agents.ts", join(dir, "agents.sock"));
   const reader = await HelperProcess.start<ReaderCommand>("reader.ts", join(dir, "api.sock"));
-  const { store, queue, coordinator, start, stop } = await begin(join(dir, "agents.sock"));
+  const { store, queue, coordinator, start, stop } = await createCoordinator(join(dir, "agents.sock"));
   const backend: Partial<Backend> = {
     world: () => coordinator.worldOf(queue.state),
     revision: () => queue.revision,
@@ -210,35 +218,38 @@ async function main(): Promise<void> {
     log: createLog("api"),
     clock,
   });
-  const watching = watch();
+  const watching = monitorProcess();
   start();
   const ids = [...queue.state.node.values()].map((node) => node.id);
   const isAllReady = (): boolean => ids.every((id) => coordinator.isReady(id) && queue.state.nodeStatus.has(id));
-  const connectedSeconds = await until("every node is in contact", isAllReady);
+  const connectedSeconds = await secondsUntil("every node is in contact", isAllReady);
 
   const paths = ["/v1/nodes/n1", "/v1/services/st1_s1", "/v1/services"];
-  const readAll = (forMs: number): Promise<readonly Reads[]> =>
-    Promise.all(paths.map((path) => reader.ask<Reads>({ path, everyMs: 100, forMs })));
+  const readAll = (forMs: number): Promise<readonly ReadLatencies[]> =>
+    Promise.all(paths.map((path) => reader.request<ReadLatencies>({ path, everyMs: 100, forMs })));
   watching.begin("placing");
   await deploy(queue);
   const reading = readAll(15_000);
   const placed = (): number => [...queue.state.task.values()].filter((task) => task.nodeId !== undefined).length;
   const startedMs = performance.now();
-  const placedSeconds = await until("every task has a node", () => placed() >= tasks);
-  const running = async (): Promise<number> => (await agents.ask<Count>({ what: "count" })).running;
+  const placedSeconds = await secondsUntil("every task has a node", () => placed() >= tasks);
+  const running = async (): Promise<number> => (await agents.request<AgentCounts>({ what: "count" })).running;
   const isHealthy = (): number =>
     [...queue.state.taskStatus.values()].filter((status) => status.state === "running" && status.healthy === true)
       .length;
-  await until("every task is healthy", () => isHealthy() >= tasks);
+  await secondsUntil("every task is healthy", () => isHealthy() >= tasks);
   const healthySeconds = (performance.now() - startedMs) / 1_000;
   const whilePlacing = await reading;
 
   await Bun.sleep(10_000);
   watching.begin("resting");
-  const before = { cpu: process.cpuUsage(), heartbeats: (await agents.ask<Count>({ what: "count" })).heartbeats };
-  await Bun.sleep(REST_MS);
+  const before = {
+    cpu: process.cpuUsage(),
+    heartbeats: (await agents.request<AgentCounts>({ what: "count" })).heartbeats,
+  };
+  await Bun.sleep(IDLE_MS);
   const spent = process.cpuUsage(before.cpu);
-  const heartbeats = (await agents.ask<Count>({ what: "count" })).heartbeats - before.heartbeats;
+  const heartbeats = (await agents.request<AgentCounts>({ what: "count" })).heartbeats - before.heartbeats;
   const restMicroseconds = spent.user + spent.system;
   const atRest = await readAll(5_000);
 
@@ -249,26 +260,26 @@ async function main(): Promise<void> {
         events.lost += 1;
   });
   watching.begin("all connections broken");
-  await agents.ask({ what: "storm" });
+  await agents.request({ what: "storm" });
   const isAnyAway = (): boolean => ids.some((id) => coordinator.messageOf(id) !== "");
-  const stormSeconds = await until("every node is back", () => !isAnyAway() && isAllReady());
+  const stormSeconds = await secondsUntil("every node is back", () => !isAnyAway() && isAllReady());
   await Bun.sleep(8_000);
   const falseLosses = events.lost;
 
   const lostNodes = Math.min(LOST_NODES, Math.floor(nodes / 4));
   const onLost = [...queue.state.task.values()].filter((task) => Number(task.nodeId?.slice(4, 9)) <= lostNodes).length;
   watching.begin("nodes lost");
-  await agents.ask({ what: "kill", count: lostNodes });
-  const replacedSeconds = await until("what was lost runs again", async () => (await running()) >= tasks);
+  await agents.request({ what: "kill", count: lostNodes });
+  const replacedSeconds = await secondsUntil("what was lost runs again", async () => (await running()) >= tasks);
 
-  const measured: Measured = {
+  const measured: ScaleResult = {
     nodes,
     tasks,
     connectedSeconds,
     placedSeconds,
     healthySeconds,
     heartbeatMicroseconds: restMicroseconds / heartbeats,
-    restPercent: (restMicroseconds / 1_000 / REST_MS) * 100,
+    restPercent: (restMicroseconds / 1_000 / IDLE_MS) * 100,
     whilePlacing,
     atRest,
     ...watching.seen,

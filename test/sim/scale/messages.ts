@@ -1,7 +1,8 @@
-// What the measured coordinator says to the processes of simulated agents and of the reader of its API, and what comes out in the end.
+// Defines the commands that the scale test sends to its simulated agents and its API reader, and the format of its
+// results.
 
 export type AgentsCommand =
-  /** The first so many hosts lose their power. */
+  /** The first `count` hosts lose power. */
   | { readonly what: "kill"; readonly count: number }
   /** Every connection breaks at once. */
   | { readonly what: "storm" }
@@ -9,10 +10,10 @@ export type AgentsCommand =
 
 export type ReaderCommand = { readonly path: string; readonly everyMs: number; readonly forMs: number };
 
-export type Count = { readonly running: number; readonly heartbeats: number };
+export type AgentCounts = { readonly running: number; readonly heartbeats: number };
 
-/** Milliseconds that answers of one path took. */
-export type Reads = {
+/** The response times of one API path, in milliseconds. */
+export type ReadLatencies = {
   readonly path: string;
   readonly count: number;
   readonly failures: number;
@@ -21,27 +22,27 @@ export type Reads = {
   readonly max: number;
 };
 
-export const PARTS = ["connecting", "placing", "resting", "all connections broken", "nodes lost"] as const;
-export type Part = (typeof PARTS)[number];
+export const SCALE_PHASES = ["connecting", "placing", "resting", "all connections broken", "nodes lost"] as const;
+export type ScalePhase = (typeof SCALE_PHASES)[number];
 
-/** One row of the table. */
-export type Measured = {
+/** The results for one cluster size. */
+export type ScaleResult = {
   readonly nodes: number;
   readonly tasks: number;
   readonly connectedSeconds: number;
   readonly placedSeconds: number;
   readonly healthySeconds: number;
   readonly heartbeatMicroseconds: number;
-  /** Of one core, with all tasks running and nothing to do. */
+  /** CPU use in percent of one core, while all tasks run and nothing changes. */
   readonly restPercent: number;
-  readonly whilePlacing: readonly Reads[];
-  readonly atRest: readonly Reads[];
+  readonly whilePlacing: readonly ReadLatencies[];
+  readonly atRest: readonly ReadLatencies[];
   readonly rssMegabytes: number;
   readonly lostNodes: number;
   readonly replacedTasks: number;
   readonly replacedSeconds: number;
   readonly stormSeconds: number;
   readonly falseLosses: number;
-  /** The longest that the coordinator's event loop stood still in each part of the measurement. */
-  readonly longestStallMs: Readonly<Record<Part, number>>;
+  /** The longest stall of the coordinator's event loop in each phase of the test. */
+  readonly longestStallMs: Readonly<Record<ScalePhase, number>>;
 };

@@ -1,18 +1,18 @@
-// A process that asks the API, and does nothing else, so that what it notes is how long answers take.
-// Usage: bun reader.ts API-SOCKET; commands come as lines of JSON on its input, answers go as lines to its output.
+// Measures API response times for the scale test, in a separate process so that other work does not distort them.
+// Usage: `bun reader.ts API-SOCKET`, with JSON lines for commands on stdin and responses on stdout.
 
-import { obeyLines } from "./command-lines.ts";
-import type { ReaderCommand, Reads } from "./messages.ts";
+import { serveCommands } from "./command-lines.ts";
+import type { ReaderCommand, ReadLatencies } from "./messages.ts";
 
 const [apiPath = ""] = process.argv.slice(2);
 
-/** Reads until told to stop, so many a second whatever the answers take: an answer that is late makes nobody ask less. */
-async function read(path: string, everyMs: number, forMs: number): Promise<Reads> {
+/** Sends a request every `everyMs` for `forMs`. Slow responses do not lower the request rate. */
+async function read(path: string, everyMs: number, forMs: number): Promise<ReadLatencies> {
   const times: number[] = [];
   const failures: string[] = [];
   const asked: Promise<void>[] = [];
   const startedMs = performance.now();
-  const ask = async (): Promise<void> => {
+  const timeRequest = async (): Promise<void> => {
     const beganMs = performance.now();
     try {
       const answer = await fetch(`http://api${path}`, { unix: apiPath });
@@ -24,7 +24,7 @@ async function read(path: string, everyMs: number, forMs: number): Promise<Reads
     times.push(performance.now() - beganMs);
   };
   while (performance.now() - startedMs < forMs) {
-    asked.push(ask());
+    asked.push(timeRequest());
     await Bun.sleep(everyMs);
   }
   await Promise.all(asked);
@@ -33,7 +33,7 @@ async function read(path: string, everyMs: number, forMs: number): Promise<Reads
   return { path, count: times.length, failures: failures.length, p50: at(0.5), p99: at(0.99), max: at(1) };
 }
 
-obeyLines((command) => {
+serveCommands((command) => {
   const { path, everyMs, forMs } = command as ReaderCommand;
   return read(path, everyMs, forMs);
 });

@@ -1,30 +1,30 @@
-// Random jobs: by schedule in several time zones, after other jobs, and at each deployment. Their programs succeed, fail, do both, or never
-// end.
+// Generates random jobs that run on a schedule in various time zones, after other jobs, or at each deploy. Their
+// programs succeed, fail, fail sometimes, or hang.
 
 import type { JobSchedule, JobSpec } from "../../../src/core/model/job.ts";
 import type { ServiceMode, ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { template, UPDATE } from "../../fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 
-export type Errand = "works" | "flaky" | "fails" | "hangs";
-const ERRANDS: readonly Errand[] = ["works", "works", "works", "works", "flaky", "fails", "hangs"];
-/** An errand that works is over by then, once it runs. */
-const LONGEST_ERRAND_MS = 12_000;
+export type JobBehaviour = "works" | "flaky" | "fails" | "hangs";
+const JOB_BEHAVIOURS: readonly JobBehaviour[] = ["works", "works", "works", "works", "flaky", "fails", "hangs"];
+/** A working job program exits within this time after its start. */
+const MAX_JOB_DURATION_MS = 12_000;
 
-/** Whether the program in a job's image ends well each time, by its name. */
-export function isErrandDone(image: string): boolean {
+/** Whether the program in a job's image always succeeds, according to the image name. */
+export function alwaysSucceeds(image: string): boolean {
   return image.startsWith("works:");
 }
 
-/** An errand at random, and what its program does. */
-export function drawErrand(chance: Chance): { readonly errand: Errand; readonly program: Program } {
-  const errand = chance.pick(ERRANDS) ?? "works";
+/** Picks a random job behaviour and creates its program. */
+export function randomJobProgram(chance: SeededRandom): { readonly errand: JobBehaviour; readonly program: Program } {
+  const errand = chance.pick(JOB_BEHAVIOURS) ?? "works";
   const pullMs = chance.between(200, 8_000);
-  const afterMs = chance.between(200, LONGEST_ERRAND_MS / 6);
+  const afterMs = chance.between(200, MAX_JOB_DURATION_MS / 6);
   switch (errand) {
     case "works":
-      return { errand, program: { pullMs, readyMs: 0, ends: { afterMs, exitCode: 0, atMostMs: LONGEST_ERRAND_MS } } };
+      return { errand, program: { pullMs, readyMs: 0, ends: { afterMs, exitCode: 0, atMostMs: MAX_JOB_DURATION_MS } } };
     case "flaky":
       return { errand, program: { pullMs, readyMs: 0, ends: { afterMs, exitCode: 0, failureRatio: 0.5 } } };
     case "fails":
@@ -34,36 +34,36 @@ export function drawErrand(chance: Chance): { readonly errand: Errand; readonly 
   }
 }
 
-/** A job of a stack. `others`: full names of the jobs that it may follow. */
-export function drawJob(
-  chance: Chance,
+/** Generates a job for a stack. `others` holds the full names of the jobs that it may run after. */
+export function randomJob(
+  chance: SeededRandom,
   stack: string,
   name: string,
   image: string,
   others: readonly string[],
 ): ServiceSpec {
-  const completions = chance.one(1, 1, 1, 2, 4);
+  const completions = chance.oneOf(1, 1, 1, 2, 4);
   const mode: ServiceMode = chance.happens(0.25)
     ? { kind: "global-job" }
-    : { kind: "replicated-job", completions, concurrency: chance.one(0, Math.min(2, completions)) };
+    : { kind: "replicated-job", completions, concurrency: chance.oneOf(0, Math.min(2, completions)) };
   const base = template({ image });
   return {
     name: `${stack}_${name}`,
     stack,
     labels: {},
     mode,
-    job: drawSpec(chance, image, others),
+    job: randomJobSpec(chance, image, others),
     template: {
       ...base,
       container: { ...base.container, stopGraceMs: 1_000 },
       resources: {
         ...base.resources,
-        reservations: { cpus: chance.one(0, 0, 0.25), memoryBytes: 0, generic: {} },
+        reservations: { cpus: chance.oneOf(0, 0, 0.25), memoryBytes: 0, generic: {} },
       },
       restart: {
-        condition: chance.one("on-failure", "on-failure", "any", "none"),
-        delayMs: chance.one(0, 1_000),
-        maxAttempts: chance.one(0, 1, 3),
+        condition: chance.oneOf("on-failure", "on-failure", "any", "none"),
+        delayMs: chance.oneOf(0, 1_000),
+        maxAttempts: chance.oneOf(0, 1, 3),
         windowMs: 0,
       },
     },
@@ -72,23 +72,23 @@ export function drawJob(
   };
 }
 
-function drawSpec(chance: Chance, image: string, others: readonly string[]): JobSpec {
+function randomJobSpec(chance: SeededRandom, image: string, others: readonly string[]): JobSpec {
   const dice = chance.fraction();
   const follows = others.length > 0 && dice < 0.35;
   const isHanging = image.startsWith("hangs");
   return {
-    ...(!follows && dice < 0.85 ? { schedule: drawSchedule(chance) } : {}),
+    ...(!follows && dice < 0.85 ? { schedule: randomSchedule(chance) } : {}),
     after: follows
       ? others
           .filter(() => chance.happens(0.7))
           .concat(others.slice(0, 1))
           .filter(isFirst)
       : [],
-    overlap: chance.one("forbid", "allow", "replace"),
-    startingDeadlineMs: chance.one(10_000, 60_000, 3_600_000),
-    // what never ends by itself, and may run beside itself, would fill every node
-    timeoutMs: isHanging ? chance.one(10_000, 30_000) : chance.one(0, 60_000),
-    keptRuns: chance.one(1, 3, 10),
+    overlap: chance.oneOf("forbid", "allow", "replace"),
+    startingDeadlineMs: chance.oneOf(10_000, 60_000, 3_600_000),
+    // Without a timeout, a hanging job with overlapping runs would fill every node.
+    timeoutMs: isHanging ? chance.oneOf(10_000, 30_000) : chance.oneOf(0, 60_000),
+    keptRuns: chance.oneOf(1, 3, 10),
   };
 }
 
@@ -96,9 +96,9 @@ function isFirst(name: string, at: number, names: readonly string[]): boolean {
   return names.indexOf(name) === at;
 }
 
-export function drawSchedule(chance: Chance): JobSchedule {
+export function randomSchedule(chance: SeededRandom): JobSchedule {
   return {
-    cron: chance.one("*/20 * * * * *", "5,50 * * * * *", "* * * * *", "*/2 * * * *"),
-    timezone: chance.one("UTC", "Europe/Berlin", "Asia/Kolkata"),
+    cron: chance.oneOf("*/20 * * * * *", "5,50 * * * * *", "* * * * *", "*/2 * * * *"),
+    timezone: chance.oneOf("UTC", "Europe/Berlin", "Asia/Kolkata"),
   };
 }

@@ -1,5 +1,5 @@
-// The users of the cluster: they deploy, update, scale, roll back, drain, label and remove at any time, with the real commands. Commands
-// may be rejected; accepted ones are reported to the checks.
+// Simulates the cluster's users, who deploy, update, scale, roll back, drain, label and remove at random times with the
+// real commands. Commands may be rejected. Accepted ones are reported to the checks.
 
 import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/deploy-stack.ts";
@@ -10,42 +10,42 @@ import { rollbackService, scaleService, updateService } from "../../../src/core/
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Change, Service } from "../../../src/core/model/records.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../../src/core/model/service-spec.ts";
-import { isOver } from "../../../src/core/facts/tasks.ts";
+import { hasReleasedResources } from "../../../src/core/facts/tasks.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
 import type { EngineChecks } from "../checks/engine-checks.ts";
 import type { HistoryChecks } from "../checks/history-checks.ts";
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
-import { equipping, placementAct, resized } from "./placement-acts.ts";
-import { drawWish } from "./rollouts.ts";
-import { isGood, type ServiceMaker } from "./services.ts";
+import { setGpusAction, randomPlacementAction, withRandomResources } from "./placement-acts.ts";
+import { randomRolloutRequest } from "./rollouts.ts";
+import { isWorkingImage, type ServiceGenerator } from "./services.ts";
 
 const MAX_STACKS = 3;
-/** A node that drains is looked at again after so long: if it is empty then, it goes. */
-const EMPTY_MS = 30_000;
+/** A drained node is removed after this time if it is empty by then. */
+const DRAIN_WAIT_MS = 30_000;
 
 export class Operator {
   readonly #cluster: Cluster;
-  readonly #chance: Chance;
-  readonly #maker: ServiceMaker;
+  readonly #chance: SeededRandom;
+  readonly #maker: ServiceGenerator;
   readonly #history: HistoryChecks;
   readonly #engines: EngineChecks;
   readonly #stacks = new Map<string, StackSpec>();
   #named = 0;
 
-  constructor(cluster: Cluster, maker: ServiceMaker, history: HistoryChecks, engines: EngineChecks) {
+  constructor(cluster: Cluster, maker: ServiceGenerator, history: HistoryChecks, engines: EngineChecks) {
     this.#cluster = cluster;
-    this.#chance = cluster.universe.chance.fork("operator");
+    this.#chance = cluster.simulation.chance.fork("operator");
     this.#maker = maker;
     this.#history = history;
     this.#engines = engines;
   }
 
-  /** One thing, at random. */
+  /** Performs one random action. */
   act(): void {
     const chance = this.#chance;
-    if (this.#stacks.size > 0 && chance.happens(0.15)) return this.#place();
+    if (this.#stacks.size > 0 && chance.happens(0.15)) return this.#changePlacement();
     const dice = chance.below(100);
     if (this.#stacks.size === 0 || (dice < 12 && this.#stacks.size < MAX_STACKS)) this.deployNew();
     else if (dice < 30) this.#changeImage();
@@ -60,20 +60,20 @@ export class Operator {
     else if (dice < 93) this.#onNode();
     else if (dice < 95) this.#confirmDead();
     else if (dice < 97) this.#removeNode();
-    else this.#twoAtOnce();
+    else this.#deployTwice();
   }
 
-  #place(): void {
-    if (this.#chance.happens(0.3)) return this.#changed((stack) => resized(stack, this.#chance));
-    const act = placementAct(this.#cluster, this.#chance);
+  #changePlacement(): void {
+    if (this.#chance.happens(0.3)) return this.#redeployWith((stack) => withRandomResources(stack, this.#chance));
+    const act = randomPlacementAction(this.#cluster, this.#chance);
     if (act !== undefined) void this.run(act.what, act.command);
   }
 
-  /** Some nodes have devices from the start. */
-  equip(): void {
+  /** Gives some nodes GPUs at the start. */
+  addGpus(): void {
     for (const host of this.#cluster.nodes) {
       if (!this.#chance.happens(0.4)) continue;
-      const act = equipping(host, this.#chance.one<number | readonly string[]>(2, ["a", "b"], ["a", "b", "c"]));
+      const act = setGpusAction(host, this.#chance.oneOf<number | readonly string[]>(2, ["a", "b"], ["a", "b", "c"]));
       void this.run(act.what, act.command);
     }
   }
@@ -85,12 +85,12 @@ export class Operator {
     this.#deploy(stack);
   }
 
-  /** From now on every service runs something that works. */
-  mendImages(): void {
+  /** Updates every service with a broken image to a working one. */
+  fixBrokenImages(): void {
     for (const service of this.#cluster.state.service.values()) {
       const { image = "" } =
         this.#cluster.state.serviceVersion.get(versionKey(service.id, service.version))?.spec.template.container ?? {};
-      if (isGood(image) || isJobMode(service.mode)) continue;
+      if (isWorkingImage(image) || isJobMode(service.mode)) continue;
       const patch = { image: this.#maker.image("good"), command: ["run"] };
       void this.run(`mend ${service.name}`, updateService({ ref: service.id, patch }));
     }
@@ -101,7 +101,7 @@ export class Operator {
     void this.run(`deploy ${what}`, deployStack(stack));
   }
 
-  #changed(change: (stack: StackSpec) => StackSpec): void {
+  #redeployWith(change: (stack: StackSpec) => StackSpec): void {
     const stack = this.#chance.pick([...this.#stacks.values()]);
     if (stack === undefined) return;
     const next = change(stack);
@@ -110,17 +110,17 @@ export class Operator {
   }
 
   #changeImage(): void {
-    this.#changed((stack) => {
+    this.#redeployWith((stack) => {
       const at = this.#chance.below(stack.services.length);
       const services = stack.services.map((service, index) => {
         if (index !== at) return service;
         const { template } = service;
         const { job } = service;
-        const image = job === undefined ? this.#maker.image() : this.#maker.errand();
+        const image = job === undefined ? this.#maker.image() : this.#maker.jobImage();
         return {
           ...service,
           template: { ...template, container: { ...template.container, image } },
-          // what hangs would fill every node where runs may overlap
+          // Without a timeout, a hanging job with overlapping runs would fill every node.
           ...(job === undefined || !image.startsWith("hangs") ? {} : { job: { ...job, timeoutMs: 20_000 } }),
         };
       });
@@ -133,21 +133,21 @@ export class Operator {
     this.#onService((service) =>
       updateService({
         ref: service.id,
-        patch: { update: { parallelism: chance.below(3), order: chance.one("start-first", "stop-first") } },
+        patch: { update: { parallelism: chance.below(3), order: chance.oneOf("start-first", "stop-first") } },
       }),
     );
   }
 
   #dropService(): void {
-    this.#changed((stack) => {
+    this.#redeployWith((stack) => {
       const dropped = this.#chance.pick(stack.services);
       if (stack.services.length < 2 || dropped === undefined) return stack;
       const services = stack.services.filter((service) => service !== dropped);
-      return { ...stack, services: services.map((service) => withoutBefore(service, dropped.name)) };
+      return { ...stack, services: services.map((service) => withoutAfterEntry(service, dropped.name)) };
     });
   }
 
-  /** Asks for a run of a job, suspends it, or lets it go on. */
+  /** Runs, suspends or resumes a random job. */
   #onJob(): void {
     const job = this.#chance.pick(this.#jobs);
     if (job === undefined) return this.#changeImage();
@@ -165,7 +165,7 @@ export class Operator {
     void this.run(`${suspended ? "suspend" : "resume"} ${job.name}`, suspendJob({ ref: job.id, suspended }));
   }
 
-  /** No job begins by itself any more. */
+  /** Suspends all jobs, so that none starts automatically. */
   suspendAll(): void {
     for (const job of this.#jobs) this.suspend(job, true);
   }
@@ -177,7 +177,7 @@ export class Operator {
     void this.run(`remove stack ${name}`, removeStack({ name, volumes: false }));
   }
 
-  #twoAtOnce(): void {
+  #deployTwice(): void {
     this.#changeImage();
     this.#changeImage();
   }
@@ -188,7 +188,7 @@ export class Operator {
   }
 
   #onRollout(): void {
-    const wish = drawWish(this.#chance, this.#cluster.state);
+    const wish = randomRolloutRequest(this.#chance, this.#cluster.state);
     if (wish !== undefined) void this.run(wish.what, wish.command);
   }
 
@@ -200,7 +200,7 @@ export class Operator {
     if (dice < 4) this.availability(host, "drain");
     else if (dice < 5) this.availability(host, "pause");
     else if (dice < 9) this.availability(host, "active");
-    else this.#update(host, `label ${host.name}`, { labels: { disk: chance.one("ssd", "hdd", null) } });
+    else this.#update(host, `label ${host.name}`, { labels: { disk: chance.oneOf("ssd", "hdd", null) } });
   }
 
   availability(host: Host, availability: "active" | "pause" | "drain"): void {
@@ -217,21 +217,23 @@ export class Operator {
     const host = this.#chance.pick(lost);
     if (host === undefined) return;
     const isInContact = machine.running?.coordinator.isReady(host.id) === true;
-    void this.run(`confirm ${host.name} dead`, confirmDead({ ref: host.id, isInContact }), () =>
+    void this.run(`confirm ${host.name} dead`, confirmDead({ ref: host.id, isConnected: isInContact }), () =>
       this.#engines.giveUp(host),
     );
   }
 
-  /** Takes a node out of the cluster: at once and whatever it says, or once it is empty. */
+  /** Removes a random node, either immediately by force or after draining it. */
   #removeNode(): void {
-    const { nodes, state, universe } = this.#cluster;
+    const { nodes, state, simulation } = this.#cluster;
     const members = nodes.filter((host) => state.node.has(host.id));
     const host = this.#chance.pick(members);
     if (host === undefined || members.length <= nodes.length / 2 || members.length < 2) return;
     if (this.#chance.happens(0.5)) return this.#remove(host);
     this.availability(host, "drain");
-    universe.scheduler.after(EMPTY_MS, undefined, () => {
-      const holds = [...state.task.values()].some((task) => task.nodeId === host.id && !isOver(state, task));
+    simulation.scheduler.after(DRAIN_WAIT_MS, undefined, () => {
+      const holds = [...state.task.values()].some(
+        (task) => task.nodeId === host.id && !hasReleasedResources(state, task),
+      );
       if (!holds) this.#remove(host);
     });
   }
@@ -244,39 +246,42 @@ export class Operator {
     });
   }
 
-  /** The host does not come back: services whose data was there start with empty volumes. */
+  /** The host will not return, so services whose data was on it start with empty volumes. */
   #forgetDataOf({ id }: Host): void {
     const { state } = this.#cluster;
     const isInContact = (): boolean => false;
     for (const volume of state.volume.values())
       if (state.volumePin.get(volume.id)?.nodeIds.includes(id) === true)
-        void this.run(`forget ${volume.name}`, forgetData({ ref: volume.id, isInContact }));
+        void this.run(`forget ${volume.name}`, forgetData({ ref: volume.id, isConnected: isInContact }));
   }
 
-  /** Asks the coordinator. Resolves whatever comes of it; never when the coordinator ends in the middle. */
+  /**
+   * Runs a command on the coordinator. Resolves even if the command is rejected, and never settles if the coordinator
+   * dies meanwhile.
+   */
   async run(what: string, command: Command<unknown>, onDone: () => void = () => {}): Promise<void> {
-    const { machine, universe } = this.#cluster;
+    const { machine, simulation } = this.#cluster;
     let changes: readonly Change[] = [];
     const watched: Command<unknown> = (state, context) => {
       const outcome = command(state, context);
       changes = outcome.changes;
-      // from here on it may take effect, whether or not anybody is told
+      // From here on the command may take effect, even if it is never acknowledged.
       if (changes.length > 0) onDone();
       return outcome;
     };
     try {
       const { revision } = await machine.command(watched);
-      universe.journal.write("operator", `${what}: done in revision ${revision}`);
+      simulation.journal.write("operator", `${what}: done in revision ${revision}`);
       this.#history.acknowledged(machine, revision, changes);
     } catch (error) {
       if (!(error instanceof DavitError)) throw error;
-      universe.journal.write("operator", `${what}: ${error.message}`);
+      simulation.journal.write("operator", `${what}: ${error.message}`);
     }
   }
 }
 
-/** A service that does not follow a certain job any more. */
-function withoutBefore(service: ServiceSpec, name: string): ServiceSpec {
+/** Returns the service with the named job removed from its `after` list. */
+function withoutAfterEntry(service: ServiceSpec, name: string): ServiceSpec {
   const { job } = service;
   return job === undefined ? service : { ...service, job: { ...job, after: job.after.filter((one) => one !== name) } };
 }

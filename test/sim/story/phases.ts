@@ -1,4 +1,4 @@
-// What the cluster was doing when a fault started.
+// Classifies the cluster's current activity into phases, to count which faults occurred in which phase.
 
 import type { State } from "../../../src/core/model/world.ts";
 
@@ -17,7 +17,7 @@ export const PHASES = [
 ] as const;
 export type Phase = (typeof PHASES)[number];
 
-/** What goes on now; `idle` when nothing does. */
+/** Returns the current phases, or only `idle` if there is no activity. */
 export function phasesOf(state: State): readonly Phase[] {
   const phases = new Set<Phase>();
   for (const rollout of state.rollout.values()) {

@@ -1,4 +1,4 @@
-// Random canary and blue-green policies, and user requests to rollouts in progress, also at bad moments.
+// Generates random canary and blue-green policies, and user requests to running rollouts, including badly timed ones.
 
 import type { Command } from "../../../src/core/commands/command.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../../../src/core/commands/rollouts.ts";
@@ -6,46 +6,49 @@ import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { ServiceMode, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import type { UpdatePolicy, UpdateStrategy } from "../../../src/core/model/update-policy.ts";
 import type { State } from "../../../src/core/model/world.ts";
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 
-/** What a policy may have besides; only what such a service may run beside itself. */
-export function drawExtras(
-  chance: Chance,
+/**
+ * Returns random optional fields for an update policy. Only a service that can run two versions at once gets a
+ * strategy.
+ */
+export function randomPolicyOptions(
+  chance: SeededRandom,
   mode: ServiceMode,
   template: TaskTemplate,
 ): Pick<UpdatePolicy, "strategy" | "parallelismPercent" | "progressDeadlineMs"> {
-  const strategy = mayRunBesideItself(mode, template) && chance.happens(0.4) ? drawStrategy(chance) : undefined;
-  const parallelismPercent = chance.one(undefined, undefined, undefined, 34, 100);
+  const strategy = canRunTwoVersions(mode, template) && chance.happens(0.4) ? randomStrategy(chance) : undefined;
+  const parallelismPercent = chance.oneOf(undefined, undefined, undefined, 34, 100);
   return {
-    ...drawDeadline(chance),
+    ...randomDeadline(chance),
     ...(strategy === undefined ? {} : { strategy }),
     ...(parallelismPercent === undefined ? {} : { parallelismPercent }),
   };
 }
 
-/** Soon enough for a run to see it. */
-export function drawDeadline(chance: Chance): { readonly progressDeadlineMs: number } {
-  return { progressDeadlineMs: chance.one(45_000, 90_000, 120_000) };
+/** Returns a progress deadline that is short enough to expire within a run. */
+export function randomDeadline(chance: SeededRandom): { readonly progressDeadlineMs: number } {
+  return { progressDeadlineMs: chance.oneOf(45_000, 90_000, 120_000) };
 }
 
-function drawStrategy(chance: Chance): UpdateStrategy {
-  const holdMs = chance.one(undefined, 0, 5_000, 20_000);
+function randomStrategy(chance: SeededRandom): UpdateStrategy {
+  const holdMs = chance.oneOf(undefined, 0, 5_000, 20_000);
   const hold = holdMs === undefined ? {} : { holdMs };
-  if (chance.happens(0.5)) return { kind: "blue-green", keepMs: chance.one(0, 10_000, 40_000), ...hold };
-  const canaries = chance.one({ tasks: 1 }, { tasks: 2 }, { percent: 50 });
-  return { kind: "canary", canaries, weight: chance.one(0, 10, 100), ...hold };
+  if (chance.happens(0.5)) return { kind: "blue-green", keepMs: chance.oneOf(0, 10_000, 40_000), ...hold };
+  const canaries = chance.oneOf({ tasks: 1 }, { tasks: 2 }, { percent: 50 });
+  return { kind: "canary", canaries, weight: chance.oneOf(0, 10, 100), ...hold };
 }
 
-function mayRunBesideItself(mode: ServiceMode, { container, ports, onLeaseLost }: TaskTemplate): boolean {
+function canRunTwoVersions(mode: ServiceMode, { container, ports, onLeaseLost }: TaskTemplate): boolean {
   if (onLeaseLost === "stop") return false;
   const isWriter = container.mounts.some((mount) => mount.kind === "volume" && !mount.readOnly);
   const isFixed = ports.some(({ published }) => published.from === published.to);
   return !isWriter && !(isFixed && mode.kind === "global");
 }
 
-/** Something to ask of a rollout that is under way; undefined when none is. */
-export function drawWish(
-  chance: Chance,
+/** Returns a random request to a running rollout, or undefined if there is none. */
+export function randomRolloutRequest(
+  chance: SeededRandom,
   state: State,
 ): { readonly what: string; readonly command: Command<unknown> } | undefined {
   const underWay = [...state.rollout.values()].filter(

@@ -1,59 +1,60 @@
-// Random services with every setting that planner and agent treat differently, and programs that work, fail or hang.
+// Generates random services that cover every setting which affects the planner or the agent. Their programs work, fail
+// or hang.
 
 import type { StackSpec, ServiceMode, ServiceSpec, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { stackOf } from "../../fakes/stacks.ts";
 import { template } from "../../fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";
-import { drawErrand, drawJob } from "./jobs.ts";
-import type { Chance } from "../kernel/chance.ts";
-import type { Universe } from "../world/universe.ts";
-import { ordered } from "./placement-acts.ts";
-import { drawDeadline, drawExtras } from "./rollouts.ts";
+import { randomJobProgram, randomJob } from "./jobs.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
+import type { Simulation } from "../world/universe.ts";
+import { withRandomDependencies } from "./placement-acts.ts";
+import { randomDeadline, randomPolicyOptions } from "./rollouts.ts";
 
-export type Character = "good" | "slow" | "stubborn" | "exits" | "sick" | "missing";
+export type ImageBehaviour = "good" | "slow" | "stubborn" | "exits" | "sick" | "missing";
 
-/** Characters of images in a run without bad ones, and in any other. */
-const GOOD: readonly Character[] = ["good", "good", "slow", "stubborn"];
-const ANY: readonly Character[] = [...GOOD, "good", "good", "exits", "sick", "missing"];
+/** The image behaviours for runs without broken images, and for all other runs. */
+const GOOD_BEHAVIOURS: readonly ImageBehaviour[] = ["good", "good", "slow", "stubborn"];
+const ALL_BEHAVIOURS: readonly ImageBehaviour[] = [...GOOD_BEHAVIOURS, "good", "good", "exits", "sick", "missing"];
 
-/** Whether the program in an image works, by its name. */
-export function isGood(image: string): boolean {
+/** Whether the program in an image works, according to the image name. */
+export function isWorkingImage(image: string): boolean {
   return /^(good|slow|stubborn):/.test(image);
 }
 
-export class ServiceMaker {
-  readonly #universe: Universe;
-  readonly #chance: Chance;
+export class ServiceGenerator {
+  readonly #simulation: Simulation;
+  readonly #chance: SeededRandom;
   readonly #areBadImagesMade: boolean;
   #images = 0;
   readonly #jobCount: number | undefined;
 
-  /** `jobs`: so many in each stack; undefined: none to two, at random. */
-  constructor(universe: Universe, areBadImagesMade: boolean, jobs?: number) {
+  /** `jobs` is the number of jobs per stack. If undefined, each stack gets zero to two. */
+  constructor(simulation: Simulation, areBadImagesMade: boolean, jobs?: number) {
     this.#jobCount = jobs;
-    this.#universe = universe;
-    this.#chance = universe.chance.fork("services");
+    this.#simulation = simulation;
+    this.#chance = simulation.chance.fork("services");
     this.#areBadImagesMade = areBadImagesMade;
   }
 
-  /** A new image. Its name says how its program behaves. */
-  image(character?: Character): string {
-    const chosen = character ?? this.#chance.pick(this.#areBadImagesMade ? ANY : GOOD) ?? "good";
+  /** Registers a new image and returns its name, which encodes how its program behaves. */
+  image(character?: ImageBehaviour): string {
+    const chosen = character ?? this.#chance.pick(this.#areBadImagesMade ? ALL_BEHAVIOURS : GOOD_BEHAVIOURS) ?? "good";
     const image = `${chosen}:v${++this.#images}`;
-    this.#universe.programs.set(image, this.#program(chosen));
+    this.#simulation.programs.set(image, this.#program(chosen));
     return image;
   }
 
-  /** A new image with a program that ends. */
-  errand(): string {
-    const { errand, program } = drawErrand(this.#chance);
-    const image = `${errand}:v${++this.#images}`;
-    this.#universe.programs.set(image, program);
+  /** Registers a new image for a job and returns its name. */
+  jobImage(): string {
+    const { errand: behaviour, program } = randomJobProgram(this.#chance);
+    const image = `${behaviour}:v${++this.#images}`;
+    this.#simulation.programs.set(image, program);
     return image;
   }
 
-  #program(character: Character): Program {
+  #program(character: ImageBehaviour): Program {
     const chance = this.#chance;
     const pullMs = chance.between(200, 8_000);
     switch (character) {
@@ -67,7 +68,7 @@ export class ServiceMaker {
         return {
           pullMs,
           readyMs: undefined,
-          ends: { afterMs: chance.between(50, 3_000), exitCode: chance.one(0, 1, 2) },
+          ends: { afterMs: chance.between(50, 3_000), exitCode: chance.oneOf(0, 1, 2) },
         };
       case "sick":
         return { pullMs, readyMs: undefined };
@@ -79,15 +80,15 @@ export class ServiceMaker {
   stack(name: string): StackSpec {
     const count = 1 + this.#chance.below(3);
     const services = Array.from({ length: count }, (_, at) => this.service(name, `s${at + 1}`));
-    return stackOf(name, [...ordered(services, this.#chance), ...this.#jobs(name)]);
+    return stackOf(name, [...withRandomDependencies(services, this.#chance), ...this.#jobs(name)]);
   }
 
   #jobs(stack: string): readonly ServiceSpec[] {
-    const count = this.#jobCount ?? this.#chance.one(0, 0, 0, 1, 1, 2);
+    const count = this.#jobCount ?? this.#chance.oneOf(0, 0, 0, 1, 1, 2);
     const jobs: ServiceSpec[] = [];
     for (let at = 1; at <= count; at++) {
       const others = jobs.map(({ name }) => name);
-      jobs.push(drawJob(this.#chance, stack, `j${at}`, this.errand(), others));
+      jobs.push(randomJob(this.#chance, stack, `j${at}`, this.jobImage(), others));
     }
     return jobs;
   }
@@ -96,39 +97,39 @@ export class ServiceMaker {
     const chance = this.#chance;
     const mode: ServiceMode = chance.happens(0.2)
       ? { kind: "global" }
-      : { kind: "replicated", replicas: chance.one(1, 1, 2, 2, 3, 4, 6) };
-    const made = this.#bounded(this.#template(`${stack}_${name}`, this.image(), stack.length + name.length));
-    const replaceAfterMs = mode.kind === "replicated" ? chance.one(undefined, undefined, 10_000, 40_000) : undefined;
+      : { kind: "replicated", replicas: chance.oneOf(1, 1, 2, 2, 3, 4, 6) };
+    const made = this.#maybeWithTaskLease(this.#template(`${stack}_${name}`, this.image(), stack.length + name.length));
+    const replaceAfterMs = mode.kind === "replicated" ? chance.oneOf(undefined, undefined, 10_000, 40_000) : undefined;
     return {
       name: `${stack}_${name}`,
       stack,
       labels: {},
       mode,
       template: made,
-      update: { ...this.#policy(true), ...drawExtras(chance, mode, made) },
-      rollback: { ...this.#policy(false), ...drawDeadline(chance) },
+      update: { ...this.#policy(true), ...randomPolicyOptions(chance, mode, made) },
+      rollback: { ...this.#policy(false), ...randomDeadline(chance) },
       ...(replaceAfterMs === undefined ? {} : { replaceAfterMs }),
     };
   }
 
-  /** Some must never run twice. */
-  #bounded(made: TaskTemplate): TaskTemplate {
-    const leaseMs = this.#chance.one(10_000, 15_000, 30_000);
+  /** Randomly marks a template as one that must never run twice. */
+  #maybeWithTaskLease(made: TaskTemplate): TaskTemplate {
+    const leaseMs = this.#chance.oneOf(10_000, 15_000, 30_000);
     return this.#chance.happens(0.3) ? { ...made, onLeaseLost: "stop", leaseMs } : made;
   }
 
   #policy(mayRollBack: boolean): UpdatePolicy {
     const chance = this.#chance;
     return {
-      parallelism: chance.one(0, 1, 1, 1, 2, 3),
-      delayMs: chance.one(0, 0, 0, 2_000),
-      order: chance.one("start-first", "stop-first"),
+      parallelism: chance.oneOf(0, 1, 1, 1, 2, 3),
+      delayMs: chance.oneOf(0, 0, 0, 2_000),
+      order: chance.oneOf("start-first", "stop-first"),
       failureAction: mayRollBack
-        ? chance.one("pause", "rollback", "rollback", "continue")
-        : // whoever asks for a rollback of rollbacks gets a pause
-          chance.one("pause", "pause", "rollback", "continue"),
-      maxFailureRatio: chance.one(0, 0, 0.3),
-      monitorMs: chance.one(0, 3_000, 5_000),
+        ? chance.oneOf("pause", "rollback", "rollback", "continue")
+        : // "rollback" as the failure action of a rollback acts as "pause".
+          chance.oneOf("pause", "pause", "rollback", "continue"),
+      maxFailureRatio: chance.oneOf(0, 0, 0.3),
+      monitorMs: chance.oneOf(0, 3_000, 5_000),
     };
   }
 
@@ -137,43 +138,43 @@ export class ServiceMaker {
     const hasVolume = chance.happens(0.25);
     const base = template({ image, ...(hasVolume ? { volume: `${fullName}_data` } : {}) });
     const from = 8_000 + salt * 10 + this.#images * 20;
-    const portWidth = chance.one(0, 0, 1, 3);
+    const portWidth = chance.oneOf(0, 0, 1, 3);
     const hasPort = chance.happens(0.25);
     const hasConstraint = chance.happens(0.2);
     return {
       ...base,
-      container: { ...base.container, stopGraceMs: chance.one(1_000, 3_000, 10_000) },
+      container: { ...base.container, stopGraceMs: chance.oneOf(1_000, 3_000, 10_000) },
       health: {
         ...base.health,
         probe:
           chance.happens(0.5) || image.startsWith("sick") ? { kind: "http", port: 80, path: "/" } : { kind: "none" },
-        // a program may take eight seconds
-        startPeriodMs: chance.one(12_000, 30_000),
+        // A program may need eight seconds to become ready.
+        startPeriodMs: chance.oneOf(12_000, 30_000),
       },
       resources: {
         ...base.resources,
         reservations: {
-          cpus: chance.one(0, 0, 0, 0.25, 0.5, 1),
+          cpus: chance.oneOf(0, 0, 0, 0.25, 0.5, 1),
           memoryBytes: 0,
-          generic: chance.happens(0.15) ? { gpu: chance.one(1, 1, 2) } : {},
+          generic: chance.happens(0.15) ? { gpu: chance.oneOf(1, 1, 2) } : {},
         },
       },
       placement: {
         ...base.placement,
         constraints: hasConstraint
-          ? [{ attribute: "node.labels.disk", operator: chance.one("==", "!="), value: "ssd" }]
+          ? [{ attribute: "node.labels.disk", operator: chance.oneOf("==", "!="), value: "ssd" }]
           : [],
         spreadOver: chance.happens(0.2) ? ["node.labels.zone"] : [],
-        maxPerNode: chance.one(0, 0, 0, 0, 2),
+        maxPerNode: chance.oneOf(0, 0, 0, 0, 2),
       },
       restart: {
-        condition: chance.one("any", "any", "on-failure"),
-        delayMs: chance.one(0, 500, 1_000, 5_000),
-        maxAttempts: chance.one(0, 0, 3),
-        windowMs: chance.one(0, 60_000),
+        condition: chance.oneOf("any", "any", "on-failure"),
+        delayMs: chance.oneOf(0, 500, 1_000, 5_000),
+        maxAttempts: chance.oneOf(0, 0, 3),
+        windowMs: chance.oneOf(0, 60_000),
       },
       ports: hasPort ? [{ target: 80, published: { from, to: from + portWidth }, protocol: "tcp", mode: "host" }] : [],
-      settleMs: chance.one(500, 1_000, 3_000),
+      settleMs: chance.oneOf(500, 1_000, 3_000),
     };
   }
 }

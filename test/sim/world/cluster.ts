@@ -1,55 +1,55 @@
-// A cluster in virtual time: a machine with the coordinator, and hosts that have joined.
+// Builds a simulated cluster in virtual time: one coordinator machine, and hosts that have already joined.
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Change } from "../../../src/core/model/records.ts";
 import { meshAddress, nextSubnet, parseCidr } from "../../../src/core/model/subnets.ts";
 import { applyChanges, type State } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { PREPARATION } from "../../../src/core/protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../../src/core/protocol/unknown-to-agent.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, publicKey } from "../fakes/trust.ts";
-import { CoordinatorMachine, type Coordinating } from "./coordinator-machine.ts";
+import { CoordinatorMachine, type RunningCoordinator } from "./coordinator-machine.ts";
 import { Host } from "./host.ts";
-import { CLUSTER_ID, Universe } from "./universe.ts";
+import { CLUSTER_ID, Simulation } from "./universe.ts";
 
 const POOL = "10.210.0.0/16";
 const FIRST_KEY = "issuer-first";
 
-export type ClusterPlan = {
+export type ClusterOptions = {
   readonly seed: string;
   readonly nodes: number;
   readonly isTraced?: boolean;
-  /** The largest error of a machine's clock, as a part. */
+  /** The maximum rate error of a machine's clock, as a fraction. */
   readonly drift?: number;
 };
 
 export class Cluster {
-  readonly universe: Universe;
-  /** By address. */
+  readonly simulation: Simulation;
+  /** The hosts, by address. */
   readonly hosts = new Map<string, Host>();
   readonly machine: CoordinatorMachine;
-  /** Machines that had a copy of the coordinator's data and came back. */
+  /** Stale coordinators, which were started from an old copy of the data. */
   readonly oldMachines: CoordinatorMachine[] = [];
   readonly #drift: number;
 
-  constructor(plan: ClusterPlan) {
-    this.universe = new Universe(plan.seed, plan.isTraced ?? false);
+  constructor(plan: ClusterOptions) {
+    this.simulation = new Simulation(plan.seed, plan.isTraced ?? false);
     this.#drift = plan.drift ?? 0;
-    const chance = this.universe.chance.fork("cluster");
+    const chance = this.simulation.chance.fork("cluster");
     const file = new StoreFile();
-    applyChanges(file.state, founding(this.universe.nowMs));
-    this.machine = new CoordinatorMachine(this.universe, "coordinator", file, this.hosts, this.#rate());
+    applyChanges(file.state, initialRecords(this.simulation.nowMs));
+    this.machine = new CoordinatorMachine(this.simulation, "coordinator", file, this.hosts, this.#randomClockRate());
     const nowMs = this.machine.clock.nowMs();
     for (let number = 1; number <= plan.nodes; number++) {
-      const host = this.#addHost(number, chance.one(2, 4, 8));
-      const labels = { disk: chance.one("ssd", "hdd"), zone: chance.one("a", "b") };
+      const host = this.#addHost(number, chance.oneOf(2, 4, 8));
+      const labels = { disk: chance.oneOf("ssd", "hdd"), zone: chance.oneOf("a", "b") };
       const record = host.record(this.#subnet(file.state), nowMs, labels);
       host.meshAddress = meshAddress(parseCidr(POOL), record.subnet);
       applyChanges(file.state, [{ op: "put", kind: "node", record }]);
     }
   }
 
-  /** Power on everywhere. */
+  /** Starts the coordinator and all agents. */
   start(): void {
     this.machine.start();
     for (const host of this.hosts.values()) host.startAgent();
@@ -59,45 +59,45 @@ export class Cluster {
     return [...this.hosts.values()];
   }
 
-  get running(): Coordinating | undefined {
+  get running(): RunningCoordinator | undefined {
     return this.machine.running;
   }
 
-  /** What is committed, durably. */
+  /** The durably committed state. */
   get state(): State {
     return this.machine.file.state;
   }
 
   run(forMs: number, stop: () => boolean = () => false): boolean {
-    const { scheduler } = this.universe;
+    const { scheduler } = this.simulation;
     return scheduler.runUntil(scheduler.nowMs + forMs, stop);
   }
 
-  /** A machine with what the coordinator's data were when they were copied. */
-  oldMachine(file: StoreFile): CoordinatorMachine {
+  /** Creates a machine for a stale coordinator from an old copy of the data. */
+  addStaleCoordinator(file: StoreFile): CoordinatorMachine {
     const address = `old-coordinator-${this.oldMachines.length + 1}`;
-    const machine = new CoordinatorMachine(this.universe, address, file, this.hosts, this.#rate());
+    const machine = new CoordinatorMachine(this.simulation, address, file, this.hosts, this.#randomClockRate());
     this.oldMachines.push(machine);
     return machine;
   }
 
   #addHost(number: number, cpus: number): Host {
-    const host = new Host(this.universe, {
+    const host = new Host(this.simulation, {
       id: asId<"node">(`node${String(number).padStart(2, "0")}`.padEnd(25, "0")),
       name: `n${number}`,
       address: `10.0.0.${number + 10}`,
-      clockRate: this.#rate(),
+      clockRate: this.#randomClockRate(),
       resources: { cpus, memoryBytes: cpus * 2_000_000_000, generic: {} },
       issuerKeys: [publicKey(FIRST_KEY)],
-      // an upgrade goes from node to node
-      protocol: number % 4 === 0 ? PREPARATION - 1 : PROTOCOL_VERSION,
+      // Every fourth agent is outdated, as during a rolling upgrade.
+      protocol: number % 4 === 0 ? FIRST_PROTOCOL_WITH_PREPARATION - 1 : PROTOCOL_VERSION,
     });
     this.hosts.set(host.address, host);
     return host;
   }
 
-  #rate(): number {
-    return 1 + (this.universe.chance.fraction() * 2 - 1) * this.#drift;
+  #randomClockRate(): number {
+    return 1 + (this.simulation.chance.fraction() * 2 - 1) * this.#drift;
   }
 
   #subnet(state: State): string {
@@ -106,8 +106,8 @@ export class Cluster {
   }
 }
 
-/** What the first start of a coordinator makes, with keys that are none. */
-function founding(nowMs: number): readonly Change[] {
+/** Returns the records that a coordinator creates at its first start, with fake keys. */
+function initialRecords(nowMs: number): readonly Change[] {
   return [
     {
       op: "put",

@@ -1,7 +1,7 @@
-// A machine with the coordinator's data, running the real coordinator on simulated ports. It can be killed, lose power and be started
-// again.
+// Simulates the coordinator's machine, which runs the real coordinator on a fake store, clock and network. The
+// coordinator can be killed, lose power and be restarted.
 
-import { assembleCoordinator, beginState } from "../../../src/coordinator/assemble.ts";
+import { assembleCoordinator, initializeState } from "../../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
 import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
 import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
@@ -12,30 +12,30 @@ import type { EpochChain } from "../../../src/core/model/lease.ts";
 import type { IssuerKey, Node } from "../../../src/core/model/records.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../../src/ports/node-session.ts";
-import { nextTick } from "../fakes/calendar.ts";
+import { nextRunTime } from "../fakes/calendar.ts";
 import { Connection } from "../fakes/connection.ts";
-import type { Station } from "../fakes/network.ts";
+import type { NetworkMachine } from "../fakes/network.ts";
 import { SimStore, type StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 import { HostClock } from "../kernel/host-clock.ts";
-import { Moments } from "../kernel/moments.ts";
-import { Life } from "../kernel/scheduler.ts";
+import { CrashPoints } from "../kernel/moments.ts";
+import { Lifetime } from "../kernel/scheduler.ts";
 import type { Host } from "./host.ts";
-import type { Universe } from "./universe.ts";
+import type { Simulation } from "./universe.ts";
 
 const RESTART_MS = 1_000;
-/** A pause that a coordinator is sure to notice, and to start all leases anew after. */
+/** The coordinator always detects a pause longer than this, and then restarts all leases. */
 const NOTICED_PAUSE_MS = 2_010;
-/** As src/ssh waits for a host that does not answer. */
+/** The same connect timeout as in src/ssh. */
 const CONNECT_TIMEOUT_MS = 3_000;
-/** Messages each way until a stream stands: TCP, key exchange, authentication, the socket. */
-const HANDSHAKES = 4;
+/** Round trips to open a stream: TCP, key exchange, authentication and the socket. */
+const HANDSHAKE_ROUND_TRIPS = 4;
 
-/** A coordinator in one of its lives. */
-export type Coordinating = {
+/** One coordinator process, from its start to its end. */
+export type RunningCoordinator = {
   readonly machine: CoordinatorMachine;
-  readonly life: Life;
+  readonly lifetime: Lifetime;
   readonly chain: EpochChain;
   readonly epoch: number;
   readonly nonce: string;
@@ -46,52 +46,52 @@ export type Coordinating = {
   readonly startedMs: number;
 };
 
-export class CoordinatorMachine implements Station {
+export class CoordinatorMachine implements NetworkMachine {
   readonly address: string;
   readonly file: StoreFile;
   readonly clock: HostClock;
-  readonly chance: Chance;
-  /** A transaction was handed to the store; it is durable, and nobody has heard of it. */
-  readonly moments = new Moments<"submitted" | "durable">();
-  readonly #universe: Universe;
+  readonly chance: SeededRandom;
+  /** "submitted": a transaction was handed to the store. "durable": it is on disk but not yet acknowledged. */
+  readonly crashPoints = new CrashPoints<"submitted" | "durable">();
+  readonly #simulation: Simulation;
   readonly #hosts: ReadonlyMap<string, Host>;
   readonly #connections = new Set<Connection>();
-  #machine: Life | undefined = new Life("coordinator's machine");
-  #process: Life | undefined;
-  #running: Coordinating | undefined;
-  /** Whether the coordinator is to be started again when it ends. */
+  #machine: Lifetime | undefined = new Lifetime("coordinator's machine");
+  #process: Lifetime | undefined;
+  #running: RunningCoordinator | undefined;
+  /** Whether the coordinator is restarted when it exits. */
   isSupervised = true;
-  /** When it last went on after a pause, in true time. */
+  /** The simulation time at which the coordinator last resumed from a pause. */
   resumedMs = 0;
   #pausedMs = 0;
-  /** Why it ended for good, once it did: agents obey another one. */
+  /** The error with which the coordinator exited for good, because the agents had accepted another one. */
   refused: string | undefined;
 
   constructor(
-    universe: Universe,
+    simulation: Simulation,
     address: string,
     file: StoreFile,
     hosts: ReadonlyMap<string, Host>,
     clockRate: number,
   ) {
-    this.#universe = universe;
+    this.#simulation = simulation;
     this.address = address;
     this.file = file;
     this.#hosts = hosts;
-    this.chance = universe.chance.fork(address);
-    this.clock = new HostClock(universe.scheduler, clockRate, this.chance.between(10_000, 10_000_000));
-    universe.network.add(this);
-    file.onEpoch = (chain) => universe.witnesses.forEach((witness) => witness.epochBegun(chain));
+    this.chance = simulation.chance.fork(address);
+    this.clock = new HostClock(simulation.scheduler, clockRate, this.chance.between(10_000, 10_000_000));
+    simulation.network.add(this);
+    file.onEpoch = (chain) => simulation.observers.forEach((witness) => witness.epochStarted(chain));
     file.onSubmit = (commit) => {
       const running = this.#running;
-      if (running !== undefined) for (const witness of universe.witnesses) witness.submitted(running, commit);
-      this.moments.reach("submitted");
+      if (running !== undefined) for (const witness of simulation.observers) witness.commitSubmitted(running, commit);
+      this.crashPoints.reach("submitted");
     };
     file.onDurable = (commit, revision, state) => {
       const running = this.#running;
       if (running !== undefined)
-        for (const witness of universe.witnesses) witness.durable(running, commit, revision, state);
-      this.moments.reach("durable");
+        for (const witness of simulation.observers) witness.commitPersisted(running, commit, revision, state);
+      this.crashPoints.reach("durable");
     };
   }
 
@@ -99,36 +99,36 @@ export class CoordinatorMachine implements Station {
     return this.#machine !== undefined;
   }
 
-  /** The coordinator, once it has begun its epoch; undefined while there is none. */
-  get running(): Coordinating | undefined {
-    // of a process that is still beginning there is only the one before it
-    return this.#process?.isAlive === true && this.#running?.life === this.#process ? this.#running : undefined;
+  /** The coordinator once it has started its epoch, or undefined if none is running. */
+  get running(): RunningCoordinator | undefined {
+    // While a new process is still starting, #running refers to the previous one.
+    return this.#process?.isAlive === true && this.#running?.lifetime === this.#process ? this.#running : undefined;
   }
 
-  get life(): Life | undefined {
+  get lifetime(): Lifetime | undefined {
     return this.#process;
   }
 
   start(): void {
     if (this.#machine === undefined || this.#process?.isAlive === true || this.refused !== undefined) return;
-    const life = new Life("coordinator", this.#machine);
-    this.#process = life;
+    const lifetime = new Lifetime("coordinator", this.#machine);
+    this.#process = lifetime;
     this.resumedMs = 0;
-    this.#begin(life).catch((error: unknown) => {
-      if (!life.isAlive) return;
-      this.#write(`cannot start: ${String(error)}`);
+    this.#startProcess(lifetime).catch((error: unknown) => {
+      if (!lifetime.isAlive) return;
+      this.#log(`cannot start: ${String(error)}`);
       this.kill();
     });
   }
 
-  async #begin(life: Life): Promise<void> {
-    const { scheduler, journal } = this.#universe;
-    const clock = this.clock.portOf(life);
+  async #startProcess(lifetime: Lifetime): Promise<void> {
+    const { scheduler, journal } = this.#simulation;
+    const clock = this.clock.portOf(lifetime);
     const chance = this.chance.fork(`life ${scheduler.count}`);
-    const store = new SimStore(this.file, scheduler, chance.fork("store"), life);
+    const store = new SimStore(this.file, scheduler, chance.fork("store"), lifetime);
     const loaded = await store.load();
-    const fatal = (error: DavitError): void => this.#end(life, error);
-    const begun = await beginState({ store, loaded, clock, random: chance.port, fatal });
+    const fatal = (error: DavitError): void => this.#handleFatalError(lifetime, error);
+    const begun = await initializeState({ store, loaded, clock, random: chance.port, fatal });
     const { queue, chain, epoch } = begun;
     const log = journal.logOf(this.address);
     let keys = 0;
@@ -137,20 +137,20 @@ export class CoordinatorMachine implements Station {
       clock,
       random: chance.fork("plan").port,
       hasher: simHasher,
-      nextTick,
+      nextRunTime,
       log,
-      dialer: this.#dialer(life),
+      dialer: this.#dialer(lifetime),
       signerOf: (known) => signerBy(() => newestKey(known())),
       verifierOf: (jwk) => verifierOf(() => [jwk]),
       newIssuerKey: async () => issuerKey(`issuer-${epoch.epoch}-${++keys}`, clock.nowMs()),
       unseal: (sealed) => sealed,
-      forget: () => {},
+      onNodeRemoved: () => {},
       fatal,
     });
     const runner = new ControllerRunner(controllers, log);
     this.#running = {
       machine: this,
-      life,
+      lifetime,
       chain,
       ...epoch,
       queue,
@@ -159,21 +159,21 @@ export class CoordinatorMachine implements Station {
       clock,
       startedMs: scheduler.nowMs,
     };
-    for (const witness of this.#universe.witnesses) witness.coordinatorStarted(this.#running);
-    this.#write(`begins epoch ${epoch.epoch}`);
+    for (const witness of this.#simulation.observers) witness.coordinatorStarted(this.#running);
+    this.#log(`begins epoch ${epoch.epoch}`);
     runner.start();
   }
 
-  /** It found that it must not go on. */
-  #end(life: Life, error: DavitError): void {
-    if (!life.isAlive) return;
-    this.#write(`ends: ${error.message}`);
+  /** Handles a fatal error of the coordinator. */
+  #handleFatalError(lifetime: Lifetime, error: DavitError): void {
+    if (!lifetime.isAlive) return;
+    this.#log(`ends: ${error.message}`);
     if (error.code === "forked_history") this.refused = error.message;
-    // main.ts ends the loops and then itself
-    this.#universe.scheduler.after(1, life, () => this.kill());
+    // The real main.ts stops the controllers and then exits.
+    this.#simulation.scheduler.after(1, lifetime, () => this.kill());
   }
 
-  /** Runs a user's command on it; rejects when it is not there, and never settles when it ends in the middle. */
+  /** Runs a user's command. Rejects if no coordinator runs, and never settles if it dies meanwhile. */
   command<Result>(command: Command<Result>): Promise<{ readonly result: Result; readonly revision: number }> {
     const { running } = this;
     if (running === undefined) return Promise.reject(new DavitError("unavailable", "no coordinator answers"));
@@ -182,121 +182,129 @@ export class CoordinatorMachine implements Station {
       newId: idSourceFrom(idFromBytes(this.chance.port.bytes(ID_BYTES))),
       hash: (text) => simHasher.hash(text),
       hashBytes: (bytes) => simHasher.hashBytes(bytes),
-      nextTick,
+      nextRunTime,
       hasFence: true,
     };
     return running.queue.commit((state) => command(state, context));
   }
 
-  /** SIGKILL. What the operating system has of its file stays. */
+  /** Simulates SIGKILL. Data already written to the operating system survives. */
   kill(afterMs: number = RESTART_MS): void {
-    const life = this.#process;
-    if (life?.isAlive !== true) return;
+    const lifetime = this.#process;
+    if (lifetime?.isAlive !== true) return;
     this.file.processEnded();
-    life.end();
+    lifetime.end();
     for (const connection of this.#connections) connection.processEnded("coordinator");
     this.#connections.clear();
-    if (this.isSupervised) this.#universe.scheduler.after(afterMs, this.#machine, () => this.start());
+    if (this.isSupervised) this.#simulation.scheduler.after(afterMs, this.#machine, () => this.start());
   }
 
-  /** SIGTERM: nodes are told. */
+  /** Simulates SIGTERM. The coordinator notifies the nodes before it exits. */
   stop(): void {
     const { running } = this;
     if (running === undefined) return;
     running.runner.stop("the coordinator stops; containers keep running");
-    this.#universe.scheduler.after(20, running.life, () => this.kill());
+    this.#simulation.scheduler.after(20, running.lifetime, () => this.kill());
   }
 
   pause(forMs: number): void {
-    this.#pausedMs = this.#universe.nowMs;
-    this.#process?.pauseUntil(this.#universe.nowMs + forMs);
-    if (forMs > NOTICED_PAUSE_MS) this.resumedMs = Math.max(this.resumedMs, this.#universe.nowMs + forMs);
+    this.#pausedMs = this.#simulation.nowMs;
+    this.#process?.pauseUntil(this.#simulation.nowMs + forMs);
+    if (forMs > NOTICED_PAUSE_MS) this.resumedMs = Math.max(this.resumedMs, this.#simulation.nowMs + forMs);
   }
 
   resume(): void {
     this.#machine?.unpause();
     this.#process?.unpause();
-    this.#universe.scheduler.resumed();
-    const { nowMs } = this.#universe;
+    this.#simulation.scheduler.releasePostponed();
+    const { nowMs } = this.#simulation;
     if (this.resumedMs <= nowMs) return;
-    // a pause that was cut short may be too short to be noticed
+    // A pause that ends early may be too short to be detected.
     this.resumedMs = nowMs - this.#pausedMs > NOTICED_PAUSE_MS ? nowMs : 0;
   }
 
   powerOff(): void {
     if (this.#machine === undefined) return;
-    this.#write("loses its power");
+    this.#log("loses its power");
     this.file.powerLost(this.chance.happens(0.5));
-    this.#forgetStep();
+    this.#loseUnsavedClockStep();
     this.#machine.end();
     this.#machine = undefined;
     this.#connections.clear();
-    this.#universe.network.changed();
+    this.#simulation.network.notifyChange();
   }
 
   powerOn(): void {
     if (this.#machine !== undefined) return;
-    this.#write("boots");
-    this.#machine = new Life("coordinator's machine");
+    this.#log("boots");
+    this.#machine = new Lifetime("coordinator's machine");
     this.clock.reboot();
-    this.#universe.network.changed();
+    this.#simulation.network.notifyChange();
     if (this.isSupervised)
-      this.#universe.scheduler.after(this.chance.between(500, 3_000), this.#machine, () => this.start());
+      this.#simulation.scheduler.after(this.chance.between(500, 3_000), this.#machine, () => this.start());
   }
 
-  /** Whether a step of its wall clock can be told from time: with the power off, and before both clocks of a new boot are noted, by nobody. */
-  get canTellSteps(): boolean {
+  /**
+   * Whether the coordinator can detect a wall clock step. It cannot while the power is off, or before it has saved both
+   * clocks after a boot.
+   */
+  get canDetectClockSteps(): boolean {
     const [cluster] = this.file.state.cluster.values();
     return this.isUp && cluster?.clock?.bootId === this.clock.bootId();
   }
 
-  /** A step forward that is not noted durably cannot be told from time any more; one back makes it wait a little longer, if anything. */
-  #forgetStep(): void {
+  /**
+   * After a power loss, an unsaved forward step looks like elapsed time. A backward step at most makes the coordinator
+   * wait a little longer.
+   */
+  #loseUnsavedClockStep(): void {
     const [cluster] = this.file.state.cluster.values();
     const noted = cluster?.clock;
     if (noted?.bootId !== this.clock.bootId()) return;
-    this.clock.believe(Math.max(0, this.clock.nowMs() - noted.wallMs - (this.clock.bootMs() - noted.bootMs)));
+    this.clock.countStepAsElapsed(
+      Math.max(0, this.clock.nowMs() - noted.wallMs - (this.clock.bootMs() - noted.bootMs)),
+    );
   }
 
-  #dialer(life: Life): AgentDialer<Node> {
+  #dialer(lifetime: Lifetime): AgentDialer<Node> {
     return {
-      control: (target, via) => this.#dial(life, target, via),
+      control: (target, via) => this.#dial(lifetime, target, via),
     };
   }
 
-  async #dial(life: Life, target: Node, via: Node | undefined): Promise<ControlStream> {
-    const { scheduler, network } = this.#universe;
+  async #dial(lifetime: Lifetime, target: Node, via: Node | undefined): Promise<ControlStream> {
+    const { scheduler, network } = this.#simulation;
     const way = [this.address, ...(via === undefined ? [] : [via.address.host]), target.address.host];
     const back = way.toReversed();
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(back);
     const untilMs = scheduler.nowMs + CONNECT_TIMEOUT_MS;
-    for (let step = 0; step < HANDSHAKES; step++) {
+    for (let step = 0; step < HANDSHAKE_ROUND_TRIPS; step++) {
       const tripMs = network.delayMs(way) + network.delayMs(back);
       if (!isOpen() || scheduler.nowMs + tripMs > untilMs) {
-        await scheduler.later(untilMs - scheduler.nowMs, life, () => undefined);
+        await scheduler.later(untilMs - scheduler.nowMs, lifetime, () => undefined);
         throw new DavitError(
           "ssh_failed",
           `connect to ${target.name}: no answer within ${CONNECT_TIMEOUT_MS / 1_000} s`,
         );
       }
-      await scheduler.later(tripMs, life, () => undefined);
+      await scheduler.later(tripMs, lifetime, () => undefined);
     }
     const host = this.#hosts.get(target.address.host);
     const agent = host?.agentLife;
     if (host?.core === undefined || agent === undefined)
       throw new DavitError("ssh_failed", `reach the agent of ${target.name}: connection refused`);
-    const { witnesses } = this.#universe;
-    const connection: Connection = new Connection(network, way, { coordinator: life, agent }, (side, frame) => {
+    const { observers } = this.#simulation;
+    const connection: Connection = new Connection(network, way, { coordinator: lifetime, agent }, (side, frame) => {
       const running = this.#running;
-      if (side === "coordinator" && running?.life === life)
-        for (const witness of witnesses)
-          witness.heard(running, target.id, frame as Parameters<typeof witness.heard>[2]);
-      if (side === "agent" && running?.life === life)
-        for (const witness of witnesses)
-          witness.told(
+      if (side === "coordinator" && running?.lifetime === lifetime)
+        for (const witness of observers)
+          witness.coordinatorReceived(running, target.id, frame as Parameters<typeof witness.coordinatorReceived>[2]);
+      if (side === "agent" && running?.lifetime === lifetime)
+        for (const witness of observers)
+          witness.agentReceived(
             host,
             { epoch: running.epoch, nonce: running.nonce },
-            frame as Parameters<typeof witness.told>[2],
+            frame as Parameters<typeof witness.agentReceived>[2],
           );
     });
     this.#connections.add(connection);
@@ -305,8 +313,8 @@ export class CoordinatorMachine implements Station {
     return connection.coordinator;
   }
 
-  #write(what: string): void {
-    this.#universe.journal.write(this.address, what);
+  #log(what: string): void {
+    this.#simulation.journal.write(this.address, what);
   }
 }
 

@@ -1,5 +1,5 @@
-// A host of the cluster with its clocks, files and containers, running the real agent. It can lose power, reboot and be paused. Its agent
-// can be killed and is restarted as by systemd.
+// Simulates a host with its clocks, files and containers, and runs the real agent on it. The host can lose power,
+// reboot and be suspended. A killed agent is restarted, as systemd would do.
 
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
@@ -11,111 +11,111 @@ import { IssuerKeys } from "../../../workers/agent/session/issuer.ts";
 import { AgentFiles } from "../fakes/agent-files.ts";
 import type { Connection } from "../fakes/connection.ts";
 import { EnginePort } from "../fakes/engine-port.ts";
-import { Fence } from "../fakes/fence.ts";
+import { Watchdog } from "../fakes/fence.ts";
 import { MachineEngine } from "../fakes/machine-engine.ts";
 import { MachineRules } from "../fakes/machine-rules.ts";
-import { type PeerWire, SimPeerLinks } from "../fakes/peer-links.ts";
-import type { Station } from "../fakes/network.ts";
+import { type PeerConnection, SimPeerLinks } from "../fakes/peer-links.ts";
+import type { NetworkMachine } from "../fakes/network.ts";
 import { publicKey, signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
-import type { Chance } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/chance.ts";
 import { HostClock } from "../kernel/host-clock.ts";
-import { Moments } from "../kernel/moments.ts";
-import { Life } from "../kernel/scheduler.ts";
-import { CLUSTER_ID, type Universe } from "./universe.ts";
+import { CrashPoints } from "../kernel/moments.ts";
+import { Lifetime } from "../kernel/scheduler.ts";
+import { CLUSTER_ID, type Simulation } from "./universe.ts";
 
 const RESTART_MS = 1_000;
 const PROBE_MS = 5;
-/** The life of a machine without power. */
-const OFF = new Life("off");
+/** An ended lifetime, used while the machine has no power. */
+const OFF = new Lifetime("off");
 OFF.end();
 
-export type HostPlan = {
+export type HostOptions = {
   readonly id: NodeId;
   readonly name: string;
   readonly address: string;
   readonly clockRate: number;
   readonly resources: ResourceAmounts;
-  /** Public keys of the issuer that the join installs. */
+  /** The issuer's public keys, which the join installs. */
   readonly issuerKeys: readonly string[];
-  /** What its agent says that it knows. */
+  /** The protocol version that the agent reports. */
   readonly protocol: number;
 };
 
-export class Host implements Station {
-  readonly plan: HostPlan;
+export class Host implements NetworkMachine {
+  readonly plan: HostOptions;
   readonly clock: HostClock;
   readonly files: AgentFiles;
   readonly engine: MachineEngine;
   readonly rules: MachineRules;
-  readonly chance: Chance;
-  /** Its agent has written a file and not heard of it; it asks the engine for something. */
-  readonly moments = new Moments<"written" | "asked">();
-  readonly #universe: Universe;
-  readonly #fence: Fence;
-  #machine: Life | undefined;
-  #process: Life | undefined;
+  readonly chance: SeededRandom;
+  /** "written": the agent has written a file and not yet got the result. "asked": it calls the engine. */
+  readonly crashPoints = new CrashPoints<"written" | "asked">();
+  readonly #simulation: Simulation;
+  readonly #watchdog: Watchdog;
+  #machine: Lifetime | undefined;
+  #process: Lifetime | undefined;
   #core: AgentCore | undefined;
   #stop = new AbortController();
   #boots = 0;
   #isGoingDown = false;
-  /** Whether its agent is to be started again when it ends. */
+  /** Whether the agent is restarted when it exits. */
   isSupervised = true;
-  /** Whether its agent once knew what it does not know any more. */
+  /** Whether the agent's files were ever wiped. */
   hasLostFiles = false;
   readonly connections = new Set<Connection>();
-  /** Its agent's streams to and from its peers. */
-  readonly wires = new Set<PeerWire>();
+  /** The agent's connections to and from its peers. */
+  readonly peerConnections = new Set<PeerConnection>();
   meshAddress = "";
-  /** Until when, in true time, its agent was kept from its work: killed, or standing still. */
+  /** The simulation time until which the agent was last down or paused. */
   disturbedMs = 0;
-  /** Until when, in true time, all of it stood still. */
+  /** The simulation time until which the whole machine was last suspended. */
   frozenMs = 0;
 
-  constructor(universe: Universe, plan: HostPlan) {
-    const { scheduler } = universe;
-    this.#universe = universe;
+  constructor(simulation: Simulation, plan: HostOptions) {
+    const { scheduler } = simulation;
+    this.#simulation = simulation;
     this.plan = plan;
-    this.chance = universe.chance.fork(plan.name);
+    this.chance = simulation.chance.fork(plan.name);
     this.clock = new HostClock(scheduler, plan.clockRate, this.chance.between(10_000, 10_000_000));
     this.files = new AgentFiles(scheduler, this.chance.fork("files"));
     this.files.onWrite = (file, before, text) => {
-      for (const witness of universe.witnesses) witness.wrote(this, file, before, text);
-      this.moments.reach("written");
+      for (const witness of simulation.observers) witness.fileWritten(this, file, before, text);
+      this.crashPoints.reach("written");
     };
-    this.#machine = new Life(plan.name);
+    this.#machine = new Lifetime(plan.name);
     this.engine = new MachineEngine(
       plan.name,
       scheduler,
       this.chance.fork("engine"),
       this.clock,
       () => this.#machine ?? OFF,
-      universe.programOf,
+      simulation.programOf,
     );
     this.rules = new MachineRules(scheduler, this.chance.fork("rules"));
-    this.rules.onChange = () => universe.witnesses.forEach((witness) => witness.routed(this));
-    this.engine.witness = {
-      created: (box) => universe.witnesses.forEach((witness) => witness.created(this, box)),
-      started: (box) => {
-        this.#write(`container ${box.name} runs`);
-        for (const witness of universe.witnesses) witness.started(this, box);
+    this.rules.onChange = () => simulation.observers.forEach((witness) => witness.rulesChanged(this));
+    this.engine.observer = {
+      created: (container) => simulation.observers.forEach((witness) => witness.containerCreated(this, container)),
+      started: (container) => {
+        this.#log(`container ${container.name} runs`);
+        for (const witness of simulation.observers) witness.containerStarted(this, container);
       },
-      ended: (box) => {
-        this.#write(`container ${box.name} ended with ${box.exitCode}`);
-        for (const witness of universe.witnesses) witness.ended(this, box);
+      ended: (container) => {
+        this.#log(`container ${container.name} ended with ${container.exitCode}`);
+        for (const witness of simulation.observers) witness.containerExited(this, container);
       },
-      asked: (what, box) => {
-        this.#write(`agent asks to ${what} ${box.name}`);
-        for (const witness of universe.witnesses) witness.asked(this, what, box);
-        this.moments.reach("asked");
+      asked: (what, container) => {
+        this.#log(`agent asks to ${what} ${container.name}`);
+        for (const witness of simulation.observers) witness.engineCalled(this, what, container);
+        this.crashPoints.reach("asked");
       },
     };
-    this.#fence = new Fence(this.files, this.engine, this.clock, (box, endedBootMs) => {
-      this.#write(`the fence kills ${box.name}`);
-      for (const witness of universe.witnesses) witness.fenced(this, box, endedBootMs);
+    this.#watchdog = new Watchdog(this.files, this.engine, this.clock, (container, endedBootMs) => {
+      this.#log(`the fence kills ${container.name}`);
+      for (const witness of simulation.observers) witness.watchdogKilled(this, container, endedBootMs);
     });
-    this.#fence.start(scheduler, this.#machine);
-    universe.network.add(this);
-    universe.hosts.push(this);
+    this.#watchdog.start(scheduler, this.#machine);
+    simulation.network.add(this);
+    simulation.hosts.push(this);
   }
 
   get id(): NodeId {
@@ -134,12 +134,12 @@ export class Host implements Station {
     return this.#machine !== undefined;
   }
 
-  /** The agent, once it has read its files; undefined while there is none. */
+  /** The agent once it has read its files, or undefined if none is running. */
   get core(): AgentCore | undefined {
     return this.#process?.isAlive === true ? this.#core : undefined;
   }
 
-  get agentLife(): Life | undefined {
+  get agentLife(): Lifetime | undefined {
     return this.#process;
   }
 
@@ -147,7 +147,7 @@ export class Host implements Station {
     return `${this.name}-boot-${this.#boots}`;
   }
 
-  /** The record that its join writes. */
+  /** Returns the node record that a join would write. */
   record(subnet: string, nowMs: number, labels: Readonly<Record<string, string>>): Node {
     return {
       id: this.id,
@@ -181,29 +181,29 @@ export class Host implements Station {
 
   startAgent(): void {
     if (this.#machine === undefined || this.#process?.isAlive === true) return;
-    const life = new Life(`agent of ${this.name}`, this.#machine);
-    this.#process = life;
+    const lifetime = new Lifetime(`agent of ${this.name}`, this.#machine);
+    this.#process = lifetime;
     this.#core = undefined;
     this.#stop = new AbortController();
-    this.#load(life).catch((error: unknown) => {
-      if (!life.isAlive) return;
-      this.#write(`agent cannot start: ${String(error)}`);
+    this.#load(lifetime).catch((error: unknown) => {
+      if (!lifetime.isAlive) return;
+      this.#log(`agent cannot start: ${String(error)}`);
       this.killAgent();
     });
   }
 
-  async #load(life: Life): Promise<void> {
-    const disk = this.files.portOf(life);
-    const clock = this.clock.portOf(life);
+  async #load(lifetime: Lifetime): Promise<void> {
+    const disk = this.files.portOf(lifetime);
+    const clock = this.clock.portOf(lifetime);
     const issuerKeys = await IssuerKeys.load(disk, this.plan.issuerKeys);
-    // reading takes a moment, in which it may be killed
+    // Loading takes a moment, during which the agent may be killed.
     await clock.sleep(this.chance.between(20, 200));
     const core = await AgentCore.load(
       {
-        engine: new EnginePort(this.engine, life),
+        engine: new EnginePort(this.engine, lifetime),
         clock,
-        random: this.chance.fork(`agent ${this.#universe.scheduler.count}`).port,
-        log: this.#universe.journal.logOf(`${this.name} agent`),
+        random: this.chance.fork(`agent ${this.#simulation.scheduler.count}`).port,
+        log: this.#simulation.journal.logOf(`${this.name} agent`),
         disk,
         hasher: simHasher,
         sealer: { seal: (text) => text, unseal: (sealed) => sealed },
@@ -212,22 +212,22 @@ export class Host implements Station {
         issuerKeys,
         probes: {
           probe: (target) =>
-            this.#universe.scheduler.later(this.chance.around(PROBE_MS), life, () =>
+            this.#simulation.scheduler.later(this.chance.exponential(PROBE_MS), lifetime, () =>
               this.engine.probe(target.containerId),
             ),
         },
         liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
         portOwners: () => () => undefined,
-        wiring: {
+        containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),
           resolvConf: () => undefined,
         },
         nodeFacts: async () => this.facts(),
-        parts: this.rules.partsOf(life),
+        networkControllers: this.rules.partsOf(lifetime),
         peers: {
-          links: new SimPeerLinks(this.#universe, this, life),
+          links: new SimPeerLinks(this.#simulation, this, lifetime),
           verifierOf: (key) => verifierOf(() => [key]),
-          intervalMs: this.#universe.peerIntervalMs,
+          intervalMs: this.#simulation.peerIntervalMs,
         },
       },
       {
@@ -239,42 +239,42 @@ export class Host implements Station {
       },
     );
     this.#core = core;
-    this.disturbedMs = this.#universe.nowMs;
+    this.disturbedMs = this.#simulation.nowMs;
     void core.run(this.#stop.signal);
   }
 
-  /** Hands a stream to the agent; false when nothing listens on its socket. */
+  /** Passes a stream to the agent. Returns false if no agent is listening. */
   accept(stream: AgentStream): boolean {
     if (this.core === undefined) return false;
     this.core.accept(stream);
     return true;
   }
 
-  /** SIGKILL. Its containers go on. */
+  /** Simulates SIGKILL for the agent. Its containers keep running. */
   killAgent(afterMs: number = RESTART_MS): void {
-    const life = this.#process;
-    if (life?.isAlive !== true) return;
-    life.end();
+    const lifetime = this.#process;
+    if (lifetime?.isAlive !== true) return;
+    lifetime.end();
     for (const connection of this.connections) connection.processEnded("agent");
     this.connections.clear();
-    for (const wire of this.wires) wire.processEnded(this);
-    if (this.isSupervised) this.#universe.scheduler.after(afterMs, this.#machine, () => this.startAgent());
+    for (const wire of this.peerConnections) wire.processEnded(this);
+    if (this.isSupervised) this.#simulation.scheduler.after(afterMs, this.#machine, () => this.startAgent());
   }
 
-  /** What the agent had written is gone, as after a restore of the machine without it. Its containers go on. */
+  /** Wipes the agent's files, as if the machine was restored without them. Its containers keep running. */
   loseFiles(): void {
     this.killAgent();
     this.files.wipe();
     this.hasLostFiles = true;
   }
 
-  /** It was taken out of the cluster: no agent is there any more. */
+  /** Stops the agent for good, because the host was removed from the cluster. */
   leave(): void {
     this.isSupervised = false;
     this.killAgent();
   }
 
-  /** SIGTERM, as for an upgrade. */
+  /** Simulates SIGTERM for the agent, as in an upgrade. */
   async stopAgent(): Promise<void> {
     const { core } = this;
     if (core === undefined) return;
@@ -283,62 +283,62 @@ export class Host implements Station {
     this.killAgent();
   }
 
-  /** `poweroff`: it is off once its agent lets it. */
+  /** Simulates `poweroff`, which waits for the agent to finish its shutdown. */
   async shutDown(): Promise<void> {
     const machine = this.#machine;
     this.#isGoingDown = machine !== undefined;
-    await this.core?.leave();
+    await this.core?.prepareShutdown();
     if (this.#machine === machine) this.powerOff();
   }
 
-  /** All that runs on it stands still, and goes on as if nothing had been; its boot clock does not wait. */
+  /** Freezes everything on the host for a while. The boot clock keeps running. */
   suspend(forMs: number): void {
-    this.#machine?.pauseUntil(this.#universe.nowMs + forMs);
-    this.frozenMs = Math.max(this.frozenMs, this.#universe.nowMs + forMs);
+    this.#machine?.pauseUntil(this.#simulation.nowMs + forMs);
+    this.frozenMs = Math.max(this.frozenMs, this.#simulation.nowMs + forMs);
   }
 
   pauseAgent(forMs: number): void {
-    this.#process?.pauseUntil(this.#universe.nowMs + forMs);
-    this.disturbedMs = Math.max(this.disturbedMs, this.#universe.nowMs + forMs);
+    this.#process?.pauseUntil(this.#simulation.nowMs + forMs);
+    this.disturbedMs = Math.max(this.disturbedMs, this.#simulation.nowMs + forMs);
   }
 
   resume(): void {
-    this.frozenMs = Math.min(this.frozenMs, this.#universe.nowMs);
+    this.frozenMs = Math.min(this.frozenMs, this.#simulation.nowMs);
     this.#machine?.unpause();
     this.#process?.unpause();
-    this.#universe.scheduler.resumed();
+    this.#simulation.scheduler.releasePostponed();
   }
 
   powerOff(): void {
     this.#isGoingDown = false;
     if (this.#machine === undefined) return;
-    this.#write("loses its power");
+    this.#log("loses its power");
     this.engine.powerLost();
     this.rules.powerLost();
     this.#machine.end();
     this.#machine = undefined;
     this.files.reboot();
     this.connections.clear();
-    for (const wire of this.wires) wire.powerLost(this);
-    this.wires.clear();
-    this.#universe.network.changed();
+    for (const wire of this.peerConnections) wire.powerLost(this);
+    this.peerConnections.clear();
+    this.#simulation.network.notifyChange();
   }
 
   powerOn(): void {
     if (this.#isGoingDown) this.powerOff();
     if (this.#machine !== undefined) return;
     this.#boots += 1;
-    this.#write("boots");
-    this.#machine = new Life(this.name);
-    this.#fence.start(this.#universe.scheduler, this.#machine);
+    this.#log("boots");
+    this.#machine = new Lifetime(this.name);
+    this.#watchdog.start(this.#simulation.scheduler, this.#machine);
     this.clock.reboot();
     this.engine.daemonUp();
-    this.#universe.network.changed();
+    this.#simulation.network.notifyChange();
     if (this.isSupervised)
-      this.#universe.scheduler.after(this.chance.between(500, 5_000), this.#machine, () => this.startAgent());
+      this.#simulation.scheduler.after(this.chance.between(500, 5_000), this.#machine, () => this.startAgent());
   }
 
-  #write(what: string): void {
-    this.#universe.journal.write(this.name, what);
+  #log(what: string): void {
+    this.#simulation.journal.write(this.name, what);
   }
 }

@@ -1,79 +1,82 @@
-// What all parts of a simulation share: time, random numbers, the log, the network, the programs in images, and observers.
+// Holds the state that all parts of a simulation share: time, random numbers, the journal, the network, the programs in
+// images, and observers.
 
 import type { Commit } from "../../../src/ports/store.ts";
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import { asId, type ClusterId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { AgentFrame, CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
 import type { State } from "../../../src/core/model/world.ts";
-import type { Door } from "../fakes/peer-links.ts";
+import type { PeerListener } from "../fakes/peer-links.ts";
 import { Network } from "../fakes/network.ts";
-import type { Box, Program } from "../fakes/machine-engine.ts";
-import { Chance } from "../kernel/chance.ts";
+import type { SimContainer, Program } from "../fakes/machine-engine.ts";
+import { SeededRandom } from "../kernel/chance.ts";
 import { Journal } from "../kernel/journal.ts";
 import { Scheduler } from "../kernel/scheduler.ts";
-import type { Coordinating } from "./coordinator-machine.ts";
+import type { RunningCoordinator } from "./coordinator-machine.ts";
 import type { Host } from "./host.ts";
 
 export const CLUSTER_ID: ClusterId = asId("c".repeat(25));
 
-/** Told of what truly happens. Checkers are made of it; none of it is seen by the code under test. */
-export interface Witness {
-  created(host: Host, box: Box): void;
-  started(host: Host, box: Box): void;
-  ended(host: Host, box: Box): void;
-  /** A fence kills what its agent has not stopped; its lease ended then, by the machine's boot clock. */
-  fenced(host: Host, box: Box, leaseEndedBootMs: number): void;
-  /** A machine's kernel has other rules. */
-  routed(host: Host): void;
-  /** An agent asked its engine for something. */
-  asked(host: Host, what: string, box: Box): void;
-  /** An agent's file was written. */
-  wrote(host: Host, file: string, before: string | undefined, text: string): void;
-  /** A coordinator hands a transaction to its store: it was built in this very moment. */
-  submitted(coordinator: Coordinating, commit: Commit): void;
-  /** A transaction is durable; `state` has it. */
-  durable(coordinator: Coordinating, commit: Commit, revision: number, state: State): void;
-  epochBegun(chain: EpochChain): void;
-  /** A coordinator heard a node's agent. */
-  heard(coordinator: Coordinating, id: NodeId, frame: AgentFrame): void;
-  /** An agent was told something. */
-  told(host: Host, epoch: Epoch | undefined, frame: CoordinatorFrame): void;
-  coordinatorStarted(coordinator: Coordinating): void;
+/** Receives the events of a simulation. Invariant checks implement it. The code under test cannot see it. */
+export interface SimulationObserver {
+  containerCreated(host: Host, container: SimContainer): void;
+  containerStarted(host: Host, container: SimContainer): void;
+  containerExited(host: Host, container: SimContainer): void;
+  /**
+   * The watchdog kills a container that its agent has not stopped. `leaseEndedBootMs` is on the machine's boot clock.
+   */
+  watchdogKilled(host: Host, container: SimContainer, leaseEndedBootMs: number): void;
+  /** The routing rules in a machine's kernel changed. */
+  rulesChanged(host: Host): void;
+  /** An agent called its engine for a container. */
+  engineCalled(host: Host, what: string, container: SimContainer): void;
+  /** An agent wrote a file. */
+  fileWritten(host: Host, file: string, before: string | undefined, text: string): void;
+  /** A coordinator submits a transaction to its store, at the instant it was built. */
+  commitSubmitted(coordinator: RunningCoordinator, commit: Commit): void;
+  /** A transaction became durable. `state` includes it. */
+  commitPersisted(coordinator: RunningCoordinator, commit: Commit, revision: number, state: State): void;
+  epochStarted(chain: EpochChain): void;
+  /** A coordinator received a frame from a node's agent. */
+  coordinatorReceived(coordinator: RunningCoordinator, id: NodeId, frame: AgentFrame): void;
+  /** An agent received a frame from a coordinator. */
+  agentReceived(host: Host, epoch: Epoch | undefined, frame: CoordinatorFrame): void;
+  coordinatorStarted(coordinator: RunningCoordinator): void;
 }
 
-/** A witness that takes no notice: checkers override what they care for. */
-export class Bystander implements Witness {
-  created(_host: Host, _box: Box): void {}
-  started(_host: Host, _box: Box): void {}
-  ended(_host: Host, _box: Box): void {}
-  fenced(_host: Host, _box: Box, _leaseEndedBootMs: number): void {}
-  routed(_host: Host): void {}
-  asked(_host: Host, _what: string, _box: Box): void {}
-  wrote(_host: Host, _file: string, _before: string | undefined, _text: string): void {}
-  submitted(_coordinator: Coordinating, _commit: Commit): void {}
-  durable(_coordinator: Coordinating, _commit: Commit, _revision: number, _state: State): void {}
-  epochBegun(_chain: EpochChain): void {}
-  heard(_coordinator: Coordinating, _id: NodeId, _frame: AgentFrame): void {}
-  told(_host: Host, _epoch: Epoch | undefined, _frame: CoordinatorFrame): void {}
-  coordinatorStarted(_coordinator: Coordinating): void {}
+/** An observer that ignores all events. Checks override the methods that they need. */
+export class BaseObserver implements SimulationObserver {
+  containerCreated(_host: Host, _box: SimContainer): void {}
+  containerStarted(_host: Host, _box: SimContainer): void {}
+  containerExited(_host: Host, _box: SimContainer): void {}
+  watchdogKilled(_host: Host, _box: SimContainer, _leaseEndedBootMs: number): void {}
+  rulesChanged(_host: Host): void {}
+  engineCalled(_host: Host, _what: string, _box: SimContainer): void {}
+  fileWritten(_host: Host, _file: string, _before: string | undefined, _text: string): void {}
+  commitSubmitted(_coordinator: RunningCoordinator, _commit: Commit): void {}
+  commitPersisted(_coordinator: RunningCoordinator, _commit: Commit, _revision: number, _state: State): void {}
+  epochStarted(_chain: EpochChain): void {}
+  coordinatorReceived(_coordinator: RunningCoordinator, _id: NodeId, _frame: AgentFrame): void {}
+  agentReceived(_host: Host, _epoch: Epoch | undefined, _frame: CoordinatorFrame): void {}
+  coordinatorStarted(_coordinator: RunningCoordinator): void {}
 }
 
-export class Universe {
+export class Simulation {
   readonly scheduler = new Scheduler();
-  readonly chance: Chance;
+  readonly chance: SeededRandom;
   readonly journal: Journal;
   readonly network: Network;
   readonly programs = new Map<string, Program>();
-  readonly witnesses: Witness[] = [];
+  readonly observers: SimulationObserver[] = [];
   readonly hosts: Host[] = [];
-  /** Where agents listen to their peers, by mesh address. */
-  readonly doors = new Map<string, Door>();
+  /** The sockets on which agents listen for their peers, by mesh address. */
+  readonly peerListeners = new Map<string, PeerListener>();
 
-  /** Rarer than on real machines, so that what is simulated is not mostly words of peers. */
+  /** Longer than on real machines, so that peer health reports do not dominate the simulation. */
   peerIntervalMs = 3_000;
 
   constructor(seed: string, isTraced: boolean) {
-    this.chance = new Chance(seed);
+    this.chance = new SeededRandom(seed);
     this.journal = new Journal(this.scheduler, isTraced);
     this.network = new Network(this.scheduler, this.chance.fork("network"));
   }

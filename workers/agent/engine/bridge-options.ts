@@ -7,7 +7,7 @@ const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";
  * From this major version on, Docker drops packets to containers that arrive on other interfaces, unless the gateway
  * mode allows them.
  */
-const FIRST_WITH_FILTER = 28;
+const FIRST_FILTERING_MAJOR = 28;
 
 /** Returns the bridge options for a Docker version ("20.10.24+dfsg1") and an MTU. */
 export function bridgeOptions(name: string, engineVersion: string, mtu: number): Readonly<Record<string, string>> {
@@ -17,28 +17,28 @@ export function bridgeOptions(name: string, engineVersion: string, mtu: number):
     // Source addresses are preserved between nodes. davit's rules masquerade traffic that leaves the cluster.
     [MASQUERADE]: "false",
     "com.docker.network.driver.mtu": String(mtu),
-    ...(major >= FIRST_WITH_FILTER ? { [GATEWAY_MODE]: "nat-unprotected" } : {}),
+    ...(major >= FIRST_FILTERING_MAJOR ? { [GATEWAY_MODE]: "nat-unprotected" } : {}),
   };
 }
 
-export type BridgeFault = {
+export type BridgeMismatch = {
   readonly reason: string;
   /** True if davit's firewall rules compensate for the mismatch, so that containers can stay on the bridge. */
-  readonly isBearable: boolean;
+  readonly isTolerable: boolean;
 };
 
 /**
  * Returns the option mismatch of an existing bridge that blocks traffic between nodes, or undefined if there is none. A
  * different MTU does not count.
  */
-export function bridgeFault(
-  there: Readonly<Record<string, string>>,
-  wanted: Readonly<Record<string, string>>,
-): BridgeFault | undefined {
-  const differing = [MASQUERADE, GATEWAY_MODE].filter((option) => there[option] !== wanted[option]);
+export function findBridgeMismatch(
+  actual: Readonly<Record<string, string>>,
+  expected: Readonly<Record<string, string>>,
+): BridgeMismatch | undefined {
+  const differing = [MASQUERADE, GATEWAY_MODE].filter((option) => actual[option] !== expected[option]);
   if (differing.length === 0) return undefined;
   return {
-    reason: differing.map((option) => `${option.split(".").at(-1)} is ${there[option] ?? "not set"}`).join(", "),
-    isBearable: !differing.includes(MASQUERADE),
+    reason: differing.map((option) => `${option.split(".").at(-1)} is ${actual[option] ?? "not set"}`).join(", "),
+    isTolerable: !differing.includes(MASQUERADE),
   };
 }

@@ -13,10 +13,10 @@ import type {
   TmpfsMount,
   VolumeMount,
 } from "../../../src/core/model/mounts.ts";
-import type { ContainerSpec, HealthTime, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { ContainerSpec, HealthTimingField, ResourceSpec } from "../../../src/core/model/service-spec.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import type { ConfigPaths, ContainerRequest } from "../../../src/ports/container-engine.ts";
-import { defined, runtimeConfig } from "./runtime-config.ts";
+import { omitUndefined, runtimeConfig } from "./runtime-config.ts";
 
 /** The default log limit per container: three files of 10 MB. */
 const DEFAULT_LOGGING = { Type: "json-file", Config: { "max-size": "10m", "max-file": "3" } };
@@ -29,7 +29,7 @@ export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths
   const { task } = request;
   const { container } = task;
   const networking = { EndpointsConfig: { [request.network]: { IPAMConfig: { IPv4Address: task.address } } } };
-  return defined({
+  return omitUndefined({
     Image: container.image,
     Hostname: container.hostname,
     Domainname: container.domainname,
@@ -56,30 +56,35 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
   const { task, network } = request;
   const { container, resources } = task;
   const { runtime, logging } = container;
-  const names = configs[RESOLV_CONF];
-  const made = container.mounts.filter((mount) => mount.kind === "bind" && mount.createSource === true) as BindMount[];
+  const resolvConfPath = configs[RESOLV_CONF];
+  const autoCreatedBinds = container.mounts.filter(
+    (mount) => mount.kind === "bind" && mount.createSource === true,
+  ) as BindMount[];
   // In most Docker versions, `Mounts` supports only size and mode for a tmpfs. Mounts with other options use `Tmpfs`.
   const tmpfs = container.mounts.filter(
     (mount) => mount.kind === "tmpfs" && mount.options !== undefined,
   ) as TmpfsMount[];
-  return defined({
+  return omitUndefined({
     NetworkMode: container.networkMode ?? network,
     RestartPolicy: { Name: "no" },
     PortBindings: portBindings(task),
     // Docker creates a missing source path, and sets SELinux labels, only for binds in the older `Binds` form.
-    Binds: made.length === 0 && names === undefined ? undefined : [...made.map(renderBind), ...bindNames(names)],
+    Binds:
+      autoCreatedBinds.length === 0 && resolvConfPath === undefined
+        ? undefined
+        : [...autoCreatedBinds.map(renderBind), ...resolvConfBind(resolvConfPath)],
     Mounts: container.mounts
-      .filter((mount) => !made.includes(mount as BindMount) && !tmpfs.includes(mount as TmpfsMount))
+      .filter((mount) => !autoCreatedBinds.includes(mount as BindMount) && !tmpfs.includes(mount as TmpfsMount))
       .map((mount) => renderMount(mount, configs)),
     Tmpfs: tmpfs.length === 0 ? undefined : Object.fromEntries(tmpfs.map(renderTmpfs)),
     Init: container.init === true ? true : undefined,
     ReadonlyRootfs: container.readOnly,
     GroupAdd: container.groups,
     LogConfig: logging === undefined ? DEFAULT_LOGGING : { Type: logging.driver, Config: logging.options },
-    NanoCpus: orNothing(Math.round(resources.limits.cpus * NANOS_PER_CPU)),
-    Memory: orNothing(resources.limits.memoryBytes),
-    MemoryReservation: orNothing(resources.reservations.memoryBytes),
-    PidsLimit: orNothing(resources.limits.pids),
+    NanoCpus: positiveOrUndefined(Math.round(resources.limits.cpus * NANOS_PER_CPU)),
+    Memory: positiveOrUndefined(resources.limits.memoryBytes),
+    MemoryReservation: positiveOrUndefined(resources.reservations.memoryBytes),
+    PidsLimit: positiveOrUndefined(resources.limits.pids),
     ...runtimeConfig(runtime),
   });
 }
@@ -93,17 +98,17 @@ export function renderUpdateBody(
   memorySwapBytes: number | undefined,
 ): Readonly<Record<string, unknown>> {
   const { memoryBytes, cpus, pids } = limits;
-  return defined({
-    NanoCpus: orNothing(Math.round(cpus * NANOS_PER_CPU)),
-    Memory: orNothing(memoryBytes),
+  return omitUndefined({
+    NanoCpus: positiveOrUndefined(Math.round(cpus * NANOS_PER_CPU)),
+    Memory: positiveOrUndefined(memoryBytes),
     MemorySwap: memoryBytes > 0 ? (memorySwapBytes ?? memoryBytes * 2) : undefined,
-    MemoryReservation: orNothing(reservations.memoryBytes),
+    MemoryReservation: positiveOrUndefined(reservations.memoryBytes),
     // Only the pids limit can be removed from an existing container.
     PidsLimit: pids > 0 ? pids : -1,
   });
 }
 
-function portBindings(task: TaskWork): Readonly<Record<string, unknown>> {
+function portBindings(task: TaskAssignment): Readonly<Record<string, unknown>> {
   const bindings: Record<string, { HostIp: string; HostPort: string }[]> = {};
   for (const port of task.hostPorts) {
     const key = `${port.target}/${port.protocol}`;
@@ -138,7 +143,7 @@ function renderMount(mount: Mount, configs: ConfigPaths): Readonly<Record<string
       return {
         Type: "tmpfs",
         Target: mount.target,
-        TmpfsOptions: defined({ SizeBytes: mount.sizeBytes, Mode: mount.mode }),
+        TmpfsOptions: omitUndefined({ SizeBytes: mount.sizeBytes, Mode: mount.mode }),
       };
   }
 }
@@ -155,25 +160,28 @@ const NANOS_PER_MS = 1e6;
  * Returns the overrides for the image's health check. Because `Test` is omitted, Docker takes all other values from the
  * image.
  */
-function imageCheck({ health, imageCheck: replaced = [] }: TaskWork): Readonly<Record<string, unknown>> | undefined {
-  if (replaced.length === 0) return undefined;
-  const nanos = (name: HealthTime): number | undefined =>
-    replaced.includes(name) ? Math.round(health[name] * NANOS_PER_MS) : undefined;
-  return defined({
+function imageCheck({
+  health,
+  imageCheck: overridden = [],
+}: TaskAssignment): Readonly<Record<string, unknown>> | undefined {
+  if (overridden.length === 0) return undefined;
+  const nanos = (name: HealthTimingField): number | undefined =>
+    overridden.includes(name) ? Math.round(health[name] * NANOS_PER_MS) : undefined;
+  return omitUndefined({
     Interval: nanos("intervalMs"),
     Timeout: nanos("timeoutMs"),
-    Retries: replaced.includes("retries") ? health.retries : undefined,
+    Retries: overridden.includes("retries") ? health.retries : undefined,
     StartPeriod: nanos("startPeriodMs"),
     StartInterval: nanos("startIntervalMs"),
   });
 }
 
 function volumeOptions(mount: VolumeMount): Readonly<Record<string, unknown>> {
-  const options = defined({ NoCopy: mount.noCopy, Subpath: mount.subpath });
+  const options = omitUndefined({ NoCopy: mount.noCopy, Subpath: mount.subpath });
   return Object.keys(options).length === 0 ? {} : { VolumeOptions: options };
 }
 
-function bindNames(path: string | undefined): readonly string[] {
+function resolvConfBind(path: string | undefined): readonly string[] {
   return path === undefined ? [] : [`${path}:${RESOLV_CONF}:ro,z`];
 }
 
@@ -189,18 +197,18 @@ function configPath(mount: ConfigMount | FolderMount | SecretMount, configs: Con
   return path;
 }
 
-function orNothing(amount: number): number | undefined {
+function positiveOrUndefined(amount: number): number | undefined {
   return amount > 0 ? amount : undefined;
 }
 
-type Need = {
+type ApiRequirement = {
   readonly key: string;
   readonly minor: number;
   readonly docker: string;
   readonly isUsed: (spec: ContainerSpec) => boolean;
 };
 
-const NEEDS: readonly Need[] = [
+const API_REQUIREMENTS: readonly ApiRequirement[] = [
   { key: "annotations", minor: 43, docker: "24", isUsed: ({ runtime }) => runtime.annotations !== undefined },
   {
     key: "volumes[].volume.subpath",
@@ -214,10 +222,12 @@ const NEEDS: readonly Need[] = [
  * Returns a message that names the options of the spec that are too new for this Docker API version ("1.41"), or
  * undefined if all are supported.
  */
-export function lackOf(spec: ContainerSpec, api: string): string | undefined {
-  const minor = Number(api.split(".")[1]);
-  const lacking = NEEDS.filter((need) => minor < need.minor && need.isUsed(spec));
-  if (lacking.length === 0) return undefined;
-  const words = lacking.map((need) => `${need.key} needs Docker ${need.docker} (API 1.${need.minor})`);
-  return `${words.join(", ")}; the engine on this node has API ${api}: upgrade it, or remove the setting`;
+export function describeUnsupportedOptions(spec: ContainerSpec, apiVersion: string): string | undefined {
+  const minor = Number(apiVersion.split(".")[1]);
+  const unsupported = API_REQUIREMENTS.filter((requirement) => minor < requirement.minor && requirement.isUsed(spec));
+  if (unsupported.length === 0) return undefined;
+  const messages = unsupported.map(
+    (requirement) => `${requirement.key} needs Docker ${requirement.docker} (API 1.${requirement.minor})`,
+  );
+  return `${messages.join(", ")}; the engine on this node has API ${apiVersion}: upgrade it, or remove the setting`;
 }

@@ -2,7 +2,7 @@
 // calls. The planner makes all decisions.
 
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeWork } from "../../../src/core/model/work.ts";
+import type { VolumeAssignment } from "../../../src/core/model/work.ts";
 import {
   type ConfigPaths,
   type ContainerEngine,
@@ -20,12 +20,12 @@ import {
   type LogOptions,
   type RegistryLogin,
 } from "../../../src/ports/container-engine.ts";
-import { lackOf, renderCreateBody, renderUpdateBody } from "./create-body.ts";
+import { describeUnsupportedOptions, renderCreateBody, renderUpdateBody } from "./create-body.ts";
 import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuth, splitReference } from "./image-reference.ts";
-import { pullFaultOf } from "./pull-faults.ts";
+import { classifyPullError } from "./pull-faults.ts";
 import { checkProgress, LogFrameDecoder, readJsonLines } from "./streams.ts";
 import {
   type EventJson,
@@ -37,7 +37,7 @@ import {
   readContainer,
   readEvent,
   readImage,
-  readListed,
+  readListedContainer,
   readMembers,
 } from "./wire.ts";
 
@@ -51,13 +51,13 @@ const STOP_MARGIN_MS = 15_000;
 /** The timeout for a stop whose grace period is set only on the container. */
 const UNKNOWN_STOP_TIMEOUT_MS = 660_000;
 /** A pull is aborted if it reports no progress for this long. */
-const PULL_SILENCE_MS = 120_000;
+const PULL_IDLE_TIMEOUT_MS = 120_000;
 
 /**
  * The events that change a container's state. Exec events are excluded, because command probes would flood the stream
  * with them.
  */
-const EVENTS = ["create", "start", "kill", "die", "pause", "unpause", "destroy", "health_status"];
+const CONTAINER_EVENTS = ["create", "start", "kill", "die", "pause", "unpause", "destroy", "health_status"];
 
 export class DockerEngine implements ContainerEngine, ImageArchives {
   readonly #http: EngineHttp;
@@ -71,7 +71,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async info(): Promise<EngineInfo> {
-    const info = (await this.#http.json("/info", { what: "ask the container engine about itself" })) as InfoJson;
+    const info = (await this.#http.json("/info", { description: "ask the container engine about itself" })) as InfoJson;
     return {
       version: info.ServerVersion,
       labels: Object.fromEntries(
@@ -88,26 +88,29 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
 
   async listContainers(label: string): Promise<readonly EngineContainer[]> {
     const query = { all: "1", filters: JSON.stringify({ label: [label] }) };
-    const list = (await this.#http.json("/containers/json", { query, what: "list containers" })) as readonly ListJson[];
-    return list.map(readListed);
+    const list = (await this.#http.json("/containers/json", {
+      query,
+      description: "list containers",
+    })) as readonly ListJson[];
+    return list.map(readListedContainer);
   }
 
   async inspectContainer(id: string): Promise<EngineContainer | undefined> {
-    const json = await unlessMissing(
-      this.#http.json(`/containers/${id}/json`, { what: `inspect container ${id.slice(0, 12)}` }),
+    const json = await ignoreNotFound(
+      this.#http.json(`/containers/${id}/json`, { description: `inspect container ${id.slice(0, 12)}` }),
     );
     return json === undefined ? undefined : readContainer(json as InspectJson);
   }
 
   async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
-    const lack = lackOf(request.task.container, await this.#http.version());
-    if (lack !== undefined) throw new EngineError("invalid", lack);
+    const unsupported = describeUnsupportedOptions(request.task.container, await this.#http.version());
+    if (unsupported !== undefined) throw new EngineError("invalid", unsupported);
     const created = (await this.#http.json("/containers/create", {
       method: "POST",
       query: { name: request.name },
       body: renderCreateBody(request, configs),
       timeoutMs: START_TIMEOUT_MS,
-      what: `create container ${request.name}`,
+      description: `create container ${request.name}`,
     })) as { readonly Id: string };
     return created.Id;
   }
@@ -120,18 +123,18 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     await this.#http.json(`/containers/${id}/update`, {
       method: "POST",
       body: renderUpdateBody(resources, memorySwapBytes),
-      what: `change the limits of container ${id.slice(0, 12)}`,
+      description: `change the limits of container ${id.slice(0, 12)}`,
     });
   }
 
   async stopContainer(id: string, graceMs?: number): Promise<void> {
     const query: Record<string, string> = graceMs === undefined ? {} : { t: String(Math.ceil(graceMs / 1_000)) };
     const timeoutMs = graceMs === undefined ? UNKNOWN_STOP_TIMEOUT_MS : graceMs + STOP_MARGIN_MS;
-    await unlessMissing(this.#post(`/containers/${id}/stop`, query, timeoutMs, "stop container"));
+    await ignoreNotFound(this.#post(`/containers/${id}/stop`, query, timeoutMs, "stop container"));
   }
 
   async killContainer(id: string): Promise<void> {
-    await unlessMissing(this.#post(`/containers/${id}/kill`, {}, CALL_TIMEOUT_MS, "kill container"), [
+    await ignoreNotFound(this.#post(`/containers/${id}/kill`, {}, CALL_TIMEOUT_MS, "kill container"), [
       "not_found",
       "conflict",
     ]);
@@ -141,19 +144,24 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     const call = {
       method: "DELETE",
       query: { force: "1", v: "1" },
-      what: `remove container ${id.slice(0, 12)}`,
+      description: `remove container ${id.slice(0, 12)}`,
     } as const;
-    await unlessMissing(this.#http.json(`/containers/${id}`, call));
+    await ignoreNotFound(this.#http.json(`/containers/${id}`, call));
   }
 
-  async #post(path: string, query: Readonly<Record<string, string>>, timeoutMs: number, what: string): Promise<void> {
-    await this.#http.json(path, { method: "POST", query, timeoutMs, what });
+  async #post(
+    path: string,
+    query: Readonly<Record<string, string>>,
+    timeoutMs: number,
+    description: string,
+  ): Promise<void> {
+    await this.#http.json(path, { method: "POST", query, timeoutMs, description });
   }
 
   async inspectNetwork(name: string): Promise<EngineNetwork | undefined> {
-    const json = (await unlessMissing(this.#http.json(`/networks/${name}`, { what: `inspect network ${name}` }))) as
-      | NetworkJson
-      | undefined;
+    const json = (await ignoreNotFound(
+      this.#http.json(`/networks/${name}`, { description: `inspect network ${name}` }),
+    )) as NetworkJson | undefined;
     if (json === undefined) return undefined;
     return {
       id: json.Id,
@@ -178,34 +186,40 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       Options: options,
       Labels: labels,
     };
-    await this.#http.json("/networks/create", { method: "POST", body, what: `create network ${name} with ${subnet}` });
+    await this.#http.json("/networks/create", {
+      method: "POST",
+      body,
+      description: `create network ${name} with ${subnet}`,
+    });
   }
 
   async removeNetwork(name: string): Promise<void> {
-    await unlessMissing(this.#http.json(`/networks/${name}`, { method: "DELETE", what: `remove network ${name}` }));
+    await ignoreNotFound(
+      this.#http.json(`/networks/${name}`, { method: "DELETE", description: `remove network ${name}` }),
+    );
   }
 
   async volumeExists(name: string): Promise<boolean> {
-    const json = await unlessMissing(
-      this.#http.json(`/volumes/${encodeURIComponent(name)}`, { what: `inspect volume ${name}` }),
+    const json = await ignoreNotFound(
+      this.#http.json(`/volumes/${encodeURIComponent(name)}`, { description: `inspect volume ${name}` }),
     );
     return json !== undefined;
   }
 
-  async createVolume(volume: VolumeWork): Promise<string> {
+  async createVolume(volume: VolumeAssignment): Promise<string> {
     const body = { Name: volume.name, Driver: volume.driver, DriverOpts: volume.driverOpts, Labels: volume.labels };
-    const made = (await this.#http.json("/volumes/create", {
+    const created = (await this.#http.json("/volumes/create", {
       method: "POST",
       body,
       timeoutMs: START_TIMEOUT_MS,
-      what: `create volume ${volume.name}`,
+      description: `create volume ${volume.name}`,
     })) as { readonly Mountpoint: string };
-    return made.Mountpoint;
+    return created.Mountpoint;
   }
 
   async inspectImage(reference: string): Promise<EngineImage | undefined> {
-    const json = await unlessMissing(
-      this.#http.json(`/images/${reference}/json`, { what: `inspect image ${reference}` }),
+    const json = await ignoreNotFound(
+      this.#http.json(`/images/${reference}/json`, { description: `inspect image ${reference}` }),
     );
     return json === undefined ? undefined : readImage(json as ImageJson);
   }
@@ -216,31 +230,31 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     onProgress: (text: string) => void,
   ): Promise<void> {
     const { repository, tag } = splitReference(reference);
-    const what = `pull image ${reference}`;
+    const description = `pull image ${reference}`;
     const auth = login === undefined ? {} : { "x-registry-auth": registryAuth(reference, login) };
-    const silence = new AbortController();
-    const giveUp = (): void =>
-      silence.abort(new EngineError("timeout", `${what}: no progress for ${PULL_SILENCE_MS / 1_000} s`));
-    let timer = setTimeout(giveUp, PULL_SILENCE_MS);
+    const idleAbort = new AbortController();
+    const abortPull = (): void =>
+      idleAbort.abort(new EngineError("timeout", `${description}: no progress for ${PULL_IDLE_TIMEOUT_MS / 1_000} s`));
+    let timer = setTimeout(abortPull, PULL_IDLE_TIMEOUT_MS);
     try {
       const call = {
         method: "POST",
         query: { fromImage: repository, tag },
         headers: auth,
         timeoutMs: 0,
-        signal: silence.signal,
-        what,
-        faultOf: (_: number, message: string) => pullFaultOf(message),
+        signal: idleAbort.signal,
+        description,
+        faultOf: (_: number, message: string) => classifyPullError(message),
       } as const;
       const response = await this.#http.open("/images/create", call);
       for await (const line of readJsonLines(bodyOf(response, call))) {
         clearTimeout(timer);
-        timer = setTimeout(giveUp, PULL_SILENCE_MS);
-        const status = checkProgress(line, what, pullFaultOf);
+        timer = setTimeout(abortPull, PULL_IDLE_TIMEOUT_MS);
+        const status = checkProgress(line, description, classifyPullError);
         if (status !== undefined) onProgress(status);
       }
     } catch (error) {
-      throw silence.signal.aborted ? (silence.signal.reason as Error) : error;
+      throw idleAbort.signal.aborted ? (idleAbort.signal.reason as Error) : error;
     } finally {
       clearTimeout(timer);
     }
@@ -255,7 +269,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async listImages(): Promise<readonly EngineImage[]> {
-    const list = (await this.#http.json("/images/json", { what: "list images" })) as readonly {
+    const list = (await this.#http.json("/images/json", { description: "list images" })) as readonly {
       readonly Id: string;
       readonly RepoTags?: readonly string[] | null;
       readonly Created: number;
@@ -271,8 +285,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async removeImage(reference: string): Promise<void> {
-    await unlessMissing(
-      this.#http.json(`/images/${reference}`, { method: "DELETE", what: `remove image ${reference}` }),
+    await ignoreNotFound(
+      this.#http.json(`/images/${reference}`, { method: "DELETE", description: `remove image ${reference}` }),
       ["not_found", "image_not_found"],
     );
   }
@@ -283,8 +297,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     onOpen: () => void,
     onEvent: (event: EngineEvent) => void,
   ): Promise<never> {
-    const query = { filters: JSON.stringify({ label: [label], type: ["container"], event: EVENTS }) };
-    const call = { query, timeoutMs: 0, signal, what: "follow the engine's events" };
+    const query = { filters: JSON.stringify({ label: [label], type: ["container"], event: CONTAINER_EVENTS }) };
+    const call = { query, timeoutMs: 0, signal, description: "follow the engine's events" };
     const response = await this.#http.open("/events", call);
     onOpen();
     for await (const line of readJsonLines(bodyOf(response, call))) {
@@ -303,7 +317,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     };
     if (options.tail !== undefined) query["tail"] = String(options.tail);
     if (options.sinceMs !== undefined) query["since"] = (options.sinceMs / 1_000).toFixed(3);
-    const call = { query, timeoutMs: 0, signal, what: `read logs of ${id.slice(0, 12)}` };
+    const call = { query, timeoutMs: 0, signal, description: `read logs of ${id.slice(0, 12)}` };
     const response = await this.#http.open(`/containers/${id}/logs`, call);
     const decoder = new LogFrameDecoder();
     for await (const bytes of bodyOf(response, call)) {
@@ -322,12 +336,12 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
 }
 
 /** Resolves with the result, or with undefined if the call fails with one of the given faults (default: not found). */
-async function unlessMissing<Answer>(
-  answer: Promise<Answer>,
+async function ignoreNotFound<Answer>(
+  call: Promise<Answer>,
   faults: readonly string[] = ["not_found", "image_not_found"],
 ): Promise<Answer | undefined> {
   try {
-    return await answer;
+    return await call;
   } catch (error) {
     if (error instanceof EngineError && faults.includes(error.fault)) return undefined;
     throw error;

@@ -8,8 +8,8 @@ import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";
 
 /** Docker records the exit code shortly after it closes the connection, so the exit code is polled. */
-const EXIT_CODE_TRIES = 50;
-const EXIT_CODE_PAUSE_MS = 20;
+const EXIT_CODE_POLL_ATTEMPTS = 50;
+const EXIT_CODE_POLL_INTERVAL_MS = 20;
 
 /**
  * Starts a command in a container. Rejects with an EngineError if it cannot be started, or if Docker does not confirm
@@ -22,7 +22,7 @@ export async function startExec(
   onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void,
   timeoutMs = CALL_TIMEOUT_MS,
 ): Promise<ExecSession> {
-  const what = `run ${request.argv[0] ?? "a command"} in ${containerId.slice(0, 12)}`;
+  const description = `run ${request.argv[0] ?? "a command"} in ${containerId.slice(0, 12)}`;
   const body = {
     AttachStdin: request.stdin,
     AttachStdout: true,
@@ -36,21 +36,25 @@ export async function startExec(
       ? {}
       : { Env: Object.entries(request.env).map(([name, value]) => `${name}=${value}`) }),
   };
-  const { Id: execId } = (await http.json(`/containers/${containerId}/exec`, { method: "POST", body, what })) as {
+  const { Id: execId } = (await http.json(`/containers/${containerId}/exec`, {
+    method: "POST",
+    body,
+    description,
+  })) as {
     readonly Id: string;
   };
   const socket = await upgrade(
     http,
     await http.path(`/exec/${execId}/start`),
     JSON.stringify({ Detach: false, Tty: request.tty }),
-    what,
+    description,
     timeoutMs,
   );
   const resize = async (cols: number, rows: number): Promise<void> => {
     await http.json(`/exec/${execId}/resize`, {
       method: "POST",
       query: { w: String(cols), h: String(rows) },
-      what: "resize the terminal",
+      description: "resize the terminal",
     });
   };
   const decoder = new LogFrameDecoder();
@@ -58,7 +62,7 @@ export async function startExec(
     if (request.tty) return onOutput("stdout", bytes);
     for (const chunk of decoder.push(bytes)) onOutput(chunk.stream, chunk.bytes);
   });
-  const exited = closed(socket).then(() => exitCode(http, execId, what));
+  const exited = waitForClose(socket).then(() => pollExitCode(http, execId, description));
   // Prevent an unhandled rejection: the caller may await `exited` only later.
   exited.catch(() => {});
   // Resizing fails if the command has already exited. Other commands still work with a wrong size, so errors are
@@ -82,7 +86,7 @@ export async function startExec(
  * shell running.
  */
 async function hangUp(http: EngineHttp, execId: string): Promise<void> {
-  const state = (await http.json(`/exec/${execId}/json`, { what: "end a terminal" })) as {
+  const state = (await http.json(`/exec/${execId}/json`, { description: "end a terminal" })) as {
     readonly Running: boolean;
     readonly Pid?: number;
   };
@@ -93,7 +97,13 @@ async function hangUp(http: EngineHttp, execId: string): Promise<void> {
  * Resolves with the upgraded connection for input and output. It needs a timeout, because Docker never responds if the
  * container's runtime is stuck.
  */
-function upgrade(http: EngineHttp, path: string, body: string, what: string, timeoutMs: number): Promise<Duplex> {
+function upgrade(
+  http: EngineHttp,
+  path: string,
+  body: string,
+  description: string,
+  timeoutMs: number,
+): Promise<Duplex> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const upgraded = new Promise<Duplex>((resolve, reject) => {
     const headers = {
@@ -109,11 +119,15 @@ function upgrade(http: EngineHttp, path: string, body: string, what: string, tim
     });
     request.on("response", (response) => {
       response.resume();
-      reject(new EngineError("failed", `${what}: the container engine answered ${response.statusCode ?? 0}`));
+      reject(new EngineError("failed", `${description}: the container engine answered ${response.statusCode ?? 0}`));
     });
-    request.on("error", (cause) => reject(new EngineError("unreachable", `${what}: ${cause.message}`, { cause })));
+    request.on("error", (cause) =>
+      reject(new EngineError("unreachable", `${description}: ${cause.message}`, { cause })),
+    );
     timer = setTimeout(() => {
-      reject(new EngineError("timeout", `${what}: the container engine did not answer within ${timeoutMs / 1_000} s`));
+      reject(
+        new EngineError("timeout", `${description}: the container engine did not answer within ${timeoutMs / 1_000} s`),
+      );
       request.destroy();
     }, timeoutMs);
     request.end(body);
@@ -121,7 +135,7 @@ function upgrade(http: EngineHttp, path: string, body: string, what: string, tim
   return upgraded.finally(() => clearTimeout(timer));
 }
 
-function closed(socket: Duplex): Promise<void> {
+function waitForClose(socket: Duplex): Promise<void> {
   return new Promise((resolve) => {
     socket.on("end", resolve);
     socket.on("close", resolve);
@@ -129,14 +143,14 @@ function closed(socket: Duplex): Promise<void> {
   });
 }
 
-async function exitCode(http: EngineHttp, execId: string, what: string): Promise<number> {
-  for (let attempt = 0; attempt < EXIT_CODE_TRIES; attempt++) {
-    const state = (await http.json(`/exec/${execId}/json`, { what })) as {
+async function pollExitCode(http: EngineHttp, execId: string, description: string): Promise<number> {
+  for (let attempt = 0; attempt < EXIT_CODE_POLL_ATTEMPTS; attempt++) {
+    const state = (await http.json(`/exec/${execId}/json`, { description })) as {
       readonly Running: boolean;
       readonly ExitCode: number | null;
     };
     if (!state.Running && state.ExitCode !== null) return state.ExitCode;
-    await Bun.sleep(EXIT_CODE_PAUSE_MS);
+    await Bun.sleep(EXIT_CODE_POLL_INTERVAL_MS);
   }
-  throw new EngineError("timeout", `${what}: it went on without its connection`);
+  throw new EngineError("timeout", `${description}: it went on without its connection`);
 }

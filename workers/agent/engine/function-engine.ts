@@ -16,7 +16,7 @@ import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
 import { checkProgress, readJsonLines } from "./streams.ts";
 
-const RUNTIME = "/davit";
+const RUNTIME_PATH = "/davit";
 const IMAGE_FILES = {
   "etc/passwd": "root:x:0:0::/tmp:/nonexistent\nnobody:x:65534:65534::/tmp:/nonexistent\n",
   "etc/group": "root:x:0:\nnogroup:x:65534:\n",
@@ -47,12 +47,12 @@ export class FunctionEngine extends DockerEngine {
       method: "POST",
       query: { fromSrc: "-", repo: repository, tag },
       archive: (await new Bun.Archive(IMAGE_FILES).blob()).stream(),
-      what: "create the image for functions",
+      description: "create the image for functions",
     } as const;
     // Docker may have been upgraded since the last call.
     await this.#http.negotiate();
     for await (const line of readJsonLines(bodyOf(await this.#http.open("/images/create", call), call)))
-      checkProgress(line, call.what);
+      checkProgress(line, call.description);
   }
 
   override async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
@@ -61,11 +61,11 @@ export class FunctionEngine extends DockerEngine {
     this.#libraries ??= await this.#findLibraries();
     const container = {
       ...task.container,
-      entrypoint: [RUNTIME, RUNTIME_ROLE, BUNDLE_FOLDER],
+      entrypoint: [RUNTIME_PATH, RUNTIME_ROLE, BUNDLE_FOLDER],
       mounts: [
         ...task.container.mounts,
-        bound(this.#binary, RUNTIME),
-        ...this.#libraries.map((path) => bound(path, path)),
+        readOnlyBind(this.#binary, RUNTIME_PATH),
+        ...this.#libraries.map((path) => readOnlyBind(path, path)),
       ],
     };
     return await super.createContainer({ ...request, task: { ...task, container } }, configs);
@@ -76,7 +76,7 @@ export class FunctionEngine extends DockerEngine {
    */
   async #findLibraries(): Promise<readonly string[]> {
     const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#binary]);
-    if (exitCode === 0) return librariesIn(stdout);
+    if (exitCode === 0) return parseLibraryPaths(stdout);
     throw new EngineError(
       "failed",
       `cannot find the libraries for functions: ldd ${this.#binary} failed: ${stderr.trim()}`,
@@ -85,10 +85,10 @@ export class FunctionEngine extends DockerEngine {
 }
 
 /** Extracts the paths of the libraries and the loader from the output of ldd. */
-export function librariesIn(output: string): readonly string[] {
+export function parseLibraryPaths(output: string): readonly string[] {
   return [...new Set(output.split(/\s+/).filter((word) => word.startsWith("/")))];
 }
 
-function bound(source: string, target: string): BindMount {
+function readOnlyBind(source: string, target: string): BindMount {
   return { kind: "bind", source, target, readOnly: true };
 }

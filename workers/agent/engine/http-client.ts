@@ -1,7 +1,7 @@
 // An HTTP client for Docker's Unix socket. It negotiates the API version, sends and parses JSON, and throws failures as
 // EngineError. It does not retry.
 
-import { EngineError, type EngineFault } from "../../../src/ports/container-engine.ts";
+import { EngineError, type EngineErrorKind } from "../../../src/ports/container-engine.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 
 /** The newest API version that this client was written for, and the oldest that it supports (Docker 20.10). */
@@ -23,9 +23,9 @@ export type EngineCall = {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
   /** Describes the call in error messages: "create container web.1". */
-  readonly what: string;
+  readonly description: string;
   /** Classifies an error response, for calls that have their own error messages. */
-  readonly faultOf?: (status: number, message: string) => EngineFault;
+  readonly faultOf?: (status: number, message: string) => EngineErrorKind;
 };
 
 export class EngineHttp {
@@ -38,9 +38,9 @@ export class EngineHttp {
 
   /** Pings Docker and selects the newest API version that both sides support. */
   async negotiate(): Promise<void> {
-    const call = { what: "reach the container engine", timeoutMs: PING_TIMEOUT_MS };
+    const call = { description: "reach the container engine", timeoutMs: PING_TIMEOUT_MS };
     const response = await this.#fetch("/_ping", call);
-    await answerTo(call, response.arrayBuffer());
+    await wrapErrors(call, response.arrayBuffer());
     if (!response.ok) throw new EngineError("unreachable", `reach the container engine: it answers ${response.status}`);
     this.#version = negotiatedVersion(response.headers.get("api-version") ?? "1.41");
   }
@@ -61,20 +61,23 @@ export class EngineHttp {
   async open(path: string, call: EngineCall): Promise<Response> {
     const response = await this.#fetch(await this.path(path, call.query), call);
     if (response.status < 400) return response;
-    const text = await answerTo(call, response.text());
-    const message = messageOf(text.slice(0, 4096));
-    throw new EngineError((call.faultOf ?? faultOf)(response.status, message), `${call.what}: ${message.trim()}`);
+    const text = await wrapErrors(call, response.text());
+    const message = parseErrorMessage(text.slice(0, 4096));
+    throw new EngineError(
+      (call.faultOf ?? faultOf)(response.status, message),
+      `${call.description}: ${message.trim()}`,
+    );
   }
 
   /** Returns the parsed JSON response, or undefined if the body is empty. */
   async json(path: string, call: EngineCall): Promise<unknown> {
     const response = await this.open(path, call);
-    const text = await answerTo(call, response.text());
+    const text = await wrapErrors(call, response.text());
     return text === "" ? undefined : (JSON.parse(text) as unknown);
   }
 
   async #fetch(path: string, call: EngineCall): Promise<Response> {
-    const signal = signalOf(call.signal, timeoutOf(call));
+    const signal = withTimeoutSignal(call.signal, timeoutOf(call));
     const init = {
       unix: this.socketPath,
       method: call.method ?? "GET",
@@ -85,7 +88,7 @@ export class EngineHttp {
       // Bun's default timeout of five minutes would abort a slow stop or an event stream.
       timeout: false,
     } as RequestInit;
-    return await answerTo(call, fetch(`http://engine${path}`, init));
+    return await wrapErrors(call, fetch(`http://engine${path}`, init));
   }
 }
 
@@ -100,7 +103,7 @@ export async function* bodyOf(response: Response, call: EngineCall): AsyncGenera
     if (call.signal?.aborted === true) throw cause;
     throw new EngineError(
       "unreachable",
-      `${call.what}: the container engine's answer was cut off (${reasonOf(cause)})`,
+      `${call.description}: the container engine's answer was cut off (${reasonOf(cause)})`,
       { cause },
     );
   }
@@ -111,42 +114,46 @@ function timeoutOf({ timeoutMs = CALL_TIMEOUT_MS }: EngineCall): number {
 }
 
 /** Awaits a response or its body, and converts a failure into an EngineError that names the call. */
-async function answerTo<Answer>(call: EngineCall, answer: Promise<Answer>): Promise<Answer> {
+async function wrapErrors<Answer>(call: EngineCall, pending: Promise<Answer>): Promise<Answer> {
   try {
-    return await answer;
+    return await pending;
   } catch (cause) {
     if (cause instanceof Error && cause.name === "TimeoutError") {
       throw new EngineError(
         "timeout",
-        `${call.what}: the container engine did not answer within ${timeoutOf(call) / 1_000} s`,
+        `${call.description}: the container engine did not answer within ${timeoutOf(call) / 1_000} s`,
         { cause },
       );
     }
-    throw new EngineError("unreachable", `${call.what}: the container engine does not answer (${reasonOf(cause)})`, {
-      cause,
-    });
+    throw new EngineError(
+      "unreachable",
+      `${call.description}: the container engine does not answer (${reasonOf(cause)})`,
+      {
+        cause,
+      },
+    );
   }
 }
 
-function signalOf(given: AbortSignal | undefined, timeoutMs: number): AbortSignal | undefined {
-  if (timeoutMs === 0) return given;
-  const late = AbortSignal.timeout(timeoutMs);
-  return given === undefined ? late : AbortSignal.any([given, late]);
+function withTimeoutSignal(signal: AbortSignal | undefined, timeoutMs: number): AbortSignal | undefined {
+  if (timeoutMs === 0) return signal;
+  const timeoutSignal = AbortSignal.timeout(timeoutMs);
+  return signal === undefined ? timeoutSignal : AbortSignal.any([signal, timeoutSignal]);
 }
 
 /** Returns the newest API version that both Docker and this client support. Throws if Docker is too old. */
-export function negotiatedVersion(engine: string): string {
-  const [major = 0, minor = 0] = engine.split(".").map(Number);
+export function negotiatedVersion(engineVersion: string): string {
+  const [major = 0, minor = 0] = engineVersion.split(".").map(Number);
   if (major < OLDEST_API[0] || (major === OLDEST_API[0] && minor < OLDEST_API[1])) {
     throw new EngineError(
       "invalid",
-      `cannot use the container engine: its API ${engine} is older than ${OLDEST_API.join(".")} (Docker 20.10)`,
+      `cannot use the container engine: its API ${engineVersion} is older than ${OLDEST_API.join(".")} (Docker 20.10)`,
     );
   }
   return major > NEWEST_API[0] || minor > NEWEST_API[1] ? NEWEST_API.join(".") : `${major}.${minor}`;
 }
 
-function messageOf(text: string): string {
+function parseErrorMessage(text: string): string {
   try {
     const message = (JSON.parse(text) as { message?: unknown }).message;
     return typeof message === "string" ? message : text;
@@ -156,21 +163,22 @@ function messageOf(text: string): string {
 }
 
 /** The first match wins. The messages are those of Docker 20.10 to 29. */
-const FAULTS: readonly { readonly fault: EngineFault; readonly status?: number; readonly text: RegExp }[] = [
-  { fault: "image_not_found", text: /no such image/i },
-  {
-    fault: "port_taken",
-    text: /port is already allocated|bind: address already in use|failed to bind host port|listen (tcp|udp)/i,
-  },
-  { fault: "name_taken", text: /container name .* is already in use/i },
-  { fault: "not_found", status: 404, text: /(?:)/ },
-  { fault: "conflict", status: 409, text: /(?:)/ },
-  { fault: "invalid", status: 400, text: /(?:)/ },
-];
+const FAULT_PATTERNS: readonly { readonly fault: EngineErrorKind; readonly status?: number; readonly text: RegExp }[] =
+  [
+    { fault: "image_not_found", text: /no such image/i },
+    {
+      fault: "port_taken",
+      text: /port is already allocated|bind: address already in use|failed to bind host port|listen (tcp|udp)/i,
+    },
+    { fault: "name_taken", text: /container name .* is already in use/i },
+    { fault: "not_found", status: 404, text: /(?:)/ },
+    { fault: "conflict", status: 409, text: /(?:)/ },
+    { fault: "invalid", status: 400, text: /(?:)/ },
+  ];
 
 /** Classifies an error response from Docker. */
-export function faultOf(status: number, message: string): EngineFault {
-  for (const rule of FAULTS) {
+export function faultOf(status: number, message: string): EngineErrorKind {
+  for (const rule of FAULT_PATTERNS) {
     if ((rule.status === undefined || rule.status === status) && rule.text.test(message)) return rule.fault;
   }
   return "failed";

@@ -6,19 +6,22 @@ import { bodyOf, type EngineHttp } from "./http-client.ts";
 import { checkProgress, readJsonLines } from "./streams.ts";
 
 /** How long Docker may take to unpack an archive after its last byte. Allows for tens of GiB on a slow disk. */
-const UNPACK_MS = 1_800_000;
+const UNPACK_TIMEOUT_MS = 1_800_000;
 
 export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Array>): Promise<void> {
-  const what = "load the image";
-  const givenUp = new AbortController();
-  const giveUp = (why: string): void => givenUp.abort(new EngineError("failed", `${what}: ${why}`));
+  const description = "load the image";
+  const controller = new AbortController();
+  const abort = (reason: string): void => controller.abort(new EngineError("failed", `${description}: ${reason}`));
   let timer: ReturnType<typeof setTimeout> | undefined;
-  async function* watched(): AsyncGenerator<Uint8Array> {
+  async function* monitoredArchive(): AsyncGenerator<Uint8Array> {
     try {
       yield* archive;
-      timer = setTimeout(() => giveUp(`the engine did not unpack it within ${UNPACK_MS / 60_000} min`), UNPACK_MS);
+      timer = setTimeout(
+        () => abort(`the engine did not unpack it within ${UNPACK_TIMEOUT_MS / 60_000} min`),
+        UNPACK_TIMEOUT_MS,
+      );
     } catch (error) {
-      giveUp(`it did not arrive completely (${reasonOf(error)})`);
+      abort(`it did not arrive completely (${reasonOf(error)})`);
     }
   }
   try {
@@ -26,21 +29,21 @@ export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Ar
       method: "POST",
       query: { quiet: "1" },
       headers: { "content-type": "application/x-tar" },
-      archive: watched(),
+      archive: monitoredArchive(),
       timeoutMs: 0,
-      signal: givenUp.signal,
-      what,
+      signal: controller.signal,
+      description,
     } as const;
     for await (const line of readJsonLines(bodyOf(await http.open("/images/load", call), call)))
-      checkProgress(line, what);
+      checkProgress(line, description);
   } catch (error) {
-    throw givenUp.signal.aborted ? (givenUp.signal.reason as Error) : error;
+    throw controller.signal.aborted ? (controller.signal.reason as Error) : error;
   } finally {
     clearTimeout(timer);
   }
 }
 
 export async function* saveImage(http: EngineHttp, reference: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-  const call = { timeoutMs: 0, signal, what: `save image ${reference}` };
+  const call = { timeoutMs: 0, signal, description: `save image ${reference}` };
   yield* bodyOf(await http.open(`/images/${reference}/get`, call), call);
 }

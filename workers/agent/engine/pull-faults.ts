@@ -1,13 +1,13 @@
 // Classifies the error of an image pull: image not found, access denied, or registry temporarily unavailable. The
 // messages are those of Docker 20.10 to 29, with both the classic and the containerd image store.
 
-import type { EngineFault } from "../../../src/ports/container-engine.ts";
+import type { EngineErrorKind } from "../../../src/ports/container-engine.ts";
 
 /**
  * The first match wins. A registry that requires a login also denies access to images that do not exist, so that counts
  * as `registry_denied`.
  */
-const FAULTS: readonly { readonly fault: EngineFault; readonly text: RegExp }[] = [
+const FAULT_PATTERNS: readonly { readonly fault: EngineErrorKind; readonly text: RegExp }[] = [
   {
     fault: "registry_denied",
     text: /pull access denied|unauthorized|authentication required|authorization failed|no basic auth|\bdenied:|(?<!permission )\bdenied$|access to the resource is denied|40[13] (unauthorized|forbidden)/i,
@@ -28,6 +28,6 @@ const FAULTS: readonly { readonly fault: EngineFault; readonly text: RegExp }[] 
 ];
 
 /** Classifies the error message of a pull. */
-export function pullFaultOf(message: string): EngineFault {
-  return FAULTS.find(({ text }) => text.test(message.trim()))?.fault ?? "failed";
+export function classifyPullError(message: string): EngineErrorKind {
+  return FAULT_PATTERNS.find(({ text }) => text.test(message.trim()))?.fault ?? "failed";
 }

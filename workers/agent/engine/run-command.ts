@@ -4,7 +4,7 @@
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError, type ExecRequest } from "../../../src/ports/container-engine.ts";
 
-export type CommandEnd = {
+export type ContainerCommandResult = {
   /** Undefined if the command timed out. */
   readonly exitCode: number | undefined;
   /** The last MAX_OUTPUT_BYTES of the output, trimmed. */
@@ -18,17 +18,17 @@ export async function runCommand(
   containerId: string,
   request: Omit<ExecRequest, "tty" | "stdin">,
   timeoutMs: number,
-): Promise<CommandEnd> {
+): Promise<ContainerCommandResult> {
   let output = "";
   const decoder = new TextDecoder();
   const session = await engine.exec(containerId, { ...request, tty: false, stdin: false }, (_, bytes) => {
     output = (output + decoder.decode(bytes, { stream: true })).slice(-MAX_OUTPUT_BYTES);
   });
-  const { promise: late, resolve } = Promise.withResolvers<undefined>();
+  const { promise: timedOut, resolve } = Promise.withResolvers<undefined>();
   const timer = clock.after(timeoutMs, () => resolve(undefined));
   try {
-    const exitCode = await Promise.race([session.exited, late]);
-    return { exitCode, output: endOfText(output) };
+    const exitCode = await Promise.race([session.exited, timedOut]);
+    return { exitCode, output: tailOfText(output) };
   } finally {
     timer.cancel();
     session.close();
@@ -36,12 +36,12 @@ export async function runCommand(
 }
 
 /** Describes a command that failed or timed out: "curl -f localhost: exit code 7: refused". */
-export function describeEnd(command: string, end: CommandEnd, timeoutMs: number): string {
-  const how = end.exitCode === undefined ? `no end within ${timeoutMs / 1_000} s` : `exit code ${end.exitCode}`;
-  return `${command}: ${how}${end.output === "" ? "" : `: ${end.output}`}`;
+export function describeCommandFailure(command: string, result: ContainerCommandResult, timeoutMs: number): string {
+  const cause = result.exitCode === undefined ? `no end within ${timeoutMs / 1_000} s` : `exit code ${result.exitCode}`;
+  return `${command}: ${cause}${result.output === "" ? "" : `: ${result.output}`}`;
 }
 
-const LINES = 20;
+const MAX_LOG_LINES = 20;
 /** The limit for output in a task status, which is sent over the control stream. It is about one screen of text. */
 export const MAX_OUTPUT_BYTES = 4 * 1024;
 /** Limits the bytes read, because log lines can be very long. */
@@ -51,15 +51,15 @@ const MAX_READ_BYTES = 64 * 1024;
  * Returns the last MAX_LOG_LINES lines of a container's log, cut to MAX_OUTPUT_BYTES. Returns "" if Docker has no logs
  * for it.
  */
-export async function lastLines(engine: ContainerEngine, containerId: string, tty: boolean): Promise<string> {
+export async function readLastLogLines(engine: ContainerEngine, containerId: string, tty: boolean): Promise<string> {
   const parts: Uint8Array[] = [];
   let bytes = 0;
-  const reading = new AbortController();
+  const controller = new AbortController();
   try {
     for await (const chunk of engine.logs(
       containerId,
-      { follow: false, tail: LINES, timestamps: false, tty },
-      reading.signal,
+      { follow: false, tail: MAX_LOG_LINES, timestamps: false, tty },
+      controller.signal,
     )) {
       parts.push(chunk.bytes);
       bytes += chunk.bytes.length;
@@ -68,17 +68,17 @@ export async function lastLines(engine: ContainerEngine, containerId: string, tt
   } catch (error) {
     if (!(error instanceof EngineError)) throw error;
   } finally {
-    reading.abort();
+    controller.abort();
   }
-  return endOfText(parts.map((part) => new TextDecoder().decode(part)).join(""));
+  return tailOfText(parts.map((part) => new TextDecoder().decode(part)).join(""));
 }
 
 /** Returns the last MAX_OUTPUT_BYTES of a text, starting at a line boundary if possible. */
-export function endOfText(text: string): string {
+export function tailOfText(text: string): string {
   const trimmed = text.trimEnd();
   const bytes = new TextEncoder().encode(trimmed);
   if (bytes.length <= MAX_OUTPUT_BYTES) return trimmed;
-  const cut = new TextDecoder().decode(bytes.slice(-MAX_OUTPUT_BYTES));
-  const line = cut.indexOf("\n");
-  return line === -1 ? cut.replace(/^\uFFFD+/, "") : cut.slice(line + 1);
+  const tail = new TextDecoder().decode(bytes.slice(-MAX_OUTPUT_BYTES));
+  const newlineIndex = tail.indexOf("\n");
+  return newlineIndex === -1 ? tail.replace(/^\uFFFD+/, "") : tail.slice(newlineIndex + 1);
 }

@@ -9,7 +9,7 @@ type Fields = Readonly<Record<string, unknown>>;
  * Returns the HostConfig fields for a spec's runtime options. Unset options are omitted, so Docker's defaults apply.
  */
 export function runtimeConfig(runtime: RuntimeOptions): Fields {
-  return defined({
+  return omitUndefined({
     CapAdd: runtime.capAdd,
     CapDrop: runtime.capDrop,
     Privileged: runtime.privileged,
@@ -32,15 +32,15 @@ export function runtimeConfig(runtime: RuntimeOptions): Fields {
     Annotations: runtime.annotations,
     Runtime: runtime.runtimeName,
     StorageOpt: runtime.storageOptions,
-    ...devices(runtime),
-    ...processor(runtime),
+    ...deviceFields(runtime),
+    ...cpuFields(runtime),
     MemorySwap: runtime.memorySwapBytes,
     MemorySwappiness: runtime.memorySwappiness,
-    ...blockIo(runtime.blkio),
+    ...blockIoFields(runtime.blkio),
   });
 }
 
-function devices(runtime: RuntimeOptions): Fields {
+function deviceFields(runtime: RuntimeOptions): Fields {
   return {
     Devices: runtime.devices?.map((device) => ({
       PathOnHost: device.source,
@@ -53,7 +53,7 @@ function devices(runtime: RuntimeOptions): Fields {
 }
 
 function deviceRequest(request: DeviceRequest): Fields {
-  return defined({
+  return omitUndefined({
     Driver: request.driver,
     Count: request.count,
     DeviceIDs: request.ids,
@@ -62,7 +62,7 @@ function deviceRequest(request: DeviceRequest): Fields {
   });
 }
 
-function processor(runtime: RuntimeOptions): Fields {
+function cpuFields(runtime: RuntimeOptions): Fields {
   return {
     CpuShares: runtime.cpuShares,
     CpuPeriod: runtime.cpuPeriodUs,
@@ -73,7 +73,7 @@ function processor(runtime: RuntimeOptions): Fields {
   };
 }
 
-function blockIo(limits: BlockIoLimits = {}): Fields {
+function blockIoFields(limits: BlockIoLimits = {}): Fields {
   const rates = (list: readonly DeviceRate[] | undefined): readonly Fields[] | undefined =>
     list?.map(({ path, rate }) => ({ Path: path, Rate: rate }));
   return {
@@ -87,6 +87,6 @@ function blockIo(limits: BlockIoLimits = {}): Fields {
 }
 
 /** Returns the fields without those that are undefined. */
-export function defined(fields: Fields): Fields {
+export function omitUndefined(fields: Fields): Fields {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }

@@ -84,9 +84,9 @@ export type EventJson = {
 export function readEvent({ Action = "", Actor, timeNano }: EventJson): EngineEvent | undefined {
   if (Actor?.ID === undefined) return undefined;
   const event = { kind: "container", action: Action, containerId: Actor.ID } as const;
-  const number = Number(Actor.Attributes?.["signal"]);
-  if (Action !== "kill" || !Number.isInteger(number) || timeNano === undefined) return event;
-  return { ...event, signal: { number, atMs: timeNano / 1e6 } };
+  const signalNumber = Number(Actor.Attributes?.["signal"]);
+  if (Action !== "kill" || !Number.isInteger(signalNumber) || timeNano === undefined) return event;
+  return { ...event, signal: { number: signalNumber, atMs: timeNano / 1e6 } };
 }
 
 /** Converts the response of GET /networks/{name}. Removes the prefix length from the addresses. */
@@ -99,7 +99,7 @@ export function readMembers(json: NetworkJson): readonly NetworkMember[] {
 }
 
 /** Converts an entry in the response of GET /containers/json. */
-export function readListed(json: ListJson): EngineContainer {
+export function readListedContainer(json: ListJson): EngineContainer {
   return {
     id: json.Id,
     name: (json.Names?.[0] ?? "").replace(/^\//, ""),
@@ -142,11 +142,13 @@ export function readContainer(json: InspectJson): EngineContainer {
 function readHealth(json: InspectJson): EngineContainer["engineHealth"] {
   const health = json.State.Health;
   if (health === undefined || !["starting", "healthy", "unhealthy"].includes(health.Status)) return undefined;
-  const last = health.Log?.at(-1);
+  const lastCheck = health.Log?.at(-1);
   const answer =
-    last === undefined
+    lastCheck === undefined
       ? ""
-      : [`HEALTHCHECK: exit code ${last.ExitCode}`, last.Output.trim()].filter((part) => part !== "").join(": ");
+      : [`HEALTHCHECK: exit code ${lastCheck.ExitCode}`, lastCheck.Output.trim()]
+          .filter((part) => part !== "")
+          .join(": ");
   return { status: health.Status as "starting" | "healthy" | "unhealthy", answer };
 }
 

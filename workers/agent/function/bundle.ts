@@ -2,9 +2,9 @@
 // memory.
 
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
-import { BUNDLE_MAIN, PACKED } from "../../../src/core/model/function.ts";
+import { BUNDLE_MAIN, COMPRESSED_SUFFIX } from "../../../src/core/model/function.ts";
 
-export type CallContext = { readonly waitUntil: (work: unknown) => void };
+export type CallContext = { readonly waitUntil: (promise: unknown) => void };
 export type ScheduledEvent = { readonly scheduledTime: number; readonly cron: string };
 
 /** The default export of a function. */
@@ -15,12 +15,12 @@ export type Handlers = {
 };
 
 /** Decompresses the bundle's files into a new temporary folder and returns its path. */
-export function unpack(packed: string): string {
+export function unpackBundle(bundleFolder: string): string {
   const folder = realpathSync(mkdtempSync(`${process.env["TMPDIR"] ?? "/tmp"}/function-`));
-  for (const name of readdirSync(packed).filter((each) => each.endsWith(PACKED)))
+  for (const name of readdirSync(bundleFolder).filter((fileName) => fileName.endsWith(COMPRESSED_SUFFIX)))
     writeFileSync(
-      `${folder}/${name.slice(0, -PACKED.length)}`,
-      Bun.zstdDecompressSync(readFileSync(`${packed}/${name}`)),
+      `${folder}/${name.slice(0, -COMPRESSED_SUFFIX.length)}`,
+      Bun.zstdDecompressSync(readFileSync(`${bundleFolder}/${name}`)),
     );
   return folder;
 }

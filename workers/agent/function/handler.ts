@@ -8,14 +8,14 @@ export type Report = (text: string, ...errors: readonly unknown[]) => void;
 
 export type HandlerInput = {
   readonly handlers: Handlers;
-  readonly background: Background;
+  readonly background: BackgroundTasks;
   readonly timeoutMs: number;
   readonly report: Report;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   readonly after: (delayMs: number, run: () => void) => () => void;
 };
 
-const LATE = Symbol("late");
+const TIMED_OUT = Symbol("late");
 
 /**
  * Creates the request handler. It never rejects, and resolves with undefined if the request was upgraded to a
@@ -31,42 +31,44 @@ export function createHandler(input: HandlerInput): (request: Request, env: obje
       Object.defineProperty(request, "url", { value: url.replace(/^http:/, "https:") });
     const mayUpgrade = handlers.websocket !== undefined && headers.has("upgrade");
     // omit the query, which may contain secrets
-    const what = (): string => `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}`;
+    const describeRequest = (): string => `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}`;
     try {
-      const answer = await inTime(input, handlers.fetch(request, env, background.context));
-      if (answer instanceof Response) return answer;
-      if (answer === undefined && mayUpgrade) return undefined;
-      if (answer === LATE) {
-        report(`${what()}: 504, fetch did not answer within ${timeoutMs / 1_000} s`);
+      const result = await withTimeout(input, handlers.fetch(request, env, background.context));
+      if (result instanceof Response) return result;
+      if (result === undefined && mayUpgrade) return undefined;
+      if (result === TIMED_OUT) {
+        report(`${describeRequest()}: 504, fetch did not answer within ${timeoutMs / 1_000} s`);
         return new Response("The function did not answer in time.\n", { status: 504 });
       }
-      report(`${what()}: 500, fetch must return a Response, not ${answer === null ? "null" : typeof answer}`);
+      report(
+        `${describeRequest()}: 500, fetch must return a Response, not ${result === null ? "null" : typeof result}`,
+      );
     } catch (error) {
-      report(`${what()}: 500, fetch failed`, error);
+      report(`${describeRequest()}: 500, fetch failed`, error);
     }
     return new Response("The function failed.\n", { status: 500 });
   };
 }
 
-function inTime({ after, timeoutMs }: HandlerInput, answer: unknown): unknown {
-  if (answer instanceof Response) return answer;
-  const late = Promise.withResolvers<typeof LATE>();
-  return Promise.race([answer, late.promise]).finally(after(timeoutMs, () => late.resolve(LATE)));
+function withTimeout({ after, timeoutMs }: HandlerInput, result: unknown): unknown {
+  if (result instanceof Response) return result;
+  const timeout = Promise.withResolvers<typeof TIMED_OUT>();
+  return Promise.race([result, timeout.promise]).finally(after(timeoutMs, () => timeout.resolve(TIMED_OUT)));
 }
 
 /**
  * Tracks the promises that handlers pass to `waitUntil`. They keep running after the response, and the process waits
  * for them before it exits.
  */
-export class Background {
+export class BackgroundTasks {
   readonly context: CallContext;
   readonly #pending = new Set<Promise<unknown>>();
   #hasFailed = false;
 
   constructor(report: Report) {
     this.context = {
-      waitUntil: (work) => {
-        const pending = Promise.resolve(work)
+      waitUntil: (promise) => {
+        const pending = Promise.resolve(promise)
           .catch((error: unknown) => {
             this.#hasFailed = true;
             report("work passed to waitUntil failed", error);

@@ -3,53 +3,53 @@
 // machine.
 
 import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
-import { type Handlers, loadHandlers, unpack } from "./bundle.ts";
-import { Background, createHandler, type Report } from "./handler.ts";
+import { type Handlers, loadHandlers, unpackBundle } from "./bundle.ts";
+import { BackgroundTasks, createHandler, type Report } from "./handler.ts";
 import { Vitals } from "./vitals.ts";
 
 /** Shorter than the one minute after which a task counts as ready even if it does not listen. */
-const LOAD_WITHIN_MS = 30_000;
+const LOAD_TIMEOUT_MS = 30_000;
 /** Options of Bun.serve that a default export may contain. davit ignores them and uses its own values. */
 const SERVER_OPTIONS = ["port", "hostname", "tls", "unix", "routes", "error", "idleTimeout", "maxRequestBodySize"];
 /**
  * Matches the lines to remove from an error's text: the code excerpt, whose line numbers refer to the bundle, and stack
  * frames inside davit.
  */
-const NOT_THE_USERS = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\n/gm;
-const ENDED_BY_SIGTERM = 143;
+const INTERNAL_ERROR_LINES = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\n/gm;
+const SIGTERM_EXIT_CODE = 143;
 
 /** Resolves with the exit code. */
-export async function runFunction([packed = ".", ...command]: readonly string[]): Promise<number> {
-  let folder = packed;
+export async function runFunction([bundleFolder = ".", ...command]: readonly string[]): Promise<number> {
+  let folder = bundleFolder;
   const report: Report = (text, ...errors) => {
-    const shown = errors.map((error) =>
-      Bun.inspect(error).replaceAll(NOT_THE_USERS, "").replaceAll(`${folder}/`, "").trimEnd(),
+    const errorTexts = errors.map((error) =>
+      Bun.inspect(error).replaceAll(INTERNAL_ERROR_LINES, "").replaceAll(`${folder}/`, "").trimEnd(),
     );
-    console.error(["davit", text, ...shown].join(": "));
+    console.error(["davit", text, ...errorTexts].join(": "));
   };
   if (command.length > 0) report(`the command '${command.join(" ")}' has no effect on a function`);
   // PID 1 ignores signals for which it has no handler
   const stopped = new Promise<void>((resolve) => void process.once("SIGTERM", () => resolve()));
   try {
-    folder = unpack(packed);
+    folder = unpackBundle(bundleFolder);
     process.chdir(folder);
-    if (setting("dueAtMs") === undefined) return await serve(folder, report, stopped);
-    return await Promise.race([runScheduled(folder, report), stopped.then(() => ENDED_BY_SIGTERM)]);
+    if (runtimeVariable("dueAtMs") === undefined) return await serve(folder, report, stopped);
+    return await Promise.race([runScheduled(folder, report), stopped.then(() => SIGTERM_EXIT_CODE)]);
   } catch (error) {
     report("the function cannot start", error);
     return 1;
   }
 }
 
-function setting(name: keyof typeof RUNTIME_VARIABLES): string | undefined {
+function runtimeVariable(name: keyof typeof RUNTIME_VARIABLES): string | undefined {
   return process.env[RUNTIME_VARIABLES[name]];
 }
 
 async function runScheduled(folder: string, report: Report): Promise<number> {
   const handlers = await loadHandlers(folder);
-  if (!isComplete(handlers, true, report)) return 1;
-  const background = new Background(report);
-  const event = { scheduledTime: Number(setting("dueAtMs")), cron: setting("cron") ?? "" };
+  if (!checkHandlers(handlers, true, report)) return 1;
+  const background = new BackgroundTasks(report);
+  const event = { scheduledTime: Number(runtimeVariable("dueAtMs")), cron: runtimeVariable("cron") ?? "" };
   try {
     await handlers.scheduled?.(event, { ...process.env }, background.context);
   } catch (error) {
@@ -60,15 +60,15 @@ async function runScheduled(folder: string, report: Report): Promise<number> {
 }
 
 async function serve(folder: string, report: Report, stopped: Promise<void>): Promise<number> {
-  const timeoutMs = Number(setting("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
-  const localPort = setting("localPort");
+  const timeoutMs = Number(runtimeVariable("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
+  const localPort = runtimeVariable("localPort");
   const port = Number(localPort ?? FUNCTION_PORT);
   // exit if the parent process, `davit function dev`, is killed
   if (localPort !== undefined) process.once("disconnect", () => process.exit(0));
-  const vitals = Vitals.watched({ port, timeoutMs, loadWithinMs: LOAD_WITHIN_MS });
+  const vitals = Vitals.startWatchdog({ port, timeoutMs, loadWithinMs: LOAD_TIMEOUT_MS });
   const handlers = await loadHandlers(folder);
-  const hasSchedule = setting("hasSchedule") !== undefined;
-  if (!isComplete(handlers, hasSchedule, report)) return 1;
+  const hasSchedule = runtimeVariable("hasSchedule") !== undefined;
+  if (!checkHandlers(handlers, hasSchedule, report)) return 1;
   if (handlers.scheduled !== undefined && !hasSchedule) report("scheduled is not called: there is no schedule");
   // arrays are not options: a Hono app has its own `routes` array
   const ignored = Object.entries(handlers).filter(
@@ -78,7 +78,7 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   // one unhandled error must not abort the requests of other clients
   process.on("unhandledRejection", (error) => report("a promise was rejected and not handled", error));
   process.on("uncaughtException", (error) => report("an error was not caught", error));
-  const background = new Background(report);
+  const background = new BackgroundTasks(report);
   const after = (delayMs: number, run: () => void): (() => void) => {
     const timer = setTimeout(run, delayMs);
     return () => clearTimeout(timer);
@@ -92,10 +92,10 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
     // let clients close idle connections: a server that closes them may lose a request in transit
     idleTimeout: 0,
     websocket: handlers.websocket ?? { message: () => undefined },
-    fetch: (request) => vitals.during(server.requestIP(request), () => handle(request, env)),
+    fetch: (request) => vitals.trackRequest(server.requestIP(request), () => handle(request, env)),
   });
-  const env = environmentOf(server);
-  vitals.startBeating(timeoutMs);
+  const env = createFetchEnv(server);
+  vitals.startHeartbeat(timeoutMs);
   process.send?.(server.port);
   await stopped;
   await server.stop();
@@ -103,7 +103,7 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   return 0;
 }
 
-function isComplete(handlers: Handlers, hasSchedule: boolean, report: Report): boolean {
+function checkHandlers(handlers: Handlers, hasSchedule: boolean, report: Report): boolean {
   const name = hasSchedule ? "scheduled" : "fetch";
   if (typeof handlers[name] === "function") return true;
   const example = hasSchedule ? "scheduled(event) { … }" : "fetch(request) { … }";
@@ -115,7 +115,7 @@ function isComplete(handlers: Handlers, hasSchedule: boolean, report: Report): b
  * Builds the second argument of `fetch`. Code for Cloudflare Workers expects environment variables there, and code for
  * Bun expects the server, so it provides both.
  */
-function environmentOf(server: Bun.Server<unknown>): object {
+function createFetchEnv(server: Bun.Server<unknown>): object {
   const methods = (["upgrade", "requestIP", "publish"] as const).map((name) => [
     name,
     { value: server[name].bind(server) },

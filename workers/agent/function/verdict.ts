@@ -1,14 +1,14 @@
 // Decides when the watchdog must kill a function, and finds its clients' connections in the kernel's TCP table. Pure.
 
-import { beatMs, type Caller, type WatchLimits } from "./vitals.ts";
+import { heartbeatIntervalMs, type Caller, type WatchdogLimits } from "./vitals.ts";
 
 /**
  * The usable fraction of the memory limit. The rest is for the kernel, and for memory that the function allocates
  * between two checks.
  */
-const USABLE_SHARE = 0.85;
+const USABLE_MEMORY_FRACTION = 0.85;
 
-export type Signs = {
+export type HealthSample = {
   readonly isLoaded: boolean;
   /** Time since the last heartbeat, or since the start. */
   readonly silentMs: number;
@@ -18,18 +18,21 @@ export type Signs = {
 };
 
 /** `status` and `body` are sent to waiting clients, and `line` is logged. */
-export type Verdict = { readonly status: string; readonly body: string; readonly line: string };
+export type KillReason = { readonly status: string; readonly body: string; readonly line: string };
 
 /** Returns the reason to kill the function, or undefined if it may keep running. */
-export function judge({ isLoaded, silentMs, usedBytes, limitBytes }: Signs, limits: WatchLimits): Verdict | undefined {
-  if (usedBytes > limitBytes * USABLE_SHARE)
+export function findKillReason(
+  { isLoaded, silentMs, usedBytes, limitBytes }: HealthSample,
+  limits: WatchdogLimits,
+): KillReason | undefined {
+  if (usedBytes > limitBytes * USABLE_MEMORY_FRACTION)
     return {
       status: "503 Service Unavailable",
       body: "The function ran out of memory.\n",
       line: `out of memory: the function uses ${mib(usedBytes)} of ${mib(limitBytes)} MiB and is stopped. Raise the limit with --memory or mem_limit`,
     };
   const { timeoutMs, loadWithinMs } = limits;
-  if (silentMs <= (isLoaded ? timeoutMs + beatMs(timeoutMs) : loadWithinMs)) return undefined;
+  if (silentMs <= (isLoaded ? timeoutMs + heartbeatIntervalMs(timeoutMs) : loadWithinMs)) return undefined;
   return {
     status: "504 Gateway Timeout",
     body: "The function did not answer in time.\n",
@@ -47,7 +50,7 @@ function mib(bytes: number): number {
  * Returns the clients connected to a local port, by socket inode. `table` is the content of /proc/net/tcp on a
  * little-endian machine.
  */
-export function callersIn(table: string, localPort: number): ReadonlyMap<string, Caller> {
+export function parseCallers(table: string, localPort: number): ReadonlyMap<string, Caller> {
   const callers = new Map<string, Caller>();
   for (const line of table.split("\n")) {
     const { 1: local = "", 2: remote = "", 9: inode = "" } = line.trim().split(/\s+/);

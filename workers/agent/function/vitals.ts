@@ -1,17 +1,17 @@
 // Manages the memory that a function's thread shares with its watchdog: a heartbeat counter, and the clients that wait
 // for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
-export type WatchLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
-export type WatchOrder = WatchLimits & { readonly memory: SharedArrayBuffer };
+export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
+export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffer };
 export type Caller = { readonly address: string; readonly port: number };
 
 /** The first cells are indexed by client port. Each holds the IPv4 address of the waiting client. */
-const PORTS = 65_536;
-const BEATS = PORTS;
-const REQUESTS = PORTS + 1;
+const PORT_CELLS = 65_536;
+const HEARTBEAT_CELL = PORT_CELLS;
+const REQUEST_COUNT_CELL = PORT_CELLS + 1;
 
 /** Returns the interval between heartbeats. */
-export function beatMs(timeoutMs: number): number {
+export function heartbeatIntervalMs(timeoutMs: number): number {
   return Math.min(1_000, timeoutMs / 4);
 }
 
@@ -23,48 +23,48 @@ export class Vitals {
   }
 
   /** Creates the shared memory and starts the watchdog thread, which has its own entry point in the binary. */
-  static watched(limits: WatchLimits): Vitals {
-    const memory = new SharedArrayBuffer((REQUESTS + 1) * Int32Array.BYTES_PER_ELEMENT);
+  static startWatchdog(limits: WatchdogLimits): Vitals {
+    const memory = new SharedArrayBuffer((REQUEST_COUNT_CELL + 1) * Int32Array.BYTES_PER_ELEMENT);
     const path = import.meta.url.includes("/$bunfs/") ? "./workers/agent/function/watchdog.js" : "./watchdog.ts";
     const watchdog = new Worker(new URL(path, import.meta.url), { smol: true });
     watchdog.addEventListener("error", ({ message }) => console.error(`davit: the watchdog failed: ${message}`));
-    watchdog.postMessage({ ...limits, memory } satisfies WatchOrder, []);
+    watchdog.postMessage({ ...limits, memory } satisfies WatchdogInput, []);
     return new Vitals(memory);
   }
 
-  startBeating(timeoutMs: number): void {
-    Atomics.add(this.#cells, BEATS, 1);
-    setInterval(() => Atomics.add(this.#cells, BEATS, 1), beatMs(timeoutMs));
+  startHeartbeat(timeoutMs: number): void {
+    Atomics.add(this.#cells, HEARTBEAT_CELL, 1);
+    setInterval(() => Atomics.add(this.#cells, HEARTBEAT_CELL, 1), heartbeatIntervalMs(timeoutMs));
   }
 
   /** The number of heartbeats so far. It is 0 while the function is loading. */
-  get beats(): number {
-    return Atomics.load(this.#cells, BEATS);
+  get heartbeats(): number {
+    return Atomics.load(this.#cells, HEARTBEAT_CELL);
   }
 
   /** Marks the caller as waiting while `respond` runs. */
-  async during<Answer>(caller: Caller | null, answer: () => Promise<Answer>): Promise<Answer> {
+  async trackRequest<Answer>(caller: Caller | null, respond: () => Promise<Answer>): Promise<Answer> {
     const { address, port } = caller ?? { address: "", port: 0 };
-    Atomics.store(this.#cells, port, numberOf(address));
-    if (Atomics.add(this.#cells, REQUESTS, 1) === 0) Atomics.notify(this.#cells, REQUESTS);
+    Atomics.store(this.#cells, port, ipv4ToNumber(address));
+    if (Atomics.add(this.#cells, REQUEST_COUNT_CELL, 1) === 0) Atomics.notify(this.#cells, REQUEST_COUNT_CELL);
     try {
-      return await answer();
+      return await respond();
     } finally {
       Atomics.store(this.#cells, port, 0);
-      Atomics.sub(this.#cells, REQUESTS, 1);
+      Atomics.sub(this.#cells, REQUEST_COUNT_CELL, 1);
     }
   }
 
   isWaiting({ address, port }: Caller): boolean {
-    return port !== 0 && Atomics.load(this.#cells, port) === numberOf(address);
+    return port !== 0 && Atomics.load(this.#cells, port) === ipv4ToNumber(address);
   }
 
   /** Blocks this thread until a request is being handled, or until the timeout. */
-  awaitRequest(atMostMs: number): void {
-    Atomics.wait(this.#cells, REQUESTS, 0, atMostMs);
+  awaitRequest(timeoutMs: number): void {
+    Atomics.wait(this.#cells, REQUEST_COUNT_CELL, 0, timeoutMs);
   }
 }
 
-function numberOf(address: string): number {
+function ipv4ToNumber(address: string): number {
   return address.split(".").reduce((sum, part) => (sum << 8) | Number(part), 0);
 }

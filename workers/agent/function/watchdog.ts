@@ -3,60 +3,66 @@
 // other replicas and kill them too.
 
 import { readdirSync, readFileSync, readlinkSync, writeSync } from "node:fs";
-import { callersIn, judge, type Verdict } from "./verdict.ts";
-import { beatMs, Vitals, type WatchOrder } from "./vitals.ts";
+import { parseCallers, findKillReason, type KillReason } from "./verdict.ts";
+import { heartbeatIntervalMs, Vitals, type WatchdogInput } from "./vitals.ts";
 
 /** The check interval while requests are being handled. A program can fill about 10 MB of memory in this time. */
-const LOOK_MS = 10;
+const CHECK_INTERVAL_MS = 10;
 /** The memory limit files of cgroup v2 and v1. The limit may change while the container runs. */
 const LIMIT_FILES = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
-async function guard(order: WatchOrder): Promise<void> {
-  const vitals = new Vitals(order.memory);
-  const verdict = watch(vitals, order);
-  writeSync(2, `davit: ${verdict.line}\n`);
-  answerCallers(vitals, order.port, verdict);
+async function runWatchdog(input: WatchdogInput): Promise<void> {
+  const vitals = new Vitals(input.memory);
+  const killReason = waitForKillReason(vitals, input);
+  writeSync(2, `davit: ${killReason.line}\n`);
+  respondToCallers(vitals, input.port, killReason);
   // process.exit would end only this thread. SIGKILL has no effect on a container's PID 1, so _Exit is the fallback.
   process.kill(process.pid, "SIGKILL");
   const { dlopen } = await import("bun:ffi");
   dlopen("libc.so.6", { _Exit: { args: ["i32"] } }).symbols["_Exit"](1);
 }
 
-function watch(vitals: Vitals, order: WatchOrder): Verdict {
-  const pauseMs = beatMs(order.timeoutMs);
-  let seen = 0;
+function waitForKillReason(vitals: Vitals, input: WatchdogInput): KillReason {
+  const intervalMs = heartbeatIntervalMs(input.timeoutMs);
+  let lastHeartbeats = 0;
   let silentMs = 0;
-  let limitBytes = readLimit();
+  let limitBytes = readMemoryLimit();
   for (;;) {
-    const beforeMs = performance.now();
-    vitals.awaitRequest(pauseMs);
-    Bun.sleepSync(LOOK_MS);
-    const { beats } = vitals;
+    const startMs = performance.now();
+    vitals.awaitRequest(intervalMs);
+    Bun.sleepSync(CHECK_INTERVAL_MS);
+    const { heartbeats } = vitals;
     // cap the increment, so that time in which the whole container was paused does not count
-    silentMs = beats === seen ? silentMs + Math.min(performance.now() - beforeMs, pauseMs + LOOK_MS) : 0;
-    if (beats !== seen) limitBytes = readLimit();
-    seen = beats;
-    const verdict = judge({ isLoaded: beats !== 0, silentMs, usedBytes: readUsed(), limitBytes }, order);
-    if (verdict !== undefined) return verdict;
+    silentMs =
+      heartbeats === lastHeartbeats
+        ? silentMs + Math.min(performance.now() - startMs, intervalMs + CHECK_INTERVAL_MS)
+        : 0;
+    if (heartbeats !== lastHeartbeats) limitBytes = readMemoryLimit();
+    lastHeartbeats = heartbeats;
+    const killReason = findKillReason(
+      { isLoaded: heartbeats !== 0, silentMs, usedBytes: readUsedMemory(), limitBytes },
+      input,
+    );
+    if (killReason !== undefined) return killReason;
   }
 }
 
-function readLimit(): number {
-  return Math.min(...LIMIT_FILES.map((path) => Number(textOf(path)) || Infinity));
+function readMemoryLimit(): number {
+  return Math.min(...LIMIT_FILES.map((path) => Number(readTextOrEmpty(path)) || Infinity));
 }
 
 /** Returns the anonymous memory in use. This excludes the pages of the binary, which the kernel can drop. */
-function readUsed(): number {
-  return Number(/RssAnon:\s*(\d+)/.exec(textOf("/proc/self/status"))?.[1] ?? 0) * 1_024;
+function readUsedMemory(): number {
+  return Number(/RssAnon:\s*(\d+)/.exec(readTextOrEmpty("/proc/self/status"))?.[1] ?? 0) * 1_024;
 }
 
-function answerCallers(vitals: Vitals, port: number, { status, body }: Verdict): void {
-  const callers = callersIn(textOf("/proc/self/net/tcp"), port);
-  const answer = `HTTP/1.1 ${status}\r\nContent-Type: text/plain\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`;
-  for (const file of callers.size === 0 ? [] : readdirSync("/proc/self/fd")) {
+function respondToCallers(vitals: Vitals, port: number, { status, body }: KillReason): void {
+  const callers = parseCallers(readTextOrEmpty("/proc/self/net/tcp"), port);
+  const response = `HTTP/1.1 ${status}\r\nContent-Type: text/plain\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`;
+  for (const descriptor of callers.size === 0 ? [] : readdirSync("/proc/self/fd")) {
     try {
-      const caller = callers.get(/^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/self/fd/${file}`))?.[1] ?? "");
-      if (caller !== undefined && vitals.isWaiting(caller)) writeSync(Number(file), answer);
+      const caller = callers.get(/^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/self/fd/${descriptor}`))?.[1] ?? "");
+      if (caller !== undefined && vitals.isWaiting(caller)) writeSync(Number(descriptor), response);
     } catch {
       // the connection has been closed in the meantime
     }
@@ -64,7 +70,7 @@ function answerCallers(vitals: Vitals, port: number, { status, body }: Verdict):
 }
 
 /** Returns an empty string if the file cannot be read. */
-function textOf(path: string): string {
+function readTextOrEmpty(path: string): string {
   try {
     return readFileSync(path, "latin1");
   } catch {
@@ -72,4 +78,4 @@ function textOf(path: string): string {
   }
 }
 
-addEventListener("message", (event) => void guard(event.data as WatchOrder));
+addEventListener("message", (event) => void runWatchdog(event.data as WatchdogInput));

@@ -5,14 +5,14 @@
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
-import type { ConfigPart, NoConfig, WantConfig } from "../../../src/core/protocol/frames.ts";
+import type { ConfigPart, ConfigUnavailable, ConfigRequest } from "../../../src/core/protocol/frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 
 /** A fetch fails if the next chunk does not arrive within this time. */
-export const PART_TIMEOUT_MS = 20_000;
+export const CHUNK_TIMEOUT_MS = 20_000;
 const MAX_CONFIG_CHARS = Math.ceil(MAX_CONFIG_BYTES / 3) * 4;
 
-type Fetch = {
+type PendingFetch = {
   text: string;
   /** Absent while the fetch is queued. */
   timer?: Timer;
@@ -21,11 +21,11 @@ type Fetch = {
 };
 
 export class ConfigFetcher {
-  readonly #send: (frame: WantConfig) => void;
+  readonly #send: (frame: ConfigRequest) => void;
   readonly #clock: Clock;
-  readonly #fetches = new Map<string, Fetch>();
+  readonly #fetches = new Map<string, PendingFetch>();
 
-  constructor(send: (frame: WantConfig) => void, clock: Clock) {
+  constructor(send: (frame: ConfigRequest) => void, clock: Clock) {
     this.#send = send;
     this.#clock = clock;
   }
@@ -38,12 +38,12 @@ export class ConfigFetcher {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
     this.#fail(config, "unavailable", "it was asked for again");
     this.#fetches.set(config, { text: "", resolve, reject });
-    this.#beginNext();
+    this.#startNext();
     return promise;
   }
 
   /** Handles the coordinator's response. Ignores chunks that no active fetch is waiting for. */
-  take(frame: ConfigPart | NoConfig): void {
+  handleFrame(frame: ConfigPart | ConfigUnavailable): void {
     const fetch = this.#fetches.get(frame.config);
     if (fetch?.timer === undefined) return;
     if (frame.type === "noConfig")
@@ -51,22 +51,22 @@ export class ConfigFetcher {
     if (frame.offset !== fetch.text.length) return;
     fetch.text += frame.data;
     if (frame.length > MAX_CONFIG_CHARS || (frame.data === "" && fetch.text.length < frame.length))
-      return this.#fail(frame.config, "unavailable", "the coordinator sent what is no part of a config");
+      return this.#fail(frame.config, "unavailable", "the coordinator sent an invalid config chunk");
     fetch.timer.cancel();
     if (fetch.text.length < frame.length) {
-      fetch.timer = this.#giveUpLater(frame.config);
+      fetch.timer = this.#startTimeout(frame.config);
       return this.#send({ type: "wantConfig", config: frame.config, offset: fetch.text.length });
     }
     this.#fetches.delete(frame.config);
     fetch.resolve(Buffer.from(fetch.text, "base64"));
-    this.#beginNext();
+    this.#startNext();
   }
 
-  #beginNext(): void {
+  #startNext(): void {
     const [first] = this.#fetches;
     if (first === undefined || first[1].timer !== undefined) return;
     const [config, fetch] = first;
-    fetch.timer = this.#giveUpLater(config);
+    fetch.timer = this.#startTimeout(config);
     this.#send({ type: "wantConfig", config, offset: 0 });
   }
 
@@ -76,22 +76,22 @@ export class ConfigFetcher {
     for (const config of [...this.#fetches.keys()].toReversed()) this.#fail(config, "unavailable", reason);
   }
 
-  #giveUpLater(config: string): Timer {
-    return this.#clock.after(PART_TIMEOUT_MS, () =>
-      this.#fail(config, "unavailable", `the coordinator sent nothing for ${PART_TIMEOUT_MS / 1_000} s`),
+  #startTimeout(config: string): Timer {
+    return this.#clock.after(CHUNK_TIMEOUT_MS, () =>
+      this.#fail(config, "unavailable", `the coordinator sent nothing for ${CHUNK_TIMEOUT_MS / 1_000} s`),
     );
   }
 
-  #fail(config: string, code: "not_found" | "unavailable", why: string): void {
+  #fail(config: string, code: "not_found" | "unavailable", reason: string): void {
     const fetch = this.#fetches.get(config);
     if (fetch === undefined) return;
     this.#fetches.delete(config);
     fetch.timer?.cancel();
-    fetch.reject(new DavitError(code, `fetch config ${short(config)}: ${why}`));
-    this.#beginNext();
+    fetch.reject(new DavitError(code, `fetch config ${shortId(config)}: ${reason}`));
+    this.#startNext();
   }
 }
 
-function short(config: string): string {
+function shortId(config: string): string {
   return config.slice(0, 12);
 }

@@ -28,7 +28,7 @@ export interface AgentDisk {
   /** Writes atomically. Only root can read the file. */
   writeVolatile(name: string, text: string): Promise<void>;
   /** Writes a file on tmpfs for a container to mount, and returns its host path. */
-  showVolatile(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string>;
+  writeVolatileMount(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string>;
   /** Lists the volatile files in a directory. Returns an empty list if it does not exist. */
   listVolatile(directory: string): Promise<readonly string[]>;
   /** Succeeds if the file does not exist. */
@@ -38,35 +38,35 @@ export interface AgentDisk {
 /** Keeps durable files in `stateDir`, and volatile files in `runtimeDir` on tmpfs. */
 export function createAgentDisk(stateDir: string, runtimeDir: string): AgentDisk {
   return {
-    read: async (name) => (await readIfThere(join(stateDir, name)))?.toString("utf8"),
+    read: async (name) => (await readIfExists(join(stateDir, name)))?.toString("utf8"),
     write: (name, text) => writeDurably(join(stateDir, name), text),
-    readBytes: (name) => readIfThere(join(stateDir, name)),
+    readBytes: (name) => readIfExists(join(stateDir, name)),
     writeBytes: (name, bytes, ownership) => writeDurably(join(stateDir, name), bytes, ownership),
-    list: (directory) => listIfThere(join(stateDir, directory)),
+    list: (directory) => listIfExists(join(stateDir, directory)),
     path: (name) => join(stateDir, name),
     remove: (name) => rm(join(stateDir, name), { force: true, recursive: true }),
     async writeFolder(path, entries) {
       await mkdir(path, { recursive: true });
       await writeFolder(path, entries);
     },
-    readVolatile: async (name) => (await readIfThere(join(runtimeDir, name)))?.toString("utf8"),
+    readVolatile: async (name) => (await readIfExists(join(runtimeDir, name)))?.toString("utf8"),
     async writeVolatile(name, text) {
       const path = join(runtimeDir, name);
       // synchronous on purpose: this writes to tmpfs every few seconds, and the thread pool would be slower
       writeFileSync(`${path}.new`, text, { mode: 0o600 });
       renameSync(`${path}.new`, path);
     },
-    async showVolatile(name, bytes, ownership) {
+    async writeVolatileMount(name, bytes, ownership) {
       const path = join(runtimeDir, name);
       await writeDurably(path, bytes, ownership);
       return path;
     },
-    listVolatile: (directory) => listIfThere(join(runtimeDir, directory)),
+    listVolatile: (directory) => listIfExists(join(runtimeDir, directory)),
     removeVolatile: (name) => rm(join(runtimeDir, name), { force: true }),
   };
 }
 
-async function readIfThere(path: string): Promise<Buffer | undefined> {
+async function readIfExists(path: string): Promise<Buffer | undefined> {
   try {
     return await readFile(path);
   } catch (error) {
@@ -75,7 +75,7 @@ async function readIfThere(path: string): Promise<Buffer | undefined> {
   }
 }
 
-async function listIfThere(path: string): Promise<readonly string[]> {
+async function listIfExists(path: string): Promise<readonly string[]> {
   try {
     return await readdir(path);
   } catch (error) {

@@ -3,25 +3,25 @@
 // tmpfs only.
 
 import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
-import type { WorkPosition } from "../../../src/core/model/work.ts";
-import { OneByOne } from "../../../src/core/model/one-by-one.ts";
+import type { DocumentVersion } from "../../../src/core/model/work.ts";
+import { SerialQueue } from "../../../src/core/model/one-by-one.ts";
 import type { AgentDisk } from "./disk.ts";
-import type { Receipt } from "./held-work.ts";
+import type { ApplyResult } from "./held-work.ts";
 import { readState } from "./read-state.ts";
-import { takeDelta } from "./sections.ts";
+import { applyDelta } from "./sections.ts";
 
 export const ROUTES_FILE = "routes.json";
 const SECRETS_FILE = "routes-secrets.json";
-const SECRET = "secret/";
+const SECRET_PREFIX = "secret/";
 
 type Sections = Routes["sections"];
-type Stored = { readonly position: WorkPosition; readonly sections: Sections };
+type StoredRoutes = { readonly position: DocumentVersion; readonly sections: Sections };
 
-export class HeldRoutes {
+export class RoutesStore {
   readonly #disk: AgentDisk;
-  #position: WorkPosition | undefined;
+  #position: DocumentVersion | undefined;
   #sections: Sections = {};
-  readonly #turns = new OneByOne();
+  readonly #queue = new SerialQueue();
 
   private constructor(disk: AgentDisk) {
     this.#disk = disk;
@@ -31,18 +31,18 @@ export class HeldRoutes {
    * Loads the routes stored before the agent started. After a reboot the secret sections are missing, and count as not
    * received.
    */
-  static async load(disk: AgentDisk): Promise<HeldRoutes> {
-    const held = new HeldRoutes(disk);
-    const stored = (await readState(disk, ROUTES_FILE)) as Stored | undefined;
-    if (stored === undefined) return held;
+  static async load(disk: AgentDisk): Promise<RoutesStore> {
+    const store = new RoutesStore(disk);
+    const stored = (await readState(disk, ROUTES_FILE)) as StoredRoutes | undefined;
+    if (stored === undefined) return store;
     const secrets = await disk.readVolatile(SECRETS_FILE);
-    held.#position = stored.position;
-    held.#sections =
+    store.#position = stored.position;
+    store.#sections =
       secrets === undefined ? stored.sections : { ...stored.sections, ...(JSON.parse(secrets) as Sections) };
-    return held;
+    return store;
   }
 
-  get position(): WorkPosition | undefined {
+  get position(): DocumentVersion | undefined {
     return this.#position;
   }
 
@@ -58,19 +58,19 @@ export class HeldRoutes {
    * Applies a delta and stores the result on disk, or reports that the delta is stale or does not match the stored
    * version.
    */
-  receive(delta: RoutesDelta): Promise<Receipt> {
+  receive(delta: RoutesDelta): Promise<ApplyResult> {
     // queued, because a superseded session may still be writing and must not overwrite newer routes
-    return this.#turns.run(() => this.#receive(delta));
+    return this.#queue.run(() => this.#receive(delta));
   }
 
-  async #receive(delta: RoutesDelta): Promise<Receipt> {
-    const taken = takeDelta(this.#position, this.#sections, delta);
-    if (taken.kind !== "taken") return taken;
-    const { position, sections, changed } = taken;
-    const isSecret = (key: string): boolean => key.startsWith(SECRET);
+  async #receive(delta: RoutesDelta): Promise<ApplyResult> {
+    const result = applyDelta(this.#position, this.#sections, delta);
+    if (result.kind !== "taken") return result;
+    const { position, sections, changed } = result;
+    const isSecret = (key: string): boolean => key.startsWith(SECRET_PREFIX);
     // write the secrets first: after a crash between the two writes, they are simply received again
     if (changed.some(isSecret)) await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecret)));
-    const stored: Stored = { position, sections: pick(sections, (key) => !isSecret(key)) };
+    const stored: StoredRoutes = { position, sections: pick(sections, (key) => !isSecret(key)) };
     await this.#disk.write(ROUTES_FILE, JSON.stringify(stored));
     this.#position = position;
     this.#sections = sections;
@@ -78,6 +78,6 @@ export class HeldRoutes {
   }
 }
 
-function pick(sections: Sections, isWanted: (key: string) => boolean): Sections {
-  return Object.fromEntries(Object.entries(sections).filter(([key]) => isWanted(key)));
+function pick(sections: Sections, predicate: (key: string) => boolean): Sections {
+  return Object.fromEntries(Object.entries(sections).filter(([key]) => predicate(key)));
 }

@@ -8,9 +8,9 @@ import { SECRET_DIRECTORY } from "./secret-store.ts";
 import { ROUTES_FILE } from "./held-routes.ts";
 import type { AgentDisk } from "./disk.ts";
 
-const FILE = "identity.json";
+const IDENTITY_FILE = "identity.json";
 /** The state files that belong to one node of one cluster. */
-const HELD_FILES = [
+const STATE_FILES = [
   "work.json",
   ROUTES_FILE,
   "attempts.json",
@@ -22,14 +22,14 @@ const HELD_FILES = [
 
 /** Assigns the state directory to this node, deleting the state of any other join. Resolves when that is on disk. */
 export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
-  const mine = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });
-  const found = await disk.read(FILE);
-  if (found === mine) return;
-  if (found !== undefined) {
+  const identity = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });
+  const storedIdentity = await disk.read(IDENTITY_FILE);
+  if (storedIdentity === identity) return;
+  if (storedIdentity !== undefined) {
     log.warn("state of another join is dropped", { node: config.nodeId });
-    for (const name of HELD_FILES) await disk.remove(name);
+    for (const name of STATE_FILES) await disk.remove(name);
     for (const directory of [CONFIG_DIRECTORY, SECRET_DIRECTORY])
       for (const name of await disk.list(directory)) await disk.remove(`${directory}/${name}`);
   }
-  await disk.write(FILE, mine);
+  await disk.write(IDENTITY_FILE, identity);
 }

@@ -9,23 +9,23 @@ import type { TaskRun } from "../plan/types.ts";
 import type { AgentDisk } from "./disk.ts";
 import { readState } from "./read-state.ts";
 
-const FILE = "attempts.json";
+const ATTEMPTS_FILE = "attempts.json";
 
 export class RunStore {
   readonly #disk: AgentDisk;
   readonly #runs: Map<TaskId, TaskRun>;
   /** The records as they are on disk, which a restarted agent would load. */
-  #durable: ReadonlyMap<TaskId, TaskRun>;
+  #persisted: ReadonlyMap<TaskId, TaskRun>;
   /** The error of the last write, if it failed. */
-  #trouble: string | undefined;
+  #writeError: string | undefined;
   #isDirty = false;
   #writing: Promise<void> | undefined;
-  #next: Promise<void> | undefined;
+  #nextWrite: Promise<void> | undefined;
 
   private constructor(disk: AgentDisk, runs: Map<TaskId, TaskRun>) {
     this.#disk = disk;
     this.#runs = runs;
-    this.#durable = new Map(runs);
+    this.#persisted = new Map(runs);
   }
 
   /**
@@ -33,9 +33,9 @@ export class RunStore {
    * those tasks have not been checked since.
    */
   static async load(disk: AgentDisk, bootId: string): Promise<RunStore> {
-    const runs = ((await readState(disk, FILE)) ?? []) as readonly TaskRun[];
-    const known = runs.map((run) => (run.bootId === bootId ? run : withoutHealth(run)));
-    return new RunStore(disk, new Map(known.map((run) => [run.status.id, run])));
+    const runs = ((await readState(disk, ATTEMPTS_FILE)) ?? []) as readonly TaskRun[];
+    const loaded = runs.map((run) => (run.bootId === bootId ? run : withoutHealth(run)));
+    return new RunStore(disk, new Map(loaded.map((run) => [run.status.id, run])));
   }
 
   get all(): ReadonlyMap<TaskId, TaskRun> {
@@ -45,22 +45,24 @@ export class RunStore {
   /**
    * Returns the status that may be reported for a task, or undefined while its final status is being written to disk.
    */
-  told(run: TaskRun): TaskStatus | undefined {
+  reportableStatus(run: TaskRun): TaskStatus | undefined {
     const { status } = run;
-    if (!status.exhausted || this.isKept(run)) return status;
-    return this.#trouble === undefined ? undefined : withoutLastWord(status, this.#trouble);
+    if (!status.exhausted || this.isFinalStatusSaved(run)) return status;
+    return this.#writeError === undefined ? undefined : asNonFinal(status, this.#writeError);
   }
 
   /** Whether the task's final status is on disk. True if it has no final status. */
-  isKept({ status }: TaskRun): boolean {
-    return !status.exhausted || this.#durable.get(status.id)?.status.exhausted === true;
+  isFinalStatusSaved({ status }: TaskRun): boolean {
+    return !status.exhausted || this.#persisted.get(status.id)?.status.exhausted === true;
   }
 
   /**
    * The reportable status of every task. While a task's final status is being written, its last status on disk is used.
    */
   get statuses(): readonly TaskStatus[] {
-    return [...this.#runs.values()].flatMap((run) => this.told(run) ?? this.#durable.get(run.status.id)?.status ?? []);
+    return [...this.#runs.values()].flatMap(
+      (run) => this.reportableStatus(run) ?? this.#persisted.get(run.status.id)?.status ?? [],
+    );
   }
 
   put(run: TaskRun): void {
@@ -75,31 +77,31 @@ export class RunStore {
   /** Resolves when every change made before the call is on disk. */
   flush(): Promise<void> {
     if (this.#writing === undefined) return this.#isDirty ? this.#write() : Promise.resolve();
-    this.#next ??= this.#writing.then(
+    this.#nextWrite ??= this.#writing.then(
       () => this.#startNext(),
       () => this.#startNext(),
     );
-    return this.#next;
+    return this.#nextWrite;
   }
 
   #startNext(): Promise<void> {
-    this.#next = undefined;
+    this.#nextWrite = undefined;
     return this.#isDirty ? this.#write() : Promise.resolve();
   }
 
   #write(): Promise<void> {
     this.#isDirty = false;
-    const written = new Map(this.#runs);
-    const text = JSON.stringify([...written.values()]);
-    const writing = this.#disk.write(FILE, text).then(
+    const snapshot = new Map(this.#runs);
+    const text = JSON.stringify([...snapshot.values()]);
+    const writing = this.#disk.write(ATTEMPTS_FILE, text).then(
       () => {
         this.#writing = undefined;
-        this.#durable = written;
-        this.#trouble = undefined;
+        this.#persisted = snapshot;
+        this.#writeError = undefined;
       },
       (error: unknown) => {
         this.#writing = undefined;
-        this.#trouble = reasonOf(error);
+        this.#writeError = reasonOf(error);
         this.#isDirty = true;
         throw error;
       },
@@ -113,9 +115,9 @@ export class RunStore {
  * Makes an unsaved final status non-final: it reports that the container ended, but not that there will be no further
  * attempt.
  */
-function withoutLastWord(status: TaskStatus, trouble: string): TaskStatus {
+function asNonFinal(status: TaskStatus, writeError: string): TaskStatus {
   const ended = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;
-  const reason = `${ended}; this node cannot save that and tries again every second: ${trouble}`;
+  const reason = `${ended}; this node cannot save that and tries again every second: ${writeError}`;
   const state = status.state === "complete" ? "running" : status.state;
   return { ...status, state, healthy: false, exhausted: false, reason };
 }

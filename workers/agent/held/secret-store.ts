@@ -4,9 +4,9 @@
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { SecretMount } from "../../../src/core/model/mounts.ts";
-import { OneByOne } from "../../../src/core/model/one-by-one.ts";
+import { SerialQueue } from "../../../src/core/model/one-by-one.ts";
 import { type SecretUse, secretValuesOf } from "../../../src/core/model/secret.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import type { AgentDisk } from "./disk.ts";
 
 /** A directory inside both the agent's state directory and its tmpfs directory. */
@@ -22,63 +22,63 @@ export type Sealer = {
 export class SecretStore {
   readonly #disk: AgentDisk;
   readonly #sealer: Sealer;
-  readonly #held: Set<string>;
+  readonly #storedIds: Set<string>;
   /** The names of the decrypted files on tmpfs. */
-  readonly #shown: Set<string>;
-  readonly #turns = new OneByOne();
+  readonly #mountFiles: Set<string>;
+  readonly #queue = new SerialQueue();
 
-  private constructor(disk: AgentDisk, sealer: Sealer, held: Iterable<string>, shown: Iterable<string>) {
+  private constructor(disk: AgentDisk, sealer: Sealer, storedIds: Iterable<string>, mountFiles: Iterable<string>) {
     this.#disk = disk;
     this.#sealer = sealer;
-    this.#held = new Set(held);
-    this.#shown = new Set(shown);
+    this.#storedIds = new Set(storedIds);
+    this.#mountFiles = new Set(mountFiles);
   }
 
   static async load(disk: AgentDisk, sealer: Sealer): Promise<SecretStore> {
-    const held = await disk.list(SECRET_DIRECTORY);
-    return new SecretStore(disk, sealer, held, await disk.listVolatile(SECRET_DIRECTORY));
+    const storedIds = await disk.list(SECRET_DIRECTORY);
+    return new SecretStore(disk, sealer, storedIds, await disk.listVolatile(SECRET_DIRECTORY));
   }
 
   /** The ids of the stored values. */
-  get held(): ReadonlySet<string> {
-    return this.#held;
+  get storedIds(): ReadonlySet<string> {
+    return this.#storedIds;
   }
 
   /** Encrypts a value and stores it on disk. */
-  keep(id: string, bytes: Uint8Array): Promise<void> {
-    return this.#turns.run(async () => {
-      await this.#disk.write(fileOf(id), this.#sealer.seal(Buffer.from(bytes).toString("base64")));
-      this.#held.add(id);
+  save(id: string, bytes: Uint8Array): Promise<void> {
+    return this.#queue.run(async () => {
+      await this.#disk.write(secretPath(id), this.#sealer.seal(Buffer.from(bytes).toString("base64")));
+      this.#storedIds.add(id);
     });
   }
 
   /** Writes the file for a mount and returns its host path. Throws `not_found` if the value is not stored. */
-  place(mount: SecretMount): Promise<string> {
-    return this.#turns.run(async () => {
+  prepareMount(mount: SecretMount): Promise<string> {
+    return this.#queue.run(async () => {
       const { mode, uid = 0, gid = 0 } = mount;
-      const name = shownAs(mount);
+      const name = mountFileName(mount);
       const bytes = await this.#read(mount);
       // the file is replaced each time; a process that has it open keeps the old contents
-      const path = await this.#disk.showVolatile(fileOf(name), bytes, { mode, uid, gid });
-      this.#shown.add(name);
+      const path = await this.#disk.writeVolatileMount(secretPath(name), bytes, { mode, uid, gid });
+      this.#mountFiles.add(name);
       return path;
     });
   }
 
   /** Recreates a container's secret files if a reboot has emptied tmpfs. Throws like `prepareMount`. */
-  async restore({ mounts }: Pick<TaskWork["container"], "mounts">): Promise<void> {
+  async restore({ mounts }: Pick<TaskAssignment["container"], "mounts">): Promise<void> {
     const secrets = mounts.filter((mount) => mount.kind === "secret");
     if (secrets.length === 0) return;
-    const there = await this.#disk.listVolatile(SECRET_DIRECTORY);
-    for (const mount of secrets) if (!there.includes(shownAs(mount))) await this.place(mount);
+    const existing = await this.#disk.listVolatile(SECRET_DIRECTORY);
+    for (const mount of secrets) if (!existing.includes(mountFileName(mount))) await this.prepareMount(mount);
   }
 
   /**
    * Returns the value for an environment variable. Trailing line breaks are removed, as a shell does when it reads a
    * file.
    */
-  textOf(use: SecretUse): Promise<string> {
-    return this.#turns.run(async () =>
+  readAsEnvValue(use: SecretUse): Promise<string> {
+    return this.#queue.run(async () =>
       Buffer.from(await this.#read(use))
         .toString("utf8")
         .replace(/[\r\n]+$/, ""),
@@ -86,13 +86,13 @@ export class SecretStore {
   }
 
   async #read({ secret, value = "" }: SecretUse): Promise<Uint8Array> {
-    const sealed = await this.#disk.read(fileOf(value));
+    const sealed = await this.#disk.read(secretPath(value));
     try {
       if (sealed !== undefined) return Buffer.from(this.#sealer.unseal(sealed), "base64");
     } catch {
       // the value is damaged, or was encrypted with a key that no longer exists
     }
-    this.#held.delete(value);
+    this.#storedIds.delete(value);
     throw new DavitError("not_found", `secret ${secret} is gone from this host, or was damaged; it is fetched again`);
   }
 
@@ -100,33 +100,33 @@ export class SecretStore {
    * Deletes all secrets that no task with the desired state "running" uses. `tasks` is called when this operation
    * leaves the queue.
    */
-  retain(tasks: () => readonly TaskWork[]): Promise<void> {
-    return this.#turns.run(async () => {
-      if (this.#held.size === 0 && this.#shown.size === 0) return;
+  retain(tasks: () => readonly TaskAssignment[]): Promise<void> {
+    return this.#queue.run(async () => {
+      if (this.#storedIds.size === 0 && this.#mountFiles.size === 0) return;
       const running = tasks().filter(({ desired }) => desired === "running");
-      const kept = secretValuesOf(running.map(({ container }) => container));
-      for (const name of [...this.#shown].filter((one) => !kept.has(idOf(one)))) {
-        await this.#disk.removeVolatile(fileOf(name));
-        this.#shown.delete(name);
+      const neededIds = secretValuesOf(running.map(({ container }) => container));
+      for (const name of [...this.#mountFiles].filter((entry) => !neededIds.has(valueIdOf(entry)))) {
+        await this.#disk.removeVolatile(secretPath(name));
+        this.#mountFiles.delete(name);
       }
-      for (const id of [...this.#held].filter((one) => !kept.has(one))) {
-        await this.#disk.remove(fileOf(id));
-        this.#held.delete(id);
+      for (const id of [...this.#storedIds].filter((entry) => !neededIds.has(entry))) {
+        await this.#disk.remove(secretPath(id));
+        this.#storedIds.delete(id);
       }
     });
   }
 }
 
-function fileOf(name: string): string {
+function secretPath(name: string): string {
   return `${SECRET_DIRECTORY}/${name}`;
 }
 
 /** Returns the name of a mount's file on tmpfs. */
-function shownAs({ value = "", mode, uid = 0, gid = 0 }: SecretMount): string {
+function mountFileName({ value = "", mode, uid = 0, gid = 0 }: SecretMount): string {
   return `${value}.${mode.toString(8)}.${uid}.${gid}`;
 }
 
 /** Returns the id of the value in a mount file, from the file's name. */
-function idOf(name: string): string {
+function valueIdOf(name: string): string {
   return name.slice(0, name.indexOf("."));
 }

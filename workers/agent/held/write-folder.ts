@@ -10,19 +10,19 @@ import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
  * contents.
  */
 export async function writeFolder(root: string, entries: readonly FolderEntry[]): Promise<void> {
-  const folders = new Set([root]);
+  const foldersToSync = new Set([root]);
   for (const entry of entries) {
     const path = join(root, entry.path);
     if (entry.kind === "link") continue;
     const owner = { mode: entry.mode, uid: entry.uid ?? 0, gid: entry.gid ?? 0 };
-    if (entry.kind === "file" && !(await holds(path, entry.data))) {
-      await writeWhole(path, Buffer.from(entry.data, "base64"), owner);
-      folders.add(dirname(path));
+    if (entry.kind === "file" && !(await hasContents(path, entry.data))) {
+      await writeAtomically(path, Buffer.from(entry.data, "base64"), owner);
+      foldersToSync.add(dirname(path));
       continue;
     }
     if (entry.kind === "directory") {
       if (!(await isKind(path, "directory"))) await mkdir(path, { mode: 0o700 });
-      folders.add(path);
+      foldersToSync.add(path);
     }
     await chown(path, owner.uid, owner.gid);
     await chmod(path, owner.mode);
@@ -33,9 +33,9 @@ export async function writeFolder(root: string, entries: readonly FolderEntry[])
     if ((await isKind(path, "link")) && (await readlink(path)) === entry.to) continue;
     await rm(path, { force: true });
     await symlink(entry.to, path);
-    folders.add(dirname(path));
+    foldersToSync.add(dirname(path));
   }
-  for (const folder of folders) await sync(folder);
+  for (const folder of foldersToSync) await syncDirectory(folder);
 }
 
 async function isKind(path: string, kind: FolderEntry["kind"]): Promise<boolean> {
@@ -49,16 +49,16 @@ async function isKind(path: string, kind: FolderEntry["kind"]): Promise<boolean>
   }
 }
 
-async function holds(path: string, data: string): Promise<boolean> {
+async function hasContents(path: string, data: string): Promise<boolean> {
   return (await isKind(path, "file")) && (await readFile(path)).toString("base64") === data;
 }
 
 /** Replaces the file atomically, so that a container with the folder mounted sees either the old or the new file. */
-async function writeWhole(path: string, bytes: Uint8Array, { mode, uid, gid }: FileOwnership): Promise<void> {
-  const next = `${path}.davit-new`;
+async function writeAtomically(path: string, bytes: Uint8Array, { mode, uid, gid }: FileOwnership): Promise<void> {
+  const tempPath = `${path}.davit-new`;
   // remove any leftover of an interrupted write; if it is a symlink, nothing is written through it
-  await rm(next, { force: true });
-  const file = await open(next, "wx", 0o600);
+  await rm(tempPath, { force: true });
+  const file = await open(tempPath, "wx", 0o600);
   try {
     await file.writeFile(bytes);
     await file.chown(uid, gid);
@@ -67,10 +67,10 @@ async function writeWhole(path: string, bytes: Uint8Array, { mode, uid, gid }: F
   } finally {
     await file.close();
   }
-  await rename(next, path);
+  await rename(tempPath, path);
 }
 
-async function sync(path: string): Promise<void> {
+async function syncDirectory(path: string): Promise<void> {
   const file = await open(path, "r");
   try {
     await file.sync();

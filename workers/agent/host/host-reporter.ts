@@ -5,18 +5,18 @@ import type { AgentCore } from "../agent-core.ts";
 import type { NodeFactsReader } from "./node-facts.ts";
 import { cpuFraction, type CpuTimes, cpuTimes, diskBytes, memoryUsedBytes } from "./proc.ts";
 
-const MEASURE_EVERY_MS = 5_000;
+const METRICS_INTERVAL_MS = 5_000;
 /** The facts are read at every sixth measurement. */
-const FACTS_EVERY = 6;
+const REPORTS_PER_FACTS_CHECK = 6;
 
 export class HostReporter {
   readonly #core: AgentCore;
   readonly #facts: NodeFactsReader;
   readonly #fallbackDir: string;
   #timer: ReturnType<typeof setInterval> | undefined;
-  #cpu: CpuTimes = cpuTimes();
-  #rounds = 0;
-  #told = "";
+  #lastCpuTimes: CpuTimes = cpuTimes();
+  #reportCount = 0;
+  #lastReportedFacts = "";
 
   /** The file system of `fallbackDir` is measured until the engine has reported its data directory. */
   constructor(core: AgentCore, facts: NodeFactsReader, fallbackDir: string) {
@@ -26,35 +26,35 @@ export class HostReporter {
   }
 
   start(): void {
-    this.#timer = setInterval(() => void this.#round(), MEASURE_EVERY_MS);
+    this.#timer = setInterval(() => void this.#report(), METRICS_INTERVAL_MS);
   }
 
   stop(): void {
     clearInterval(this.#timer);
   }
 
-  async #round(): Promise<void> {
+  async #report(): Promise<void> {
     if (!this.#core.isConnected) return;
     const cpu = cpuTimes();
     const disk = diskBytes(this.#facts.engineRoot ?? this.#fallbackDir);
-    this.#core.tell({
+    this.#core.sendFrame({
       type: "measured",
       measured: {
-        cpuFraction: cpuFraction(this.#cpu, cpu),
+        cpuFraction: cpuFraction(this.#lastCpuTimes, cpu),
         memoryUsedBytes: memoryUsedBytes(),
         diskFreeBytes: disk.free,
         diskTotalBytes: disk.total,
       },
     });
-    this.#cpu = cpu;
-    if (this.#rounds++ % FACTS_EVERY === 0) await this.#tellFacts();
+    this.#lastCpuTimes = cpu;
+    if (this.#reportCount++ % REPORTS_PER_FACTS_CHECK === 0) await this.#reportFacts();
   }
 
-  async #tellFacts(): Promise<void> {
+  async #reportFacts(): Promise<void> {
     await this.#facts.refresh();
     const node: Welcome["node"] = await this.#core.nodeFacts();
     const text = JSON.stringify(node);
-    if (text !== this.#told) this.#core.tell({ type: "node", node });
-    this.#told = text;
+    if (text !== this.#lastReportedFacts) this.#core.sendFrame({ type: "node", node });
+    this.#lastReportedFacts = text;
   }
 }

@@ -2,11 +2,11 @@
 // its name is needed.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
-import { parsePort, type PortPlace, portOwner } from "../../../src/core/facts/ports.ts";
+import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
 import type { Listener } from "../../../src/core/model/records.ts";
 
 /** `address` is a dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
-export type Listening = { readonly port: string; readonly address: string; readonly inode: string };
+export type ListeningSocket = { readonly port: string; readonly address: string; readonly inode: string };
 
 const TABLES = [
   { file: "/proc/net/tcp", protocol: "tcp" },
@@ -15,28 +15,29 @@ const TABLES = [
   { file: "/proc/net/udp6", protocol: "udp" },
 ] as const;
 /** The socket states that mean "listening": TCP_LISTEN, and TCP_CLOSE for an unconnected UDP socket. */
-const WAITING = { tcp: "0A", udp: "07" } as const;
+const LISTEN_STATE = { tcp: "0A", udp: "07" } as const;
 
 /** Parses the listening sockets from a /proc/net table. Ports have the form "22/tcp". */
-export function parseListeners(table: string, protocol: "tcp" | "udp"): readonly Listening[] {
-  const listeners: Listening[] = [];
+export function parseListeners(table: string, protocol: "tcp" | "udp"): readonly ListeningSocket[] {
+  const listeners: ListeningSocket[] = [];
   for (const line of table.split("\n").slice(1)) {
     const fields = line.trim().split(/\s+/);
     const [address = "", hexPort = ""] = (fields[1] ?? "").split(":");
-    if (fields[3] !== WAITING[protocol]) continue;
+    if (fields[3] !== LISTEN_STATE[protocol]) continue;
     const port = `${Number.parseInt(hexPort, 16)}/${protocol}`;
-    listeners.push({ port, address: readAddress(address), inode: fields[9] ?? "" });
+    listeners.push({ port, address: parseAddress(address), inode: fields[9] ?? "" });
   }
   return listeners;
 }
 
 /** The prefix of IPv4-mapped IPv6 addresses, which programs with IPv6-only sockets use. */
-const MAPPED = "0000000000000000FFFF0000";
+const IPV4_MAPPED_PREFIX = "0000000000000000FFFF0000";
 
 /** The kernel writes addresses as 32-bit words in host byte order: "0100007F" is 127.0.0.1. */
-function readAddress(hex: string): string {
+function parseAddress(hex: string): string {
   if (/^0+$/.test(hex)) return "any";
-  if (hex.length === 32 && hex.startsWith(MAPPED)) return readAddress(hex.slice(MAPPED.length));
+  if (hex.length === 32 && hex.startsWith(IPV4_MAPPED_PREFIX))
+    return parseAddress(hex.slice(IPV4_MAPPED_PREFIX.length));
   if (hex.length !== 8) return hex;
   return (hex.match(/../g) ?? [])
     .toReversed()
@@ -49,7 +50,7 @@ export function isLoopback(address: string): boolean {
 }
 
 /** Reads all listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */
-export function readListeners(): readonly Listening[] {
+export function readListeners(): readonly ListeningSocket[] {
   return TABLES.flatMap(({ file, protocol }) => {
     try {
       return parseListeners(readFileSync(file, "utf8"), protocol);
@@ -61,12 +62,12 @@ export function readListeners(): readonly Listening[] {
 }
 
 /** How much of a table is read if only its start is needed. This covers about 400 sockets. */
-const BEGINNING_BYTES = 64 * 1024;
+const TABLE_HEAD_BYTES = 64 * 1024;
 
 /** Returns the listening TCP sockets in a process's network namespace, or none if the process has exited. */
-export function listeningIn(pid: number): readonly Listening[] {
+export function readListenersOfProcess(pid: number): readonly ListeningSocket[] {
   return ["tcp", "tcp6"].flatMap((name) =>
-    parseListeners(ifStillThere(() => readBeginning(`/proc/${pid}/net/${name}`)) ?? "", "tcp"),
+    parseListeners(tryRead(() => readTableHead(`/proc/${pid}/net/${name}`)) ?? "", "tcp"),
   );
 }
 
@@ -74,13 +75,13 @@ export function listeningIn(pid: number): readonly Listening[] {
  * Reads only the start of a table. The kernel lists listening sockets before connections, so a busy container costs no
  * more than an idle one.
  */
-function readBeginning(path: string): string {
-  const bytes = Buffer.allocUnsafe(BEGINNING_BYTES);
+function readTableHead(path: string): string {
+  const bytes = Buffer.allocUnsafe(TABLE_HEAD_BYTES);
   const file = openSync(path, "r");
   try {
     let length = 0;
-    for (let read = -1; read !== 0 && length < bytes.length; length += read)
-      read = readSync(file, bytes, length, bytes.length - length, null);
+    for (let bytesRead = -1; bytesRead !== 0 && length < bytes.length; length += bytesRead)
+      bytesRead = readSync(file, bytes, length, bytes.length - length, null);
     return bytes.toString("latin1", 0, length);
   } finally {
     closeSync(file);
@@ -91,10 +92,10 @@ function readBeginning(path: string): string {
  * Returns the sorted ports that are listened on outside loopback, in the planner's format ("tcp/22"). Omits the ports
  * in `ownPorts` ("8080/tcp").
  */
-export function listeningPorts(own: ReadonlySet<string>, sockets: readonly Listening[]): readonly string[] {
+export function listeningPorts(ownPorts: ReadonlySet<string>, sockets: readonly ListeningSocket[]): readonly string[] {
   const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));
   return [...ports]
-    .filter((port) => !own.has(port))
+    .filter((port) => !ownPorts.has(port))
     .map((port) => port.split("/").toReversed().join("/"))
     .toSorted();
 }
@@ -104,17 +105,22 @@ export function listeningPorts(own: ReadonlySet<string>, sockets: readonly Liste
  * of each socket is looked up once and cached.
  */
 export class ListenerReader {
-  #known: ReadonlyMap<string, string | undefined> = new Map();
+  #processByInode: ReadonlyMap<string, string | undefined> = new Map();
 
-  read(own: ReadonlySet<string>, sockets = readListeners()): readonly Listener[] {
-    const found = sockets.filter(({ port, address }) => !own.has(port) && !isOfIpv6(address));
-    const known = new Map(
-      found.map(({ inode }) => [inode, this.#known.has(inode) ? this.#known.get(inode) : processOf(inode)] as const),
+  read(ownPorts: ReadonlySet<string>, sockets = readListeners()): readonly Listener[] {
+    const foreignSockets = sockets.filter(({ port, address }) => !ownPorts.has(port) && !isIpv6Address(address));
+    const processByInode = new Map(
+      foreignSockets.map(
+        ({ inode }) =>
+          [inode, this.#processByInode.has(inode) ? this.#processByInode.get(inode) : processOf(inode)] as const,
+      ),
     );
-    this.#known = known;
-    const all = found.map(({ port, address, inode }) => listenerOf(port, address, known.get(inode)));
+    this.#processByInode = processByInode;
+    const listeners = foreignSockets.map(({ port, address, inode }) =>
+      listenerOf(port, address, processByInode.get(inode)),
+    );
     // merge identical entries, such as separate sockets for IPv4 and IPv6, or one socket per thread
-    return [...new Map(all.map((one) => [JSON.stringify(one), one])).values()].sort(byPort);
+    return [...new Map(listeners.map((listener) => [JSON.stringify(listener), listener])).values()].sort(byPort);
   }
 }
 
@@ -132,11 +138,11 @@ function byPort(a: Listener, b: Listener): number {
   return a.port - b.port || (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1);
 }
 
-function isOfIpv6(address: string): boolean {
+function isIpv6Address(address: string): boolean {
   return address !== "any" && !address.includes(".");
 }
 
-function placeOf(port: string, address: string | undefined): PortPlace {
+function toPortBinding(port: string, address: string | undefined): HostPortBinding {
   return { ...parsePort(port), ...(address === undefined || address === "any" ? {} : { hostIp: address }) };
 }
 
@@ -144,38 +150,38 @@ function placeOf(port: string, address: string | undefined): PortPlace {
  * Reads the listening sockets once. Returns a function that names the process using a port, or returns undefined if the
  * port is free.
  */
-export function lookAtPorts(): (port: string, hostIp?: string) => string | undefined {
-  const listeners = readListeners().map(({ port, address, inode }) => ({ ...placeOf(port, address), inode }));
+export function createPortOwnerLookup(): (port: string, hostIp?: string) => string | undefined {
+  const listeners = readListeners().map(({ port, address, inode }) => ({ ...toPortBinding(port, address), inode }));
   return (port, hostIp) => {
-    const found = portOwner(placeOf(port, hostIp), listeners);
-    return found === undefined ? undefined : (processOf(found.inode) ?? "another process");
+    const owner = portOwner(toPortBinding(port, hostIp), listeners);
+    return owner === undefined ? undefined : (processOf(owner.inode) ?? "another process");
   };
 }
 
 /** Finds the process that has the socket open, and formats it as "sshd (pid 412)". */
 function processOf(inode: string): string | undefined {
-  const wanted = `socket:[${inode}]`;
+  const linkTarget = `socket:[${inode}]`;
   const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
-  const pid = pids.find((id) => descriptorsOf(id).some((descriptor) => isLinkTo(descriptor, wanted)));
+  const pid = pids.find((id) => descriptorsOf(id).some((descriptor) => isLinkTo(descriptor, linkTarget)));
   if (pid === undefined) return undefined;
-  return `${ifStillThere(() => readFileSync(`/proc/${pid}/comm`, "utf8").trim()) ?? "a process"} (pid ${pid})`;
+  return `${tryRead(() => readFileSync(`/proc/${pid}/comm`, "utf8").trim()) ?? "a process"} (pid ${pid})`;
 }
 
 function descriptorsOf(pid: string): readonly string[] {
-  return ifStillThere(() => readdirSync(`/proc/${pid}/fd`).map((name) => `/proc/${pid}/fd/${name}`)) ?? [];
+  return tryRead(() => readdirSync(`/proc/${pid}/fd`).map((name) => `/proc/${pid}/fd/${name}`)) ?? [];
 }
 
 function isLinkTo(path: string, target: string): boolean {
-  return ifStillThere(() => readlinkSync(path)) === target;
+  return tryRead(() => readlinkSync(path)) === target;
 }
 
 /**
  * Returns undefined if `read` throws. Processes may exit or close files at any time, and that must not abort the
  * search.
  */
-function ifStillThere<Result>(look: () => Result): Result | undefined {
+function tryRead<Result>(read: () => Result): Result | undefined {
   try {
-    return look();
+    return read();
   } catch {
     return undefined;
   }

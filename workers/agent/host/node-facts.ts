@@ -45,14 +45,14 @@ export class NodeFactsReader {
    * does not respond.
    */
   async refresh(): Promise<void> {
-    this.#info = (await this.#ask()) ?? this.#info;
+    this.#info = (await this.#fetchEngineInfo()) ?? this.#info;
   }
 
   /** The engine's facts are empty until it has responded once. No task can be placed on such a node. */
   async read(): Promise<Welcome["node"]> {
     if (this.#info === undefined && (await this.#answersSoon())) await this.refresh();
     const info = this.#info;
-    const own = this.#ownPorts();
+    const ownPorts = this.#ownPorts();
     const sockets = readListeners();
     return {
       ...this.#fixed,
@@ -61,8 +61,8 @@ export class NodeFactsReader {
       platform: { os: info?.os ?? process.platform, arch: platformArch(info?.arch ?? process.arch) },
       kernel: info?.kernel ?? "",
       resources: { cpus: info?.cpus ?? 0, memoryBytes: info?.memoryBytes ?? 0, generic: {} },
-      listening: listeningPorts(own, sockets),
-      listeners: this.#listeners.read(own, sockets),
+      listening: listeningPorts(ownPorts, sockets),
+      listeners: this.#listeners.read(ownPorts, sockets),
     };
   }
 
@@ -74,7 +74,7 @@ export class NodeFactsReader {
     return Promise.race([answers, this.#clock.sleep(PING_WAIT_MS).then(() => false)]);
   }
 
-  async #ask(): Promise<EngineInfo | undefined> {
+  async #fetchEngineInfo(): Promise<EngineInfo | undefined> {
     try {
       return await this.#engine.info();
     } catch (error) {

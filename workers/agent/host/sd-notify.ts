@@ -20,7 +20,7 @@ export interface SdNotify {
 
 /** `socketPath` is the value of NOTIFY_SOCKET. A leading @ means an abstract socket. */
 export function createSdNotify(socketPath: string | undefined): SdNotify {
-  const send = socketPath === undefined || socketPath === "" ? () => {} : sender(socketPath);
+  const send = socketPath === undefined || socketPath === "" ? () => {} : createSender(socketPath);
   return {
     ready: () => send("READY=1"),
     status: (text) => send(`STATUS=${text.replaceAll("\n", " ")}`),
@@ -30,7 +30,7 @@ export function createSdNotify(socketPath: string | undefined): SdNotify {
   };
 }
 
-function sender(socketPath: string): (text: string) => void {
+function createSender(socketPath: string): (text: string) => void {
   const { symbols } = dlopen("libc.so.6", {
     socket: { args: [FFIType.i32, FFIType.i32, FFIType.i32], returns: FFIType.i32 },
     sendto: {

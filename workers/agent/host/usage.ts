@@ -10,20 +10,20 @@ import { cpuTimes, memoryUsedBytes } from "./proc.ts";
 /** USER_HZ, the unit of /proc/stat on x86_64 and arm64. */
 const TICKS_PER_SECOND = 100;
 /** Virtual interfaces, whose traffic stays on the host or also passes through another interface. */
-const INNER_LINKS = /^(davit|docker|veth|br-)/;
+const VIRTUAL_INTERFACES = /^(davit|docker|veth|br-)/;
 
-type Link = { readonly name: string; readonly received: number; readonly sent: number };
+type NetworkInterface = { readonly name: string; readonly received: number; readonly sent: number };
 
 /** `root` is the directory that contains /proc and /sys. */
 export function hostCounters(root: string): Counters {
-  const links = linksIn(read(`${root}/proc/net/dev`));
+  const interfaces = parseInterfaces(readTextOrEmpty(`${root}/proc/net/dev`));
   // Prefer physical interfaces, because bonds, bridges and tunnels count their traffic again. A host that is itself a
   // container has none.
-  const cards = links.filter(({ name }) => existsSync(`${root}/sys/class/net/${name}/device`));
+  const physical = interfaces.filter(({ name }) => existsSync(`${root}/sys/class/net/${name}/device`));
   return {
-    cpuSeconds: cpuTimes(read(`${root}/proc/stat`)).busy / TICKS_PER_SECOND,
-    memoryBytes: memoryUsedBytes(read(`${root}/proc/meminfo`)),
-    ...trafficOf(cards.length > 0 ? cards : links.filter(({ name }) => !INNER_LINKS.test(name))),
+    cpuSeconds: cpuTimes(readTextOrEmpty(`${root}/proc/stat`)).busy / TICKS_PER_SECOND,
+    memoryBytes: memoryUsedBytes(readTextOrEmpty(`${root}/proc/meminfo`)),
+    ...trafficOf(physical.length > 0 ? physical : interfaces.filter(({ name }) => !VIRTUAL_INTERFACES.test(name))),
   };
 }
 
@@ -35,24 +35,24 @@ export function containerCounters(
   { id, pid, networkPath }: Pick<EngineContainer, "id" | "pid" | "networkPath">,
 ): Counters | undefined {
   if (pid === undefined) return undefined;
-  const groups = groupsOf(read(`${root}/proc/${pid}/cgroup`), id);
+  const groups = parseCgroups(readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
   if (groups.size === 0) return undefined;
-  const number = (controller: string, file: string, key = ""): number => {
+  const readCounter = (controller: string, file: string, key = ""): number => {
     const group = groups.get(controller);
-    const text = group === undefined ? "" : read(`${root}/sys/fs/cgroup/${group}/${file}`);
+    const text = group === undefined ? "" : readTextOrEmpty(`${root}/sys/fs/cgroup/${group}/${file}`);
     return Number(new RegExp(`^${key} ?(\\d+)$`, "m").exec(text)?.[1]);
   };
   const cpuSeconds = groups.has("cpuacct")
-    ? number("cpuacct", "cpuacct.usage") / 1e9
-    : number("", "cpu.stat", "usage_usec") / 1e6;
+    ? readCounter("cpuacct", "cpuacct.usage") / 1e9
+    : readCounter("", "cpu.stat", "usage_usec") / 1e6;
   // calculated as `docker stats` does it
   const memoryBytes = groups.has("memory")
-    ? number("memory", "memory.usage_in_bytes") - number("memory", "memory.stat", "total_inactive_file")
-    : number("", "memory.current") - number("", "memory.stat", "inactive_file");
+    ? readCounter("memory", "memory.usage_in_bytes") - readCounter("memory", "memory.stat", "total_inactive_file")
+    : readCounter("", "memory.current") - readCounter("", "memory.stat", "inactive_file");
   return {
     ...(Number.isNaN(cpuSeconds) ? {} : { cpuSeconds }),
     ...(Number.isNaN(memoryBytes) ? {} : { memoryBytes: Math.max(0, memoryBytes) }),
-    ...(networkPath === undefined ? {} : trafficOf(linksIn(read(`${root}/proc/${pid}/net/dev`)))),
+    ...(networkPath === undefined ? {} : trafficOf(parseInterfaces(readTextOrEmpty(`${root}/proc/${pid}/net/dev`)))),
   };
 }
 
@@ -61,32 +61,33 @@ export function containerCounters(
  * the container's id, because an init system in the container moves itself into a subgroup. Paths without the id are
  * ignored, because the PID then belongs to another process.
  */
-function groupsOf(text: string, containerId: string): ReadonlyMap<string, string> {
+function parseCgroups(text: string, containerId: string): ReadonlyMap<string, string> {
   const groups = new Map<string, string>();
   for (const [, controllers = "", path = ""] of text.matchAll(/^\d+:([^:\n]*):(.*)$/gm)) {
     const parts = path.split("/");
-    const own = parts.slice(0, parts.findIndex((part) => part.includes(containerId)) + 1).join("/");
-    if (own !== "") for (const name of controllers.split(",")) groups.set(name, `${controllers}${own}`);
+    const containerPath = parts.slice(0, parts.findIndex((part) => part.includes(containerId)) + 1).join("/");
+    if (containerPath !== "")
+      for (const name of controllers.split(",")) groups.set(name, `${controllers}${containerPath}`);
   }
   return groups;
 }
 
 /** Parses /proc/net/dev. Each line has eight numbers per direction, and the first is the byte count. */
-function linksIn(text: string): readonly Link[] {
+function parseInterfaces(text: string): readonly NetworkInterface[] {
   return [...text.matchAll(/^ *([^\s:]+): *(\d+)(?: +\d+){7} +(\d+)/gm)]
     .map(([, name = "", received, sent]) => ({ name, received: Number(received), sent: Number(sent) }))
     .filter(({ name }) => name !== "lo");
 }
 
-function trafficOf(links: readonly Link[]): Counters {
-  if (links.length === 0) return {};
+function trafficOf(interfaces: readonly NetworkInterface[]): Counters {
+  if (interfaces.length === 0) return {};
   return {
-    receivedBytes: links.reduce((sum, { received }) => sum + received, 0),
-    sentBytes: links.reduce((sum, { sent }) => sum + sent, 0),
+    receivedBytes: interfaces.reduce((sum, { received }) => sum + received, 0),
+    sentBytes: interfaces.reduce((sum, { sent }) => sum + sent, 0),
   };
 }
 
-function read(path: string): string {
+function readTextOrEmpty(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {

@@ -4,9 +4,9 @@ import type { ServerResponse } from "node:http";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { readAccessLog } from "../network/ingress/access-log.ts";
-import { beginLines, writeAll } from "./logs.ts";
+import { startJsonLines, writeWithBackpressure } from "./logs.ts";
 
-const USUAL_TAIL = 1_000;
+const DEFAULT_TAIL = 1_000;
 /** Limits memory use: the lines are buffered until the oldest one is found. */
 const MAX_TAIL = 100_000;
 
@@ -15,24 +15,24 @@ export async function sendAccessLog(query: QueryReader<"accessLog">, response: S
   const service = query.get("service") ?? "";
   const since = query.get("since");
   const sinceMs = since === null ? undefined : Date.parse(since);
-  const tail = Number(query.get("tail") ?? (since === null ? USUAL_TAIL : MAX_TAIL));
+  const tail = Number(query.get("tail") ?? (since === null ? DEFAULT_TAIL : MAX_TAIL));
   if (service === "" || !Number.isInteger(tail) || tail < 0 || Number.isNaN(sinceMs))
     throw new DavitError("invalid_input", "cannot read the access log: service, tail or since is not valid");
-  const reading = beginLines(response);
-  const wanted = {
+  const signal = startJsonLines(response);
+  const filter = {
     service,
     tail: Math.min(tail, MAX_TAIL),
     follow: query.get("follow") === "1",
     ...(sinceMs === undefined ? {} : { sinceMs }),
   };
   await readAccessLog(
-    wanted,
+    filter,
     (line) =>
-      writeAll(
+      writeWithBackpressure(
         response,
         `${JSON.stringify({ ...line, stream: "stdout", attempt: 0 } satisfies AgentLine<"accessLog">)}\n`,
       ),
-    reading,
+    signal,
   );
   response.end();
 }

@@ -12,7 +12,7 @@ import {
 } from "../../../src/core/protocol/exec-frames.ts";
 import type { ExecRequest, ExecSession } from "../../../src/ports/container-engine.ts";
 import type { BulkContext } from "./context.ts";
-import { functionOf } from "./logs.ts";
+import { functionAssignmentOf } from "./logs.ts";
 
 export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
 
@@ -38,29 +38,29 @@ export async function serveExec(
         wayOut: "see `davit service ps`",
       },
     );
-  if (functionOf(context, taskId) !== undefined && /^(\/bin\/)?(ba)?sh$/.test(request.argv[0] ?? ""))
+  if (functionAssignmentOf(context, taskId) !== undefined && /^(\/bin\/)?(ba)?sh$/.test(request.argv[0] ?? ""))
     throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
       wayOut: "see davit function logs, or run the function on your machine with davit function dev",
     });
   const send = (type: number, payload: Uint8Array): void => void socket.write(encodeExecFrame(type, payload));
-  const early: [number, Uint8Array][] = [];
+  const bufferedOutput: [number, Uint8Array][] = [];
   let isUpgraded = false;
   const session = await context.engine.exec(container.id, request, (stream, bytes) => {
     const type = stream === "stdout" ? EXEC_FRAME.stdout : EXEC_FRAME.stderr;
     if (isUpgraded) send(type, bytes);
-    else early.push([type, bytes]);
+    else bufferedOutput.push([type, bytes]);
   });
   socket.write(UPGRADE_RESPONSE);
   isUpgraded = true;
-  for (const [type, bytes] of early) send(type, bytes);
-  takeInput(session, socket, head);
-  const gone = new Promise<"gone">((resolve) => {
+  for (const [type, bytes] of bufferedOutput) send(type, bytes);
+  forwardInput(session, socket, head);
+  const disconnected = new Promise<"gone">((resolve) => {
     socket.on("close", () => resolve("gone"));
     socket.on("end", () => resolve("gone"));
   });
   try {
-    const ended = await Promise.race([session.exited, gone]);
-    if (ended !== "gone") send(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: ended })));
+    const result = await Promise.race([session.exited, disconnected]);
+    if (result !== "gone") send(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: result })));
   } catch (error) {
     send(EXEC_FRAME.error, Buffer.from(JSON.stringify({ message: reasonOf(error) })));
   } finally {
@@ -70,20 +70,20 @@ export async function serveExec(
   }
 }
 
-function takeInput(session: ExecSession, socket: Duplex, head: Uint8Array): void {
+function forwardInput(session: ExecSession, socket: Duplex, head: Uint8Array): void {
   const decoder = new ExecFrameDecoder();
-  const take = (bytes: Uint8Array): void => {
+  const onData = (bytes: Uint8Array): void => {
     try {
-      for (const frame of decoder.push(bytes)) takeFrame(session, frame);
+      for (const frame of decoder.push(bytes)) handleFrame(session, frame);
     } catch (error) {
       socket.destroy(error instanceof Error ? error : undefined);
     }
   };
-  if (head.length > 0) take(head);
-  socket.on("data", take);
+  if (head.length > 0) onData(head);
+  socket.on("data", onData);
 }
 
-function takeFrame(session: ExecSession, frame: ExecFrame): void {
+function handleFrame(session: ExecSession, frame: ExecFrame): void {
   if (frame.type === EXEC_FRAME.stdin) {
     if (frame.payload.length === 0) session.end();
     else session.write(frame.payload);

@@ -74,7 +74,7 @@ const HANDLERS: {
     format: "frames",
     handle: (context, { taskId, query }, socket, head) => serveExec(context, taskId, query, socket, head),
   },
-  state: { format: "json", handle: ({ core }) => stateOf(core) },
+  state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },
   ingressFigures: { format: "json", handle: ({ ingress }) => ingress.figures() },
   usage: { format: "json", handle: readUsage },
@@ -100,22 +100,22 @@ export function handlerOf(name: AgentEndpoint): Handler {
  * Returns the agent's state for debugging. It contains no secrets: tasks are only summarised, and registry logins are
  * omitted.
  */
-function stateOf(core: AgentCore): object {
+function debugState(core: AgentCore): object {
   return {
     nodeId: core.nodeId,
     state: core.state,
-    position: core.held.position,
+    position: core.assignments.position,
     epoch: core.epochs.newest?.epoch,
     leaseHeld: core.lease.isHeld,
     leaseEndsBootMs: core.lease.endsBootMs,
-    underWay: core.underWay,
-    tasks: [...core.held.tasks.values()].map((work) => ({
-      taskId: work.taskId,
-      service: work.serviceName,
-      slot: work.slot,
-      desired: work.desired,
-      image: work.container.image,
-      address: work.address,
+    underWay: core.activeOperations,
+    tasks: [...core.assignments.tasks.values()].map((assignment) => ({
+      taskId: assignment.taskId,
+      service: assignment.serviceName,
+      slot: assignment.slot,
+      desired: assignment.desired,
+      image: assignment.container.image,
+      address: assignment.address,
     })),
     runs: [...core.runs.all.values()],
     containers: core.view.containers.map((container) => ({

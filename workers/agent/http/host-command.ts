@@ -2,8 +2,8 @@
 // coordinator could do the same with a privileged container. Unlike a container, it needs no image.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
-import type { HostCommandHead } from "../../../src/core/protocol/agent-api.ts";
-import { type CommandEnd, runOnHost } from "../network/run-command.ts";
+import type { HostCommandHeader } from "../../../src/core/protocol/agent-api.ts";
+import { type CommandResult, runOnHost } from "../network/run-command.ts";
 
 /** Long enough to install packages. */
 const MAX_TIMEOUT_MS = 20 * 60_000;
@@ -12,18 +12,18 @@ const MAX_HEAD_BYTES = 256 * 1024;
 const MAX_OUTPUT_CHARS = 1024 * 1024;
 
 /** The request's first line is `{"argv": […], "timeoutMs": N}`; the rest is the command's standard input. */
-export async function runHostCommand(request: AsyncIterable<Uint8Array>): Promise<CommandEnd> {
+export async function runHostCommand(request: AsyncIterable<Uint8Array>): Promise<CommandResult> {
   const body = request[Symbol.asyncIterator]();
   const { line, rest } = await readHead(body);
   const { argv, timeoutMs } = parseHead(line);
   return await runOnHost(argv, {
-    stdin: inputOf(rest, body),
+    stdin: remainingBody(rest, body),
     timeoutMs: Math.min(timeoutMs, MAX_TIMEOUT_MS),
     maxOutputChars: MAX_OUTPUT_CHARS,
   });
 }
 
-async function* inputOf(first: Uint8Array, body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* remainingBody(first: Uint8Array, body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
   yield first;
   yield* { [Symbol.asyncIterator]: () => body };
 }
@@ -42,8 +42,8 @@ async function readHead(
   throw new DavitError("invalid_input", "cannot run a command on the host: the request names none");
 }
 
-function parseHead(line: string): HostCommandHead {
-  const head = JSON.parse(line) as Partial<Record<keyof HostCommandHead, unknown>>;
+function parseHead(line: string): HostCommandHeader {
+  const head = JSON.parse(line) as Partial<Record<keyof HostCommandHeader, unknown>>;
   const { argv, timeoutMs } = head;
   const isArgv = Array.isArray(argv) && argv.length > 0 && argv.every((word) => typeof word === "string");
   if (!isArgv || typeof timeoutMs !== "number" || !(timeoutMs > 0))

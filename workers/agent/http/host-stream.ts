@@ -10,7 +10,7 @@ import { HOST_ENVIRONMENT } from "../network/run-command.ts";
 import { readArgv, UPGRADE_RESPONSE } from "./exec.ts";
 
 /** How much of the end of the program's stderr is kept for the exit frame. */
-const MAX_SAID_CHARS = 4_096;
+const MAX_STDERR_CHARS = 4_096;
 
 /**
  * Runs until the program exits or the connection closes. If the request names no program, throws before the upgrade.
@@ -20,10 +20,10 @@ export async function serveHostStream(
   socket: Duplex,
   head: Uint8Array,
 ): Promise<void> {
-  const [program = "", ...words] = readArgv(query.get("argv"));
+  const [program = "", ...args] = readArgv(query.get("argv"));
   // Use a separate process group, so that all processes of a pipeline can be killed together.
-  const child = spawn(program, words, { env: HOST_ENVIRONMENT, detached: true });
-  const end = (): void => {
+  const child = spawn(program, args, { env: HOST_ENVIRONMENT, detached: true });
+  const killGroup = (): void => {
     if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return;
     try {
       process.kill(-child.pid, "SIGKILL");
@@ -32,30 +32,32 @@ export async function serveHostStream(
     }
   };
   socket.write(UPGRADE_RESPONSE);
-  let said = "";
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (said = (said + text).slice(-MAX_SAID_CHARS)));
+  let stderrTail = "";
+  child.stderr
+    .setEncoding("utf8")
+    .on("data", (text: string) => (stderrTail = (stderrTail + text).slice(-MAX_STDERR_CHARS)));
   child.stdout.on("data", (bytes: Uint8Array) => {
     if (!socket.write(encodeExecFrame(EXEC_FRAME.stdout, bytes))) child.stdout.pause();
   });
   socket.on("drain", () => child.stdout.resume());
   // The write fails if the program exits before it has read all input. The exit code reports that failure.
   child.stdin.on("error", () => undefined);
-  takeInput(child.stdin, socket, head, end);
-  const { promise: gone, resolve: leave } = Promise.withResolvers<undefined>();
-  socket.on("close", () => leave(undefined));
-  const { promise: ended, resolve } = Promise.withResolvers<HostStreamExit>();
+  forwardInput(child.stdin, socket, head, killGroup);
+  const { promise: disconnected, resolve: resolveDisconnected } = Promise.withResolvers<undefined>();
+  socket.on("close", () => resolveDisconnected(undefined));
+  const { promise: exited, resolve } = Promise.withResolvers<HostStreamExit>();
   child.on("error", (error) => resolve({ exitCode: 127, said: error.message }));
-  child.on("close", (code) => resolve({ exitCode: code ?? 1, said: said.trim() }));
-  const result = await Promise.race([ended, gone]);
-  end();
+  child.on("close", (code) => resolve({ exitCode: code ?? 1, said: stderrTail.trim() }));
+  const result = await Promise.race([exited, disconnected]);
+  killGroup();
   if (result !== undefined) socket.write(encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify(result))));
   socket.end();
 }
 
 /** Forwards input frames to the program. An empty frame closes its standard input. */
-function takeInput(stdin: NodeJS.WritableStream, socket: Duplex, head: Uint8Array, fail: () => void): void {
+function forwardInput(stdin: NodeJS.WritableStream, socket: Duplex, head: Uint8Array, fail: () => void): void {
   const decoder = new ExecFrameDecoder();
-  const take = (bytes: Uint8Array): void => {
+  const onData = (bytes: Uint8Array): void => {
     try {
       for (const { type, payload } of decoder.push(bytes)) {
         if (type !== EXEC_FRAME.stdin) continue;
@@ -68,6 +70,6 @@ function takeInput(stdin: NodeJS.WritableStream, socket: Duplex, head: Uint8Arra
   };
   stdin.on("drain", () => socket.resume());
   stdin.on("close", () => socket.resume());
-  if (head.length > 0) take(head);
-  socket.on("data", take);
+  if (head.length > 0) onData(head);
+  socket.on("data", onData);
 }

@@ -7,20 +7,20 @@ export type LogLine = { readonly stream: "stdout" | "stderr"; readonly at: strin
 /** An unterminated line is split at this length, to limit memory use. */
 export const MAX_LINE_CHARS = 64 * 1024;
 
-export class LogLines {
-  readonly #rest = { stdout: "", stderr: "" };
+export class LogLineSplitter {
+  readonly #partialLines = { stdout: "", stderr: "" };
   readonly #decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
   /** The timestamp of a line whose first part has already been returned. */
-  readonly #begun = { stdout: "", stderr: "" };
+  readonly #partialLineTimes = { stdout: "", stderr: "" };
 
   push(chunk: LogChunk): LogLine[] {
     const { stream } = chunk;
-    const text = this.#rest[stream] + this.#decoders[stream].decode(chunk.bytes, { stream: true });
+    const text = this.#partialLines[stream] + this.#decoders[stream].decode(chunk.bytes, { stream: true });
     const parts = text.split("\n");
-    const rest = parts.pop() ?? "";
-    const lines = parts.map((line) => this.#take(stream, line, true));
-    this.#rest[stream] = rest.length > MAX_LINE_CHARS ? "" : rest;
-    if (rest.length > MAX_LINE_CHARS) lines.push(this.#take(stream, rest, false));
+    const partialLine = parts.pop() ?? "";
+    const lines = parts.map((line) => this.#parseLine(stream, line, true));
+    this.#partialLines[stream] = partialLine.length > MAX_LINE_CHARS ? "" : partialLine;
+    if (partialLine.length > MAX_LINE_CHARS) lines.push(this.#parseLine(stream, partialLine, false));
     return lines;
   }
 
@@ -28,17 +28,17 @@ export class LogLines {
   end(): LogLine[] {
     const streams = ["stdout", "stderr"] as const;
     return streams
-      .filter((stream) => this.#rest[stream] !== "")
-      .map((stream) => this.#take(stream, this.#rest[stream], true));
+      .filter((stream) => this.#partialLines[stream] !== "")
+      .map((stream) => this.#parseLine(stream, this.#partialLines[stream], true));
   }
 
   /**
    * Docker stores a line over 16 KiB in pieces and prefixes each piece with the first piece's timestamp, so every
    * occurrence of that timestamp is removed. A program is very unlikely to print the same nanosecond timestamp itself.
    */
-  #take(stream: LogLine["stream"], line: string, isWhole: boolean): LogLine {
-    const at = /^\d{4}-\d\d-\d\dT\S+(?= |$)/.exec(line)?.[0] ?? this.#begun[stream];
-    this.#begun[stream] = isWhole ? "" : at;
+  #parseLine(stream: LogLine["stream"], line: string, isComplete: boolean): LogLine {
+    const at = /^\d{4}-\d\d-\d\dT\S+(?= |$)/.exec(line)?.[0] ?? this.#partialLineTimes[stream];
+    this.#partialLineTimes[stream] = isComplete ? "" : at;
     const text = at === "" ? line : `${line} `.replaceAll(`${at} `, "").slice(0, -1);
     return { stream, at, text: text.replace(/\r$/, "") };
   }

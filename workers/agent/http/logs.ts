@@ -5,17 +5,17 @@ import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { isFunction } from "../../../src/core/model/function.ts";
 import { asId } from "../../../src/core/model/ids.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { exitReason } from "../plan/reasons.ts";
 import { attemptOf } from "../plan/types.ts";
-import type { SeenContainer } from "../plan/types.ts";
+import type { ObservedContainer } from "../plan/types.ts";
 import type { BulkContext } from "./context.ts";
-import { LogLines, type LogLine } from "./log-lines.ts";
+import { LogLineSplitter, type LogLine } from "./log-lines.ts";
 
 /** How often a followed log checks for the task's next attempt. */
-const NEXT_ATTEMPT_LOOK_MS = 200;
+const NEXT_ATTEMPT_POLL_MS = 200;
 
 /**
  * Streams until the end of the logs or, with `follow`, until the task stops or the client disconnects. Throws
@@ -28,18 +28,18 @@ export async function sendLogs(
   response: ServerResponse,
 ): Promise<void> {
   const follow = query.get("follow") === "1";
-  const wanted = query.get("attempt") === null ? undefined : Number(query.get("attempt"));
+  const requestedAttempt = query.get("attempt") === null ? undefined : Number(query.get("attempt"));
   const tail = query.get("tail") === null ? undefined : Number(query.get("tail"));
   const since = query.get("since") === null ? undefined : Date.parse(query.get("since") ?? "");
-  if ((tail !== undefined && !Number.isInteger(tail)) || Number.isNaN(since) || Number.isNaN(wanted))
+  if ((tail !== undefined && !Number.isInteger(tail)) || Number.isNaN(since) || Number.isNaN(requestedAttempt))
     throw new DavitError("invalid_input", "cannot read the logs: tail, since or attempt is not valid");
-  let container = containerOf(context, taskId, wanted);
-  if (container === undefined && !(follow && isWork(context, taskId))) {
+  let container = containerOf(context, taskId, requestedAttempt);
+  if (container === undefined && !(follow && isAssignedToRun(context, taskId))) {
     throw new DavitError("not_found", `cannot read the logs: task ${taskId} has no container on this node`, {
       wayOut: "see `davit service ps` for why it has not started",
     });
   }
-  const reading = beginLines(response);
+  const signal = startJsonLines(response);
   let options = {
     follow,
     timestamps: true,
@@ -48,28 +48,33 @@ export async function sendLogs(
   };
   // A function is restarted if it hangs or runs out of memory. The reason is in the previous attempt's log, so that is
   // sent too.
-  if (container !== undefined && wanted === undefined && functionOf(context, taskId) !== undefined) {
-    const before = containerOf(context, taskId, attemptOf(container) - 1);
-    if (before !== undefined) await streamOne(context, before, { ...options, follow: false }, response, reading);
+  if (
+    container !== undefined &&
+    requestedAttempt === undefined &&
+    functionAssignmentOf(context, taskId) !== undefined
+  ) {
+    const previous = containerOf(context, taskId, attemptOf(container) - 1);
+    if (previous !== undefined)
+      await streamContainerLogs(context, previous, { ...options, follow: false }, response, signal);
   }
-  let seen = 0;
-  while (!reading.aborted) {
+  let lastAttempt = 0;
+  while (!signal.aborted) {
     if (container !== undefined) {
-      seen = attemptOf(container);
-      await streamOne(context, container, options, response, reading);
+      lastAttempt = attemptOf(container);
+      await streamContainerLogs(context, container, options, response, signal);
       options = { follow, timestamps: true };
     }
-    if (!follow || wanted !== undefined || !isWork(context, taskId)) break;
-    await context.core.clock.sleep(NEXT_ATTEMPT_LOOK_MS);
+    if (!follow || requestedAttempt !== undefined || !isAssignedToRun(context, taskId)) break;
+    await context.core.clock.sleep(NEXT_ATTEMPT_POLL_MS);
     const newest = containerOf(context, taskId, undefined);
-    container = newest !== undefined && attemptOf(newest) > seen ? newest : undefined;
+    container = newest !== undefined && attemptOf(newest) > lastAttempt ? newest : undefined;
   }
   response.end();
 }
 
-async function streamOne(
+async function streamContainerLogs(
   context: BulkContext,
-  container: SeenContainer,
+  container: ObservedContainer,
   options: {
     readonly follow: boolean;
     readonly timestamps: boolean;
@@ -79,67 +84,72 @@ async function streamOne(
   response: ServerResponse,
   signal: AbortSignal,
 ): Promise<void> {
-  const lines = new LogLines();
+  const lines = new LogLineSplitter();
   const attempt = attemptOf(container);
   const tty = (container.tty ?? (await context.engine.inspectContainer(container.id))?.tty) === true;
   try {
     for await (const chunk of context.engine.logs(container.id, { ...options, tty }, signal))
-      await write(response, lines.push(chunk), attempt);
+      await writeLines(response, lines.push(chunk), attempt);
   } catch (error) {
     if (signal.aborted) return;
     if (!(error instanceof EngineError)) throw error;
-    await write(
+    await writeLines(
       response,
       [{ stream: "stderr", at: new Date(context.core.clock.nowMs()).toISOString(), text: `davit: ${reasonOf(error)}` }],
       attempt,
     );
   }
-  await write(response, [...lines.end(), ...(await killedLine(context, container, options.sinceMs))], attempt);
+  await writeLines(response, [...lines.end(), ...(await oomKillLine(context, container, options.sinceMs))], attempt);
 }
 
 /** Returns an extra log line for a function that the OOM killer ended, because it could not log the reason itself. */
-async function killedLine(
+async function oomKillLine(
   context: BulkContext,
-  { id, labels }: SeenContainer,
+  { id, labels }: ObservedContainer,
   sinceMs = 0,
 ): Promise<readonly LogLine[]> {
-  const work = functionOf(context, labels["davit.task"]);
-  if (work === undefined) return [];
-  const ended = await context.engine.inspectContainer(id).catch(() => undefined);
-  if (ended?.oomKilled !== true || ended.finishedAtMs === undefined || ended.finishedAtMs <= sinceMs) return [];
+  const assignment = functionAssignmentOf(context, labels["davit.task"]);
+  if (assignment === undefined) return [];
+  const inspected = await context.engine.inspectContainer(id).catch(() => undefined);
+  if (inspected?.oomKilled !== true || inspected.finishedAtMs === undefined || inspected.finishedAtMs <= sinceMs)
+    return [];
   return [
-    { stream: "stderr", at: new Date(ended.finishedAtMs).toISOString(), text: `davit: ${exitReason(ended, work)}` },
+    {
+      stream: "stderr",
+      at: new Date(inspected.finishedAtMs).toISOString(),
+      text: `davit: ${exitReason(inspected, assignment)}`,
+    },
   ];
 }
 
 /** Returns the task's assignment if the task belongs to a function, and undefined otherwise. */
-export function functionOf({ core }: BulkContext, taskId: string | undefined): TaskWork | undefined {
-  const work = core.held.tasks.get(asId<"task">(taskId ?? ""));
-  return work !== undefined && isFunction(work.container) ? work : undefined;
+export function functionAssignmentOf({ core }: BulkContext, taskId: string | undefined): TaskAssignment | undefined {
+  const assignment = core.assignments.tasks.get(asId<"task">(taskId ?? ""));
+  return assignment !== undefined && isFunction(assignment.container) ? assignment : undefined;
 }
 
-async function write(response: ServerResponse, lines: readonly LogLine[], attempt: number): Promise<void> {
+async function writeLines(response: ServerResponse, lines: readonly LogLine[], attempt: number): Promise<void> {
   if (lines.length === 0) return;
-  await writeAll(
+  await writeWithBackpressure(
     response,
     lines.map((line) => `${JSON.stringify({ ...line, attempt } satisfies AgentLine<"taskLogs">)}\n`).join(""),
   );
 }
 
 /** Starts a JSON lines response. The returned signal aborts when the client disconnects. */
-export function beginLines(response: ServerResponse): AbortSignal {
-  const reading = new AbortController();
-  response.on("close", () => reading.abort());
+export function startJsonLines(response: ServerResponse): AbortSignal {
+  const signal = new AbortController();
+  response.on("close", () => signal.abort());
   response.writeHead(200, { "content-type": "application/x-ndjson" });
   response.flushHeaders();
-  return reading.signal;
+  return signal.signal;
 }
 
 /**
  * Writes text and waits for a slow client, so that memory use stays bounded. Does nothing after the client has
  * disconnected.
  */
-export async function writeAll(response: ServerResponse, text: string): Promise<void> {
+export async function writeWithBackpressure(response: ServerResponse, text: string): Promise<void> {
   if (response.destroyed || response.write(text)) return;
   await new Promise<void>((resolve) => {
     response.once("drain", resolve);
@@ -147,15 +157,16 @@ export async function writeAll(response: ServerResponse, text: string): Promise<
   });
 }
 
-function containerOf(context: BulkContext, taskId: string, attempt: number | undefined): SeenContainer | undefined {
-  const ours = context.core.view.containers.filter(
+function containerOf(context: BulkContext, taskId: string, attempt: number | undefined): ObservedContainer | undefined {
+  const candidates = context.core.view.containers.filter(
     (container) => container.labels["davit.task"] === taskId && container.state !== "created",
   );
-  if (attempt !== undefined) return ours.find((container) => attemptOf(container) === attempt);
-  return ours.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
+  if (attempt !== undefined) return candidates.find((container) => attemptOf(container) === attempt);
+  return candidates.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
 }
 
-function isWork(context: BulkContext, taskId: string): boolean {
-  for (const work of context.core.held.tasks.values()) if (work.taskId === taskId) return work.desired === "running";
+function isAssignedToRun(context: BulkContext, taskId: string): boolean {
+  for (const assignment of context.core.assignments.tasks.values())
+    if (assignment.taskId === taskId) return assignment.desired === "running";
   return false;
 }

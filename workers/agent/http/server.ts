@@ -9,13 +9,13 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { AGENT_ROUTES, type AgentScope, EXEC_PROTOCOL, matchAgentRoute } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { checkRequest } from "../session/check-token.ts";
-import { openToGroup } from "../session/control-server.ts";
+import { grantGroupAccess } from "../session/control-server.ts";
 import type { BulkContext } from "./context.ts";
 import { type Handler, handlerOf, type ReceivedRequest } from "./handlers.ts";
 
 /** The limit for concurrent streams (logs, exec). It is enough for several users and bounds the agent's memory use. */
 export const MAX_STREAMS = 64;
-const STATUS: Readonly<Record<string, number>> = {
+const HTTP_STATUS_BY_CODE: Readonly<Record<string, number>> = {
   unauthenticated: 401,
   forbidden: 403,
   not_found: 404,
@@ -32,31 +32,32 @@ export async function serveBulk(
   context: BulkContext,
 ): Promise<{ close(): void }> {
   rmSync(path, { force: true });
-  let streams = 0;
-  const counted = async (work: () => Promise<void>): Promise<void> => {
-    if (streams >= MAX_STREAMS)
+  let openStreams = 0;
+  const withStreamLimit = async (action: () => Promise<void>): Promise<void> => {
+    if (openStreams >= MAX_STREAMS)
       throw new DavitError("too_many", `too many streams: ${MAX_STREAMS} are open on this node`, {
         wayOut: "close some `logs -f` or `exec`",
       });
-    streams++;
+    openStreams++;
     try {
-      await work();
+      await action();
     } finally {
-      streams--;
+      openStreams--;
     }
   };
-  const server = createServer((request, response) => void answer(context, request, response, counted));
+  const server = createServer((request, response) => void handleRequest(context, request, response, withStreamLimit));
   // An image upload can take hours.
   server.requestTimeout = 0;
   server.on(
     "upgrade",
-    (request: IncomingMessage, socket: Duplex, head: Buffer) => void upgrade(context, request, socket, head, counted),
+    (request: IncomingMessage, socket: Duplex, head: Buffer) =>
+      void handleUpgrade(context, request, socket, head, withStreamLimit),
   );
   await new Promise<void>((resolve, reject) => {
     server.once("error", reject);
     server.listen(path, resolve);
   });
-  openToGroup(path, groupId);
+  grantGroupAccess(path, groupId);
   return {
     close: () => {
       server.close();
@@ -65,42 +66,42 @@ export async function serveBulk(
   };
 }
 
-type Counted = (work: () => Promise<void>) => Promise<void>;
+type StreamLimiter = (action: () => Promise<void>) => Promise<void>;
 
-async function answer(
+async function handleRequest(
   context: BulkContext,
   request: IncomingMessage,
   response: ServerResponse,
-  counted: Counted,
+  withStreamLimit: StreamLimiter,
 ): Promise<void> {
   try {
-    const { handler, received } = await accept(context, request);
+    const { handler, received } = await routeAndAuthorize(context, request);
     if (handler.format === "frames")
       throw new DavitError("invalid_input", `the request must ask for an upgrade to ${EXEC_PROTOCOL}`);
-    if (handler.format === "lines") return await counted(() => handler.handle(context, received, response));
+    if (handler.format === "lines") return await withStreamLimit(() => handler.handle(context, received, response));
     const respond = async (): Promise<void> => sendJson(response, 200, await handler.handle(context, received));
-    await (handler.isLong ? counted(respond) : respond());
+    await (handler.isLong ? withStreamLimit(respond) : respond());
   } catch (error) {
     if (response.headersSent) return void response.destroy();
-    const problem = problemOf(error);
+    const problem = toProblemDetails(error);
     sendJson(response, problem.status, problem);
   }
 }
 
-async function upgrade(
+async function handleUpgrade(
   context: BulkContext,
   request: IncomingMessage,
   socket: Duplex,
   head: Buffer,
-  counted: Counted,
+  withStreamLimit: StreamLimiter,
 ): Promise<void> {
   socket.on("error", () => socket.destroy());
   try {
-    const { handler, received } = await accept(context, request);
+    const { handler, received } = await routeAndAuthorize(context, request);
     if (handler.format !== "frames") throw new DavitError("invalid_input", "this request cannot be upgraded");
-    await counted(() => handler.handle(context, received, socket, head));
+    await withStreamLimit(() => handler.handle(context, received, socket, head));
   } catch (error) {
-    const problem = problemOf(error);
+    const problem = toProblemDetails(error);
     const body = JSON.stringify(problem);
     const lines = [
       `HTTP/1.1 ${problem.status} ${problem.title}`,
@@ -115,7 +116,7 @@ async function upgrade(
 }
 
 /** Finds the handler for a request and checks that its token has the endpoint's scope. */
-async function accept(
+async function routeAndAuthorize(
   context: BulkContext,
   request: IncomingMessage,
 ): Promise<{ readonly handler: Handler; readonly received: ReceivedRequest }> {
@@ -140,7 +141,7 @@ async function authorize(context: BulkContext, request: IncomingMessage, scope: 
   await checkRequest({ verifier, nodeId, issuerTime, newest: epochs.newest }, token, scope);
 }
 
-function problemOf(error: unknown): {
+function toProblemDetails(error: unknown): {
   readonly type: string;
   readonly title: string;
   readonly status: number;
@@ -148,7 +149,7 @@ function problemOf(error: unknown): {
   readonly detail: string;
 } {
   const code = error instanceof DavitError ? error.code : error instanceof EngineError ? "engine_failed" : "internal";
-  const status = STATUS[code] ?? 500;
+  const status = HTTP_STATUS_BY_CODE[code] ?? 500;
   return { type: "about:blank", title: code.replaceAll("_", " "), status, code, detail: reasonOf(error) };
 }
 

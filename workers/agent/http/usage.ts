@@ -7,12 +7,15 @@ import { containerCounters, hostCounters } from "../host/usage.ts";
 import type { BulkContext } from "./context.ts";
 
 /** If the proxy hangs, the CPU and memory counters must still be returned. */
-const PROXY_MS = 2_000;
+const PROXY_TIMEOUT_MS = 2_000;
 
 export async function readUsage({ core, ingress }: BulkContext): Promise<UsageReading> {
-  const routed = await Promise.race([ingress.figures(), setTimeout(PROXY_MS, [], { ref: false })]);
+  const trafficStats = await Promise.race([ingress.figures(), setTimeout(PROXY_TIMEOUT_MS, [], { ref: false })]);
   const services = Object.fromEntries(
-    routed.map(({ serviceId, figures }) => [serviceId, { requests: figures.requests, errors: figures.answers["5"] }]),
+    trafficStats.map(({ serviceId, figures }) => [
+      serviceId,
+      { requests: figures.requests, errors: figures.answers["5"] },
+    ]),
   );
   const host = { bootId: core.clock.bootId(), bootMs: core.clock.bootMs(), node: hostCounters("") };
   const tasks: Record<string, TaskCounters> = {};

@@ -13,11 +13,11 @@ import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
 /** Listening is retried, because after a boot the engine and the mesh start later than the agent. */
 const RETRY_MS = 3_000;
 
-type Input = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {
+type CreateImagesInput = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {
   readonly engine: ContainerEngine & ImageArchives;
 };
 
-export function createImages(core: AgentCore, input: Input): NodeImages {
+export function createImages(core: AgentCore, input: CreateImagesInput): NodeImages {
   const { clock, log, nodeId } = core;
   const nodes = (): readonly MeshNode[] =>
     Object.values(core.routes.sections).flatMap(({ content }) => (content.kind === "mesh" ? content.nodes : []));
@@ -30,7 +30,7 @@ export function createImages(core: AgentCore, input: Input): NodeImages {
     port: PEER_IMAGE_PORT,
     newNonce: () => core.newNonce(),
   });
-  const listening = new Loop({
+  const listenLoop = new Loop({
     clock,
     run: async () => {
       if ((await images.list()).length > 0) peers.listen();
@@ -44,10 +44,10 @@ export function createImages(core: AgentCore, input: Input): NodeImages {
     clock,
     log,
     isInContact: () => core.lease.isHeld,
-    assigned: () => [...core.held.tasks.values()].map((work) => work.container.image),
+    assigned: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
     fromPeers: (reference, load) => peers.fetch(reference, load),
-    onLoaded: () => listening.wake(),
+    onLoaded: () => listenLoop.wake(),
   });
-  listening.wake();
+  listenLoop.wake();
   return images;
 }

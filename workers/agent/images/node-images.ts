@@ -4,16 +4,21 @@
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, shortReference } from "../../../src/core/model/image.ts";
-import type { ImageOffer, KeptAnswer, KeptImages, OfferAnswer } from "../../../src/core/protocol/image-calls.ts";
+import type {
+  ImageOffer,
+  KeepImagesResponse,
+  KeepImagesRequest,
+  ImageOfferResponse,
+} from "../../../src/core/protocol/image-calls.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError, type ImageArchives } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 
-const LOOK_EVERY_MS = 3_000;
+const POLL_INTERVAL_MS = 3_000;
 /** A connected coordinator starts sending within one or two seconds. */
-export const ASK_PEERS_AFTER_MS = 15_000;
+export const PEER_FALLBACK_DELAY_MS = 15_000;
 /** Longer than a restart of the coordinator, so that a restart does not make an update fail. */
-export const GIVE_UP_AFTER_MS = 120_000;
+export const FETCH_TIMEOUT_MS = 120_000;
 const MAX_FAILED_LOADS = 3;
 
 type Archive = AsyncIterable<Uint8Array>;
@@ -33,11 +38,11 @@ export type NodeImagesInput = {
 };
 
 /** The state of an image that a task is waiting for. */
-type Wait = { wake: () => void; isLacking: boolean; readonly failures: string[] };
+type PendingImage = { wake: () => void; isMissingOnCoordinator: boolean; readonly failures: string[] };
 
 export class NodeImages {
   readonly #input: NodeImagesInput;
-  readonly #waits = new Map<string, Wait>();
+  readonly #pendingImages = new Map<string, PendingImage>();
   readonly #loads = new Map<string, Promise<void>>();
 
   constructor(input: NodeImagesInput) {
@@ -47,42 +52,42 @@ export class NodeImages {
   /** Resolves when the engine has the image. Calls for the same image must not overlap. */
   async fetch(reference: string): Promise<void> {
     const { engine, clock } = this.#input;
-    const wait: Wait = { wake: () => undefined, isLacking: false, failures: [] };
-    this.#waits.set(reference, wait);
+    const pending: PendingImage = { wake: () => undefined, isMissingOnCoordinator: false, failures: [] };
+    this.#pendingImages.set(reference, pending);
     try {
-      for (let sinceMs = clock.bootMs(); ;) {
-        const woken = new Promise<void>((resolve) => (wait.wake = resolve));
+      for (let waitStartMs = clock.bootMs(); ;) {
+        const woken = new Promise<void>((resolve) => (pending.wake = resolve));
         if (this.#loads.has(reference)) {
           await woken;
-          sinceMs = clock.bootMs();
+          waitStartMs = clock.bootMs();
           continue;
         }
         if ((await engine.inspectImage(reference)) !== undefined) return;
-        if (await this.#triesPeers(reference, wait, clock.bootMs() - sinceMs)) return;
-        const timer = clock.after(LOOK_EVERY_MS, wait.wake);
+        if (await this.#tryPeers(reference, pending, clock.bootMs() - waitStartMs)) return;
+        const timer = clock.after(POLL_INTERVAL_MS, pending.wake);
         await woken;
         timer.cancel();
       }
     } finally {
-      this.#waits.delete(reference);
+      this.#pendingImages.delete(reference);
     }
   }
 
-  async offer({ reference, layers }: ImageOffer): Promise<OfferAnswer> {
+  async offer({ reference, layers }: ImageOffer): Promise<ImageOfferResponse> {
     const { engine } = this.#input;
-    const wait = this.#waits.get(reference);
-    if (wait !== undefined && layers === undefined) {
-      wait.isLacking = true;
-      wait.wake();
+    const pending = this.#pendingImages.get(reference);
+    if (pending !== undefined && layers === undefined) {
+      pending.isMissingOnCoordinator = true;
+      pending.wake();
     }
     const hasImage = this.#loads.has(reference) || (await engine.inspectImage(reference)) !== undefined;
     // after a failed load, request all layers: the engine may lack some that it seemed to have
-    if (hasImage || layers === undefined || (wait?.failures.length ?? 0) > 0) return { hasImage, knownLayers: 0 };
+    if (hasImage || layers === undefined || (pending?.failures.length ?? 0) > 0) return { hasImage, knownLayers: 0 };
     let knownLayers = 0;
     for (const other of await this.list()) {
-      const known = (await engine.inspectImage(other))?.layers ?? [];
-      const differing = layers.findIndex((layer, at) => layer !== known[at]);
-      knownLayers = Math.max(knownLayers, differing === -1 ? layers.length : differing);
+      const otherLayers = (await engine.inspectImage(other))?.layers ?? [];
+      const firstDifference = layers.findIndex((layer, index) => layer !== otherLayers[index]);
+      knownLayers = Math.max(knownLayers, firstDifference === -1 ? layers.length : firstDifference);
     }
     return { hasImage, knownLayers };
   }
@@ -93,13 +98,13 @@ export class NodeImages {
       this.#loads.get(reference) ??
       this.#load(reference, archive).finally(() => {
         this.#loads.delete(reference);
-        this.#waits.get(reference)?.wake();
+        this.#pendingImages.get(reference)?.wake();
       });
     this.#loads.set(reference, loading);
     return loading;
   }
 
-  async keep({ references }: KeptImages): Promise<KeptAnswer> {
+  async keep({ references }: KeepImagesRequest): Promise<KeepImagesResponse> {
     const { engine, log, assigned } = this.#input;
     const kept = new Set(references);
     // remove nothing during a load: the new image may depend on the layers of one that is to be removed
@@ -129,7 +134,7 @@ export class NodeImages {
       await engine.loadImage(archive);
       onLoaded();
     } catch (error) {
-      this.#waits.get(reference)?.failures.push(reasonOf(error));
+      this.#pendingImages.get(reference)?.failures.push(reasonOf(error));
       // remove the broken image: containerd's store tags an image before it has unpacked it
       await engine.removeImage(reference).catch(() => undefined);
       throw error;
@@ -137,20 +142,24 @@ export class NodeImages {
   }
 
   /** Fetches the image from peers if that is due. Returns true on success, and false to keep waiting. */
-  async #triesPeers(reference: string, { isLacking, failures }: Wait, waitedMs: number): Promise<boolean> {
+  async #tryPeers(
+    reference: string,
+    { isMissingOnCoordinator, failures }: PendingImage,
+    waitedMs: number,
+  ): Promise<boolean> {
     const { isInContact, fromPeers } = this.#input;
     const image = shortReference(reference);
     if (failures.length >= MAX_FAILED_LOADS) throw new EngineError("failed", `image ${image}: ${failures.at(-1)}`);
-    if (!isLacking && isInContact() && waitedMs < ASK_PEERS_AFTER_MS) return false;
+    if (!isMissingOnCoordinator && isInContact() && waitedMs < PEER_FALLBACK_DELAY_MS) return false;
     try {
       await fromPeers(reference, (archive) => this.load(reference, archive));
       return true;
     } catch (error) {
-      if (!isLacking && waitedMs < GIVE_UP_AFTER_MS) return false;
-      const why = isLacking
+      if (!isMissingOnCoordinator && waitedMs < FETCH_TIMEOUT_MS) return false;
+      const reason = isMissingOnCoordinator
         ? "the coordinator does not have it; send it again with davit deploy --build or davit image push"
         : "the coordinator has not sent it; check that it runs, and its log";
-      throw new EngineError("failed", `image ${image}: ${why}. Other nodes: ${reasonOf(error)}`);
+      throw new EngineError("failed", `image ${image}: ${reason}. Other nodes: ${reasonOf(error)}`);
     }
   }
 }

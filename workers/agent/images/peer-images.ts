@@ -13,17 +13,17 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { Signer, Verifier } from "../../../src/ports/signer.ts";
 
 const SCOPE = "peer:images";
-const CHALLENGE = "davit-challenge";
-const ANSWER_MS = 3_000;
+const CHALLENGE_HEADER = "davit-challenge";
+const CHALLENGE_TIMEOUT_MS = 3_000;
 /** Long, because Docker's classic image store copies all layers before it sends the first byte. */
-const SILENCE_MS = 300_000;
+const IDLE_TIMEOUT_MS = 300_000;
 /** Several challenges can be pending, because an agent fetches three images at a time. */
-const MAX_CHALLENGES_OF_PEER = 8;
+const MAX_CHALLENGES_PER_PEER = 8;
 /** The challenge already prevents reuse of a token, but the token gets an expiry time anyway. */
-const TOKEN_SECONDS = 60;
+const TOKEN_LIFETIME_SECONDS = 60;
 
 type Peer = Pick<MeshNode, "nodeId" | "name" | "meshAddress" | "agentKey">;
-type Load = (archive: AsyncIterable<Uint8Array>) => Promise<void>;
+type LoadArchive = (archive: AsyncIterable<Uint8Array>) => Promise<void>;
 
 export type PeerImagesInput = {
   readonly nodeId: string;
@@ -58,7 +58,7 @@ export class PeerImages {
       hostname,
       port,
       development: false,
-      fetch: (request, server) => this.#answer(request, server),
+      fetch: (request, server) => this.#handleRequest(request, server),
     });
   }
 
@@ -67,50 +67,54 @@ export class PeerImages {
   }
 
   /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
-  async fetch(reference: string, load: Load): Promise<void> {
+  async fetch(reference: string, load: LoadArchive): Promise<void> {
     const { nodes, nodeId, log } = this.#input;
-    const said: string[] = [];
+    const errors: string[] = [];
     for (const peer of nodes().filter((node) => node.nodeId !== nodeId)) {
       try {
         await this.#fetchFrom(peer, reference, load);
         return log.info("image taken from another node", { image: reference, peer: peer.name });
       } catch (error) {
-        said.push(`${peer.name}: ${reasonOf(error)}`);
+        errors.push(`${peer.name}: ${reasonOf(error)}`);
       }
     }
-    throw new Error(said.join("; ") || "there are none");
+    throw new Error(errors.join("; ") || "there are none");
   }
 
-  async #fetchFrom(peer: Peer, reference: string, load: Load): Promise<void> {
+  async #fetchFrom(peer: Peer, reference: string, load: LoadArchive): Promise<void> {
     const { clock, folder } = this.#input;
     // imported on demand, because few agents ever need these modules
-    const [{ readArchive }, { manifestDigest, writeArchive }, { unlessSilent }] = await Promise.all([
+    const [{ readArchive }, { manifestDigest, writeArchive }, { withIdleTimeout: unlessSilent }] = await Promise.all([
       import("../../../src/images/read-archive.ts"),
       import("../../../src/images/write-archive.ts"),
       import("../../../src/images/streams.ts"),
     ]);
-    const over = new AbortController();
+    const abortController = new AbortController();
     try {
-      const body = await this.#ask(peer, reference, over);
-      await using archive = await readArchive(unlessSilent(body, clock, SILENCE_MS), folder);
-      const image = archive.images.find((found) => isDigestOf(reference, manifestDigest(found)));
+      const body = await this.#requestImage(peer, reference, abortController);
+      await using archive = await readArchive(unlessSilent(body, clock, IDLE_TIMEOUT_MS), folder);
+      const image = archive.images.find((candidate) => isDigestOf(reference, manifestDigest(candidate)));
       if (image === undefined) throw new Error("it has another image under this name");
       await load(writeArchive(reference, image, archive, 0));
     } finally {
-      over.abort();
+      abortController.abort();
     }
   }
 
-  async #ask(peer: Peer, reference: string, over: AbortController): Promise<AsyncIterable<Uint8Array>> {
+  async #requestImage(
+    peer: Peer,
+    reference: string,
+    abortController: AbortController,
+  ): Promise<AsyncIterable<Uint8Array>> {
     const { nodeId, port, signer, clock } = this.#input;
     const url = `http://${peer.meshAddress}:${port}/v1/image?${new URLSearchParams({ reference, node: nodeId }).toString()}`;
-    const get = (headers: Record<string, string>, withinMs: number): Promise<Response> => {
-      const timer = clock.after(withinMs, () => over.abort());
-      return fetch(url, { headers, signal: over.signal, redirect: "error", keepalive: false })
+    const get = (headers: Record<string, string>, timeoutMs: number): Promise<Response> => {
+      const timer = clock.after(timeoutMs, () => abortController.abort());
+      return fetch(url, { headers, signal: abortController.signal, redirect: "error", keepalive: false })
         .catch(() => Promise.reject(new Error("it has no images, or does not answer")))
         .finally(() => timer.cancel());
     };
-    const challenge = (await get({}, ANSWER_MS)).headers.get(CHALLENGE) ?? "";
+    const challenge = (await get({}, CHALLENGE_TIMEOUT_MS)).headers.get(CHALLENGE_HEADER) ?? "";
     const iat = Math.floor(clock.nowMs() / 1_000);
     const token = await signer.sign({
       iss: nodeId,
@@ -118,26 +122,26 @@ export class PeerImages {
       aud: peer.nodeId,
       scope: SCOPE,
       iat,
-      exp: iat + TOKEN_SECONDS,
+      exp: iat + TOKEN_LIFETIME_SECONDS,
       challenge,
     });
-    const { status, body } = await get({ authorization: `Bearer ${token}` }, SILENCE_MS);
+    const { status, body } = await get({ authorization: `Bearer ${token}` }, IDLE_TIMEOUT_MS);
     if (status === 200 && body !== null) return body;
     throw new Error(status === 404 ? "it does not have the image" : `it answered ${status}`);
   }
 
-  async #answer(request: Request, server: Bun.Server<undefined>): Promise<Response> {
+  async #handleRequest(request: Request, server: Bun.Server<undefined>): Promise<Response> {
     const { nodes, engine, newNonce } = this.#input;
     const query = new URL(request.url).searchParams;
     const peer = nodes().find((node) => node.nodeId === query.get("node"));
     if (peer === undefined) return new Response(null, { status: 403 });
-    if (!(await this.#isProved(peer, request.headers.get("authorization") ?? ""))) {
+    if (!(await this.#authenticate(peer, request.headers.get("authorization") ?? ""))) {
       const nonce = newNonce();
       this.#challenges.set(
         peer.nodeId,
-        [...(this.#challenges.get(peer.nodeId) ?? []), nonce].slice(-MAX_CHALLENGES_OF_PEER),
+        [...(this.#challenges.get(peer.nodeId) ?? []), nonce].slice(-MAX_CHALLENGES_PER_PEER),
       );
-      return new Response(null, { status: 401, headers: { [CHALLENGE]: nonce } });
+      return new Response(null, { status: 401, headers: { [CHALLENGE_HEADER]: nonce } });
     }
     server.timeout(request, 0);
     // serve only the cluster's stored images, not other images on this host
@@ -148,16 +152,16 @@ export class PeerImages {
   }
 
   /** Verifies the peer's token and consumes its challenge. Each challenge is valid for one request. */
-  async #isProved({ nodeId, agentKey = "" }: Peer, authorization: string): Promise<boolean> {
+  async #authenticate({ nodeId, agentKey = "" }: Peer, authorization: string): Promise<boolean> {
     try {
       const claims = await this.#input.verifierOf(agentKey).verify(authorization.replace(/^Bearer /, ""));
       checkClaims(claims, { audience: this.#input.nodeId, issuer: nodeId, scope: SCOPE });
-      const open = this.#challenges.get(nodeId) ?? [];
+      const pendingChallenges = this.#challenges.get(nodeId) ?? [];
       this.#challenges.set(
         nodeId,
-        open.filter((nonce) => nonce !== claims.challenge),
+        pendingChallenges.filter((nonce) => nonce !== claims.challenge),
       );
-      return open.includes(claims.challenge ?? "");
+      return pendingChallenges.includes(claims.challenge ?? "");
     } catch {
       return false;
     }

@@ -15,16 +15,16 @@ const PUBLIC_PREFIX_BYTES = 12;
  * `wg` expects.
  */
 export function ensureMeshKey(path: string): string {
-  const known = readKey(path);
-  if (known !== undefined) return publicKeyOf(known, path);
+  const existing = readKey(path);
+  if (existing !== undefined) return publicKeyOf(existing, path);
   const { privateKey } = generateKeyPairSync("x25519");
-  const made = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
+  const generated = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
   const file = openSync(`${path}.new`, "w", 0o600);
-  writeSync(file, `${made}\n`);
+  writeSync(file, `${generated}\n`);
   fsyncSync(file);
   closeSync(file);
   renameSync(`${path}.new`, path);
-  return publicKeyOf(made, path);
+  return publicKeyOf(generated, path);
 }
 
 function readKey(path: string): string | undefined {

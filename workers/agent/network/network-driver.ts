@@ -6,27 +6,27 @@
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import { comparePositions, type WorkPosition } from "../../../src/core/model/work.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/work.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
-import type { NetworkPart, NetworkState, NetworkView } from "../../../src/ports/node-network.ts";
-import { tasksProvidedFor } from "./network-view.ts";
+import type { NetworkController, NetworkState, NetworkView } from "../../../src/ports/node-network.ts";
+import { tasksWithNetwork } from "./network-view.ts";
 
 const FIRST_RETRY_MS = 500;
 /**
  * The backoff limit is low, because the node may route to removed tasks until a retry succeeds, and a retry is cheap.
  */
-const LAST_RETRY_MS = 4_000;
+const MAX_RETRY_MS = 4_000;
 /** Interval for reconciling without a change, because another program may have changed the host's rules. */
-const RELOOK_MS = 30_000;
+const RECHECK_INTERVAL_MS = 30_000;
 /** A controller that takes longer than this is reported as not finished yet. */
-export const SLOW_MS = 5_000;
+export const SLOW_CONTROLLER_MS = 5_000;
 
-export type NetworkInput = { readonly view: NetworkView; readonly position: WorkPosition };
+export type NetworkInput = { readonly view: NetworkView; readonly version: DocumentVersion };
 
 type NetworkDriverContext = {
-  readonly parts: readonly NetworkPart[];
+  readonly controllers: readonly NetworkController[];
   readonly clock: Clock;
   readonly log: Log;
   /** Returns the view to apply. Undefined until the node has both its assignments and its routes. */
@@ -34,7 +34,7 @@ type NetworkDriverContext = {
   /** Called when a view has been applied or the reported problems have changed. */
   readonly onChange: () => void;
   /** Called when one controller has applied a view, whether or not the others succeed. */
-  readonly onPart: (part: NetworkPart, view: NetworkView) => void;
+  readonly onControllerApplied: (controller: NetworkController, view: NetworkView) => void;
   /** Called when every controller has been given this input or a newer one, even if some failed. */
   readonly onRound: (input: NetworkInput) => void;
 };
@@ -43,9 +43,9 @@ class NetworkDriver {
   readonly #context: NetworkDriverContext;
   readonly #loop: Loop;
   #retryMs = FIRST_RETRY_MS;
-  #applied: WorkPosition | undefined;
-  #provided: ReadonlySet<TaskId> = new Set();
-  readonly #troubles = new Map<string, string>();
+  #applied: DocumentVersion | undefined;
+  #readyTasks: ReadonlySet<TaskId> = new Set();
+  readonly #problems = new Map<string, string>();
 
   constructor(context: NetworkDriverContext) {
     this.#context = context;
@@ -53,37 +53,37 @@ class NetworkDriver {
       clock: context.clock,
       run: () => this.#run(),
       onError: (error) => context.log.error("set up the network", { reason: reasonOf(error) }),
-      retryMs: LAST_RETRY_MS,
+      retryMs: MAX_RETRY_MS,
     });
   }
 
   /** The newest version of the routes that this agent process has applied. */
-  get applied(): WorkPosition | undefined {
+  get applied(): DocumentVersion | undefined {
     return this.#applied;
   }
 
   /** Describes the current problems, or is undefined if there are none. */
-  get trouble(): string | undefined {
-    return this.#troubles.size === 0
+  get problem(): string | undefined {
+    return this.#problems.size === 0
       ? undefined
-      : [...this.#troubles].map(([name, why]) => `${name}: ${why}`).join("; ");
+      : [...this.#problems].map(([name, reason]) => `${name}: ${reason}`).join("; ");
   }
 
   get state(): NetworkState {
     // Without controllers, tasks have nothing to wait for.
-    if (this.#context.parts.length === 0) return { isInForceFor: () => true, reason: "" };
-    const provided = this.#provided;
-    const waiting =
+    if (this.#context.controllers.length === 0) return { isInForceFor: () => true, reason: "" };
+    const readyTasks = this.#readyTasks;
+    const waitReason =
       this.#context.input() === undefined ? "its routes have not arrived from the coordinator yet" : "being set up";
-    return { isInForceFor: (taskId) => provided.has(taskId), reason: this.trouble ?? waiting };
+    return { isInForceFor: (taskId) => readyTasks.has(taskId), reason: this.problem ?? waitReason };
   }
 
   /** Requests a reconcile. Calls made before it starts are merged into one. */
   wake(): void {
-    if (this.#context.parts.length === 0) {
+    if (this.#context.controllers.length === 0) {
       const input = this.#context.input();
       if (input === undefined) return;
-      this.#applied = input.position;
+      this.#applied = input.version;
       this.#context.onRound(input);
       return;
     }
@@ -97,113 +97,118 @@ class NetworkDriver {
   async #run(): Promise<number> {
     const input = this.#context.input();
     if (input !== undefined) {
-      if (await this.#round(input)) this.#tookEffect(input);
+      if (await this.#applyAll(input)) this.#markApplied(input);
       this.#context.onRound(input);
     }
     // Problems that a controller reports after a successful apply are also retried with backoff.
-    const isFine = this.#troubles.size === 0;
-    const waitMs = isFine ? RELOOK_MS : this.#retryMs;
-    this.#retryMs = isFine ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, LAST_RETRY_MS);
+    const isHealthy = this.#problems.size === 0;
+    const waitMs = isHealthy ? RECHECK_INTERVAL_MS : this.#retryMs;
+    this.#retryMs = isHealthy ? FIRST_RETRY_MS : Math.min(this.#retryMs * 2, MAX_RETRY_MS);
     return waitMs;
   }
 
   /** Runs every controller. Returns true if all of them applied this view or a newer one. */
-  async #round(first: NetworkInput): Promise<boolean> {
-    let isWhole = true;
-    for (const part of this.#context.parts) {
+  async #applyAll(first: NetworkInput): Promise<boolean> {
+    let areAllApplied = true;
+    for (const controller of this.#context.controllers) {
       if (this.#loop.isStopped) return false;
       const { view } = this.#context.input() ?? first;
-      isWhole = (await this.#apply(part, view)) && isWhole;
+      areAllApplied = (await this.#apply(controller, view)) && areAllApplied;
     }
-    return isWhole;
+    return areAllApplied;
   }
 
-  async #apply(part: NetworkPart, view: NetworkView): Promise<boolean> {
+  async #apply(controller: NetworkController, view: NetworkView): Promise<boolean> {
     const { clock } = this.#context;
-    const slow = clock.after(SLOW_MS, () => this.#note(part.name, "not finished yet"));
+    const slowTimer = clock.after(SLOW_CONTROLLER_MS, () => this.#setProblem(controller.name, "not finished yet"));
     try {
-      await part.apply(view);
-      this.#note(part.name, part.trouble);
-      if (!this.#loop.isStopped) this.#context.onPart(part, view);
+      await controller.apply(view);
+      this.#setProblem(controller.name, controller.error);
+      if (!this.#loop.isStopped) this.#context.onControllerApplied(controller, view);
       return true;
     } catch (error) {
-      this.#note(part.name, reasonOf(error));
+      this.#setProblem(controller.name, reasonOf(error));
       return false;
     } finally {
-      slow.cancel();
+      slowTimer.cancel();
     }
   }
 
-  #note(name: string, trouble: string | undefined): void {
-    if (this.#troubles.get(name) === trouble || this.#loop.isStopped) return;
+  #setProblem(name: string, problem: string | undefined): void {
+    if (this.#problems.get(name) === problem || this.#loop.isStopped) return;
     const { log, onChange } = this.#context;
-    if (trouble === undefined) {
-      this.#troubles.delete(name);
+    if (problem === undefined) {
+      this.#problems.delete(name);
       log.info("the network works again", { part: name });
     } else {
-      this.#troubles.set(name, trouble);
-      log.warn("the network has a problem", { part: name, reason: trouble });
+      this.#problems.set(name, problem);
+      log.warn("the network has a problem", { part: name, reason: problem });
     }
     onChange();
   }
 
-  #tookEffect({ view, position }: NetworkInput): void {
-    this.#applied = position;
-    this.#provided = tasksProvidedFor(view);
+  #markApplied({ view, version }: NetworkInput): void {
+    this.#applied = version;
+    this.#readyTasks = tasksWithNetwork(view);
     this.#context.onChange();
   }
 }
 
-export class NetworkLanes {
-  readonly #base: NetworkDriver;
-  readonly #doors: NetworkDriver | undefined;
+export class NetworkStages {
+  readonly #baseStage: NetworkDriver;
+  readonly #ingressStage: NetworkDriver | undefined;
   /** The input for the ingress stage. */
-  #handedOn: NetworkInput | undefined;
+  #ingressInput: NetworkInput | undefined;
 
   constructor(context: Omit<NetworkDriverContext, "onRound">) {
-    const isDoor = ({ isForCallers }: NetworkPart): boolean => isForCallers === true;
-    const doors = context.parts.filter(isDoor);
-    this.#doors =
-      doors.length === 0
+    const isIngress = ({ isForCallers }: NetworkController): boolean => isForCallers === true;
+    const ingress = context.controllers.filter(isIngress);
+    this.#ingressStage =
+      ingress.length === 0
         ? undefined
-        : new NetworkDriver({ ...context, parts: doors, input: () => this.#handedOn, onRound: () => undefined });
-    this.#base = new NetworkDriver({
+        : new NetworkDriver({
+            ...context,
+            controllers: ingress,
+            input: () => this.#ingressInput,
+            onRound: () => undefined,
+          });
+    this.#baseStage = new NetworkDriver({
       ...context,
-      parts: context.parts.filter((part) => !isDoor(part)),
-      onRound: (input) => this.#handOn(input),
+      controllers: context.controllers.filter((controller) => !isIngress(controller)),
+      onRound: (input) => this.#startIngressStage(input),
     });
   }
 
   /** The newest version of the routes that both stages of this agent process have applied. */
-  get applied(): WorkPosition | undefined {
-    const base = this.#base.applied;
-    if (this.#doors === undefined || base === undefined) return base;
-    const doors = this.#doors.applied;
-    return doors !== undefined && comparePositions(doors, base) > 0 ? base : doors;
+  get applied(): DocumentVersion | undefined {
+    const base = this.#baseStage.applied;
+    if (this.#ingressStage === undefined || base === undefined) return base;
+    const ingress = this.#ingressStage.applied;
+    return ingress !== undefined && compareDocumentVersions(ingress, base) > 0 ? base : ingress;
   }
 
   /** Describes the current problems of both stages, or is undefined if there are none. */
-  get trouble(): string | undefined {
-    const all = [this.#base.trouble, this.#doors?.trouble].filter((each) => each !== undefined);
-    return all.length === 0 ? undefined : all.join("; ");
+  get problem(): string | undefined {
+    const problems = [this.#baseStage.problem, this.#ingressStage?.problem].filter((message) => message !== undefined);
+    return problems.length === 0 ? undefined : problems.join("; ");
   }
 
   get state(): NetworkState {
-    return this.#base.state;
+    return this.#baseStage.state;
   }
 
   /** Requests a reconcile. Calls made before it starts are merged into one. */
   wake(): void {
-    this.#base.wake();
+    this.#baseStage.wake();
   }
 
   stop(): void {
-    this.#base.stop();
-    this.#doors?.stop();
+    this.#baseStage.stop();
+    this.#ingressStage?.stop();
   }
 
-  #handOn(input: NetworkInput): void {
-    this.#handedOn = input;
-    this.#doors?.wake();
+  #startIngressStage(input: NetworkInput): void {
+    this.#ingressInput = input;
+    this.#ingressStage?.wake();
   }
 }

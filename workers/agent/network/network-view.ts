@@ -9,17 +9,17 @@ import type {
   NetworkRoutes,
   Routes,
   ServiceRoutes,
-  Standing,
+  EndpointState,
 } from "../../../src/core/model/routes.ts";
 import { assertNever } from "../../../src/core/model/invariant.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { NodeWork, TaskWork } from "../../../src/core/model/work.ts";
+import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/work.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 
 /** Returns undefined until the node has both its assignments and its routes, and the routes list it in the mesh. */
 export function networkView(
-  node: NodeWork | undefined,
-  tasks: ReadonlyMap<TaskId, TaskWork>,
+  node: NodeAssignment | undefined,
+  tasks: ReadonlyMap<TaskId, TaskAssignment>,
   routes: Routes["sections"],
 ): NetworkView | undefined {
   let mesh: MeshRoutes | undefined;
@@ -74,10 +74,10 @@ export function endpointsOf(routes: Routes["sections"]): readonly Endpoint[] {
  * Returns the view with each endpoint's state replaced by `stateOf`, which adds local knowledge such as peers' health
  * reports.
  */
-export function withStandings(view: NetworkView, standingOf: (endpoint: Endpoint) => Standing): NetworkView {
+export function withEndpointStates(view: NetworkView, stateOf: (endpoint: Endpoint) => EndpointState): NetworkView {
   const services = view.services.map((service) => ({
     ...service,
-    endpoints: service.endpoints.map((endpoint) => ({ ...endpoint, standing: standingOf(endpoint) })),
+    endpoints: service.endpoints.map((endpoint) => ({ ...endpoint, standing: stateOf(endpoint) })),
   }));
   return { ...view, services };
 }
@@ -86,8 +86,8 @@ export function withStandings(view: NetworkView, standingOf: (endpoint: Endpoint
  * Returns this node's tasks whose network is ready once the view is applied: those listed as endpoints, and those that
  * do not use davit's network.
  */
-export function tasksProvidedFor(view: NetworkView): ReadonlySet<TaskId> {
+export function tasksWithNetwork(view: NetworkView): ReadonlySet<TaskId> {
   const listed = new Set(view.services.flatMap(({ endpoints }) => endpoints.map(({ taskId }) => taskId)));
-  const provided = view.tasks.filter((task) => task.container.networkMode !== undefined || listed.has(task.taskId));
-  return new Set(provided.map((task) => task.taskId));
+  const ready = view.tasks.filter((task) => task.container.networkMode !== undefined || listed.has(task.taskId));
+  return new Set(ready.map((task) => task.taskId));
 }

@@ -2,18 +2,18 @@
 // fail.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NetworkPart } from "../../../src/ports/node-network.ts";
+import type { NetworkController } from "../../../src/ports/node-network.ts";
 
 /** Runs the controllers' removal in reverse order. Returns the exit code, and prints failures to standard error. */
-export async function removeNetwork(parts: readonly NetworkPart[]): Promise<number> {
-  let failed = 0;
-  for (const part of parts.toReversed()) {
+export async function removeNetwork(controllers: readonly NetworkController[]): Promise<number> {
+  let exitCode = 0;
+  for (const controller of controllers.toReversed()) {
     try {
-      await part.remove();
+      await controller.remove();
     } catch (error) {
-      failed = 1;
-      process.stderr.write(`davit: remove ${part.name}: ${reasonOf(error)}\n`);
+      exitCode = 1;
+      process.stderr.write(`davit: remove ${controller.name}: ${reasonOf(error)}\n`);
     }
   }
-  return failed;
+  return exitCode;
 }

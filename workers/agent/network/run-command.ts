@@ -15,10 +15,10 @@ export type CommandOptions = {
   readonly maxOutputChars?: number;
 };
 
-export type CommandEnd = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
+export type CommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 
 /** Runs a command to completion. Never rejects: the exit code is 127 if the program is missing, and 124 on timeout. */
-export type HostCommand = (argv: readonly string[], options?: CommandOptions) => Promise<CommandEnd>;
+export type HostCommand = (argv: readonly string[], options?: CommandOptions) => Promise<CommandResult>;
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** The environment for host programs. */
@@ -28,14 +28,14 @@ export const HOST_ENVIRONMENT = {
 } as const;
 
 /** Implements HostCommand with a child process. */
-export const runOnHost: HostCommand = ([program = "", ...words], options = {}) => {
+export const runOnHost: HostCommand = ([program = "", ...args], options = {}) => {
   const { stdin = "", timeoutMs = DEFAULT_TIMEOUT_MS, maxOutputChars = Infinity } = options;
   return new Promise((resolve) => {
-    const child = spawn(program, words, { env: HOST_ENVIRONMENT });
-    const said = { stdout: "", stderr: "" };
+    const child = spawn(program, args, { env: HOST_ENVIRONMENT });
+    const output = { stdout: "", stderr: "" };
     for (const name of ["stdout", "stderr"] as const)
       child[name].setEncoding("utf8").on("data", (text: string) => {
-        if (said[name].length < maxOutputChars) said[name] += text;
+        if (output[name].length < maxOutputChars) output[name] += text;
       });
     const timer = setTimeout(() => {
       child.kill("SIGKILL");
@@ -43,27 +43,27 @@ export const runOnHost: HostCommand = ([program = "", ...words], options = {}) =
       // close.
       child.stdout.destroy();
       child.stderr.destroy();
-      resolve({ exitCode: 124, stdout: said.stdout, stderr: `no end within ${timeoutMs / 1_000} s` });
+      resolve({ exitCode: 124, stdout: output.stdout, stderr: `no end within ${timeoutMs / 1_000} s` });
     }, timeoutMs);
     child.on("error", (error) => {
       clearTimeout(timer);
-      resolve({ exitCode: 127, stdout: said.stdout, stderr: error.message });
+      resolve({ exitCode: 127, stdout: output.stdout, stderr: error.message });
     });
     child.on("close", (code) => {
       clearTimeout(timer);
-      resolve({ exitCode: code ?? 1, ...said });
+      resolve({ exitCode: code ?? 1, ...output });
     });
     // The write fails if the program exits before reading its input. The exit code reports that case.
     child.stdin.on("error", () => undefined);
     if (typeof stdin === "string") child.stdin.end(stdin);
-    else feed(child.stdin, stdin).catch(() => child.kill("SIGKILL"));
+    else writeInput(child.stdin, stdin).catch(() => child.kill("SIGKILL"));
   });
 };
 
 /** Writes the input to stdin. It consumes the whole input, even if the program stops reading. */
-async function feed(stdin: Writable, input: AsyncIterable<Uint8Array>): Promise<void> {
-  for await (const piece of input) {
-    if (stdin.destroyed || stdin.write(piece)) continue;
+async function writeInput(stdin: Writable, input: AsyncIterable<Uint8Array>): Promise<void> {
+  for await (const chunk of input) {
+    if (stdin.destroyed || stdin.write(chunk)) continue;
     await Promise.race([once(stdin, "drain"), once(stdin, "close")]);
   }
   stdin.end();
@@ -75,19 +75,19 @@ async function feed(stdin: Writable, input: AsyncIterable<Uint8Array>): Promise<
  */
 export async function mustRun(
   run: HostCommand,
-  what: string,
+  action: string,
   argv: readonly string[],
   options?: CommandOptions,
 ): Promise<string> {
-  const end = await run(argv, options);
-  if (end.exitCode === 0) return end.stdout;
-  const said = (end.stderr.trim() || end.stdout.trim() || `exit code ${end.exitCode}`)
+  const result = await run(argv, options);
+  if (result.exitCode === 0) return result.stdout;
+  const output = (result.stderr.trim() || result.stdout.trim() || `exit code ${result.exitCode}`)
     .split("\n")
     .slice(0, 4)
     .join("; ");
-  throw new DavitError("unavailable", `${what}: ${argv.slice(0, 4).join(" ")}: ${said}`, {
+  throw new DavitError("unavailable", `${action}: ${argv.slice(0, 4).join(" ")}: ${output}`, {
     wayOut:
-      end.exitCode === 127
+      result.exitCode === 127
         ? `install the package that has ${argv[0] ?? "it"} on the host, or run davit upgrade, which does it`
         : "see the agent's log on the host",
   });

@@ -3,7 +3,7 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import type { Wiring } from "../../../src/ports/node-network.ts";
+import type { ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { bridgeOptions } from "../engine/bridge-options.ts";
 import { resolvConfPath } from "./dns/resolver-part.ts";
 import { bridgeMtu } from "./mesh/plan-mesh.ts";
@@ -11,7 +11,11 @@ import { linkMtu } from "./mesh/underlay.ts";
 import type { HostCommand } from "./run-command.ts";
 
 /** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
-export function createWiring(engine: ContainerEngine, run: HostCommand, resolvConfDirectory: string): Wiring {
+export function createContainerNetwork(
+  engine: ContainerEngine,
+  run: HostCommand,
+  resolvConfDirectory: string,
+): ContainerNetwork {
   return {
     async bridgeOptions(name) {
       const { version } = await engine.info();

@@ -3,76 +3,76 @@
 // one. Does no I/O; times are milliseconds since this node's boot.
 
 import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { Endpoint, Standing } from "../../../src/core/model/routes.ts";
+import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts";
 
 /**
  * A peer counts as silent after this many intervals without a report: two missed reports, plus half an interval for
  * delays.
  */
-const LIVE_INTERVALS = 2.5;
+const SILENCE_INTERVALS = 2.5;
 /**
  * How long a silent peer's report that a task is not ready stays valid while the coordinator is connected and can
  * provide newer state.
  */
-export const REMEMBERED_MS = 10_000;
+export const STALE_REPORT_TTL_MS = 10_000;
 /** This many failed probes in a row mark an endpoint as unreachable. */
-const FAILURES = 2;
+const FAILURE_THRESHOLD = 2;
 
-type Word = { readonly tasks: ReadonlySet<string>; readonly heardMs: number };
+type HealthReport = { readonly tasks: ReadonlySet<string>; readonly receivedAtMs: number };
 
-export class PeerWords {
-  readonly #liveMs: number;
-  readonly #words = new Map<NodeId, Word>();
+export class PeerHealth {
+  readonly #silenceMs: number;
+  readonly #reports = new Map<NodeId, HealthReport>();
   /** When each peer was added. Its silence is measured from then until its first report. */
-  readonly #sinceMs = new Map<NodeId, number>();
+  readonly #addedAtMs = new Map<NodeId, number>();
   /** The number of failed probes in a row, by endpoint address. Only endpoints of silent peers are probed. */
   readonly #failures = new Map<string, number>();
 
   constructor(intervalMs: number) {
-    this.#liveMs = intervalMs * LIVE_INTERVALS;
+    this.#silenceMs = intervalMs * SILENCE_INTERVALS;
   }
 
   /** Records a peer's report. Returns true if it differs from the previous one or ends a silence. */
-  take(nodeId: NodeId, tasks: ReadonlySet<string>, nowMs: number): boolean {
-    const before = this.#words.get(nodeId);
-    const isNews =
-      !this.isLive(nodeId, nowMs) || before === undefined || before.tasks.symmetricDifference(tasks).size > 0;
-    this.#words.set(nodeId, { tasks, heardMs: nowMs });
-    return isNews;
+  recordReport(nodeId: NodeId, tasks: ReadonlySet<string>, nowMs: number): boolean {
+    const previous = this.#reports.get(nodeId);
+    const hasChanged =
+      !this.isLive(nodeId, nowMs) || previous === undefined || previous.tasks.symmetricDifference(tasks).size > 0;
+    this.#reports.set(nodeId, { tasks, receivedAtMs: nowMs });
+    return hasChanged;
   }
 
   /** Sets the current peers and discards the reports of all other nodes. */
   retain(peers: ReadonlySet<NodeId>, nowMs: number): void {
-    for (const id of this.#words.keys()) if (!peers.has(id)) this.#words.delete(id);
-    for (const id of this.#sinceMs.keys()) if (!peers.has(id)) this.#sinceMs.delete(id);
-    for (const id of peers) if (!this.#sinceMs.has(id)) this.#sinceMs.set(id, nowMs);
+    for (const id of this.#reports.keys()) if (!peers.has(id)) this.#reports.delete(id);
+    for (const id of this.#addedAtMs.keys()) if (!peers.has(id)) this.#addedAtMs.delete(id);
+    for (const id of peers) if (!this.#addedAtMs.has(id)) this.#addedAtMs.set(id, nowMs);
   }
 
   isLive(nodeId: NodeId, nowMs: number): boolean {
-    const word = this.#words.get(nodeId);
-    return word !== undefined && nowMs - word.heardMs < this.#liveMs;
+    const report = this.#reports.get(nodeId);
+    return report !== undefined && nowMs - report.receivedAtMs < this.#silenceMs;
   }
 
   /** Whether a peer has not reported for long enough that its endpoints should be probed. */
   isSilent(nodeId: NodeId, nowMs: number): boolean {
-    const lastMs = this.#words.get(nodeId)?.heardMs ?? this.#sinceMs.get(nodeId);
-    return lastMs !== undefined && nowMs - lastMs >= this.#liveMs;
+    const lastMs = this.#reports.get(nodeId)?.receivedAtMs ?? this.#addedAtMs.get(nodeId);
+    return lastMs !== undefined && nowMs - lastMs >= this.#silenceMs;
   }
 
   /** Records the result of a probe. Returns true if the endpoint's reachability changed. */
-  tried(address: string, answered: boolean): boolean {
-    const before = this.isHidden(address);
+  recordProbe(address: string, answered: boolean): boolean {
+    const wasUnreachable = this.isUnreachable(address);
     if (answered) this.#failures.delete(address);
-    else this.#failures.set(address, Math.min(FAILURES, (this.#failures.get(address) ?? 0) + 1));
-    return this.isHidden(address) !== before;
+    else this.#failures.set(address, Math.min(FAILURE_THRESHOLD, (this.#failures.get(address) ?? 0) + 1));
+    return this.isUnreachable(address) !== wasUnreachable;
   }
 
-  isHidden(address: string): boolean {
-    return this.#failures.get(address) === FAILURES;
+  isUnreachable(address: string): boolean {
+    return this.#failures.get(address) === FAILURE_THRESHOLD;
   }
 
   /** Discards the probe results of all other addresses. */
-  keepTried(addresses: ReadonlySet<string>): void {
+  retainProbes(addresses: ReadonlySet<string>): void {
     for (const address of this.#failures.keys()) if (!addresses.has(address)) this.#failures.delete(address);
   }
 
@@ -80,13 +80,13 @@ export class PeerWords {
    * Returns an endpoint's state from the routes, reports and probes. `hasLease` means that this node is in contact with
    * a coordinator.
    */
-  standingOf(endpoint: Endpoint, nowMs: number, isGranted: boolean): Standing {
+  stateOf(endpoint: Endpoint, nowMs: number, hasLease: boolean): EndpointState {
     const { standing, nodeId, taskId, address } = endpoint;
     if (standing === "out") return "out";
-    const word = this.#words.get(nodeId);
-    if (word !== undefined && this.isLive(nodeId, nowMs)) return word.tasks.has(taskId) ? "in" : "waiting";
-    if (standing === "waiting" || this.isHidden(address)) return "waiting";
-    const isRemembered = word !== undefined && (!isGranted || nowMs - word.heardMs < REMEMBERED_MS);
-    return isRemembered && !word.tasks.has(taskId) ? "waiting" : "in";
+    const report = this.#reports.get(nodeId);
+    if (report !== undefined && this.isLive(nodeId, nowMs)) return report.tasks.has(taskId) ? "in" : "waiting";
+    if (standing === "waiting" || this.isUnreachable(address)) return "waiting";
+    const isReportValid = report !== undefined && (!hasLease || nowMs - report.receivedAtMs < STALE_REPORT_TTL_MS);
+    return isReportValid && !report.tasks.has(taskId) ? "waiting" : "in";
   }
 }

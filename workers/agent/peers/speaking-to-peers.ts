@@ -4,19 +4,19 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { textIn } from "../../../src/core/protocol/peer-frames.ts";
+import { readTextField } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
 
-const FIRST_REDIAL_MS = 200;
-const LAST_REDIAL_MS = 2_000;
+const FIRST_RECONNECT_MS = 200;
+const MAX_RECONNECT_MS = 2_000;
 /** The minimum time between reports, so that a burst of changes causes only a few. */
-const CHANGES_MS = 50;
+const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many intervals without a response. */
-const DEAF_INTERVALS = 6;
+const TIMEOUT_INTERVALS = 6;
 
-export type SpeakingContext = {
+export type HealthPublisherContext = {
   readonly clock: Clock;
   readonly log: Log;
   /** The time between two periodic reports. */
@@ -30,75 +30,78 @@ export type SpeakingContext = {
   readonly ready: () => readonly string[] | undefined;
 };
 
-export class SpeakingToPeers {
-  readonly #context: SpeakingContext;
-  readonly #lines = new Map<NodeId, { readonly line: Line; readonly address: string }>();
-  #lastMs = Number.NEGATIVE_INFINITY;
-  #soon: Timer | undefined;
+export class HealthPublisher {
+  readonly #context: HealthPublisherContext;
+  readonly #connections = new Map<NodeId, { readonly connection: PeerConnection; readonly address: string }>();
+  #publishedAtMs = Number.NEGATIVE_INFINITY;
+  #throttleTimer: Timer | undefined;
 
-  constructor(context: SpeakingContext) {
+  constructor(context: HealthPublisherContext) {
     this.#context = context;
   }
 
   /** Opens and closes connections to match the current peers. */
   retain(peers: readonly MeshNode[]): void {
-    const wanted = new Map(peers.map((peer) => [peer.nodeId, peer]));
-    for (const [id, { line, address }] of this.#lines) {
-      if (wanted.get(id)?.meshAddress === address) continue;
-      line.stop();
-      this.#lines.delete(id);
+    const peersById = new Map(peers.map((peer) => [peer.nodeId, peer]));
+    for (const [id, { connection, address }] of this.#connections) {
+      if (peersById.get(id)?.meshAddress === address) continue;
+      connection.stop();
+      this.#connections.delete(id);
     }
     for (const peer of peers) {
-      if (this.#lines.has(peer.nodeId)) continue;
-      const line = new Line(this.#context, peer);
-      this.#lines.set(peer.nodeId, { line, address: peer.meshAddress });
-      line.open();
+      if (this.#connections.has(peer.nodeId)) continue;
+      const connection = new PeerConnection(this.#context, peer);
+      this.#connections.set(peer.nodeId, { connection, address: peer.meshAddress });
+      connection.open();
     }
   }
 
   /** Call this when the set of ready tasks may have changed. */
-  changed(): void {
-    if (this.#soon !== undefined) return;
-    const waitMs = this.#lastMs + CHANGES_MS - this.#context.clock.bootMs();
-    if (waitMs <= 0) return this.speak();
-    this.#soon = this.#context.clock.after(waitMs, () => {
-      this.#soon = undefined;
-      this.speak();
+  readinessChanged(): void {
+    if (this.#throttleTimer !== undefined) return;
+    const waitMs = this.#publishedAtMs + MIN_REPORT_INTERVAL_MS - this.#context.clock.bootMs();
+    if (waitMs <= 0) return this.publish();
+    this.#throttleTimer = this.#context.clock.after(waitMs, () => {
+      this.#throttleTimer = undefined;
+      this.publish();
     });
   }
 
   /** Whether every connected peer has acknowledged the last report. */
-  get isHeard(): boolean {
-    return this.#soon === undefined && [...this.#lines.values()].every(({ line }) => line.isHeard);
+  get isAcknowledged(): boolean {
+    return (
+      this.#throttleTimer === undefined &&
+      [...this.#connections.values()].every(({ connection }) => connection.isAcknowledged)
+    );
   }
 
   stop(): void {
-    this.#soon?.cancel();
-    for (const { line } of this.#lines.values()) line.stop();
-    this.#lines.clear();
+    this.#throttleTimer?.cancel();
+    for (const { connection } of this.#connections.values()) connection.stop();
+    this.#connections.clear();
   }
 
   /** Sends the report to every peer. Call it at every interval. */
-  speak(): void {
-    this.#lastMs = this.#context.clock.bootMs();
-    for (const { line } of this.#lines.values()) line.speak();
+  publish(): void {
+    this.#publishedAtMs = this.#context.clock.bootMs();
+    for (const { connection } of this.#connections.values()) connection.publish();
   }
 }
 
 /** The connection to one peer, across reconnects. */
-class Line {
-  readonly #context: SpeakingContext;
+class PeerConnection {
+  readonly #context: HealthPublisherContext;
   readonly #peer: MeshNode;
   #stream: PeerStream | undefined;
-  #isProved = false;
+  #isAuthenticated = false;
   #isStopped = false;
-  #heardMs = 0;
+  #lastResponseMs = 0;
   /** The number of reports that the peer has not acknowledged yet. */
-  #unheard = 0;
-  #redialMs = FIRST_REDIAL_MS;
-  #redial: Timer | undefined;
+  #unacknowledged = 0;
+  #reconnectDelayMs = FIRST_RECONNECT_MS;
+  #reconnectTimer: Timer | undefined;
 
-  constructor(context: SpeakingContext, peer: MeshNode) {
+  constructor(context: HealthPublisherContext, peer: MeshNode) {
     this.#context = context;
     this.#peer = peer;
   }
@@ -109,51 +112,52 @@ class Line {
       (stream) => {
         if (this.#isStopped) return stream.close("the agent stops");
         this.#stream = stream;
-        this.#isProved = false;
-        this.#unheard = 0;
-        this.#heardMs = clock.bootMs();
-        stream.onClose((reason) => this.#ended(stream, reason));
-        stream.onFrame((frame) => this.#take(stream, frame));
+        this.#isAuthenticated = false;
+        this.#unacknowledged = 0;
+        this.#lastResponseMs = clock.bootMs();
+        stream.onClose((reason) => this.#handleClose(stream, reason));
+        stream.onFrame((frame) => this.#handleFrame(stream, frame));
       },
-      (error: unknown) => this.#openLater(reasonOf(error)),
+      (error: unknown) => this.#scheduleReconnect(reasonOf(error)),
     );
   }
 
-  speak(): void {
+  publish(): void {
     const { ready, clock, intervalMs } = this.#context;
     const stream = this.#stream;
     if (stream === undefined) return;
-    if (clock.bootMs() - this.#heardMs > intervalMs * DEAF_INTERVALS) return stream.close("the peer does not answer");
-    const tasks = this.#isProved ? ready() : undefined;
+    if (clock.bootMs() - this.#lastResponseMs > intervalMs * TIMEOUT_INTERVALS)
+      return stream.close("the peer does not answer");
+    const tasks = this.#isAuthenticated ? ready() : undefined;
     if (tasks === undefined) return;
-    this.#unheard += 1;
+    this.#unacknowledged += 1;
     stream.send({ type: "ready", tasks });
   }
 
   /** Also true while there is no stream to the peer. */
-  get isHeard(): boolean {
-    return this.#stream === undefined || this.#unheard === 0;
+  get isAcknowledged(): boolean {
+    return this.#stream === undefined || this.#unacknowledged === 0;
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#redial?.cancel();
+    this.#reconnectTimer?.cancel();
     this.#stream?.close("the agent stops");
   }
 
-  #take(stream: PeerStream, frame: { readonly type: string }): void {
+  #handleFrame(stream: PeerStream, frame: { readonly type: string }): void {
     if (this.#stream !== stream) return;
-    this.#heardMs = this.#context.clock.bootMs();
+    this.#lastResponseMs = this.#context.clock.bootMs();
     if (frame.type === "heard") {
-      this.#redialMs = FIRST_REDIAL_MS;
-      if (this.#isProved) {
-        this.#unheard -= 1;
+      this.#reconnectDelayMs = FIRST_RECONNECT_MS;
+      if (this.#isAuthenticated) {
+        this.#unacknowledged -= 1;
         return;
       }
-      this.#isProved = true;
-      return this.speak();
+      this.#isAuthenticated = true;
+      return this.publish();
     }
-    const nonce = frame.type === "challenge" ? textIn(frame, "nonce") : undefined;
+    const nonce = frame.type === "challenge" ? readTextField(frame, "nonce") : undefined;
     if (nonce === undefined) return stream.close("the peer uses another protocol");
     this.#context
       .sign(this.#peer.nodeId, nonce)
@@ -163,17 +167,17 @@ class Line {
       .catch((error: unknown) => stream.close(reasonOf(error)));
   }
 
-  #ended(stream: PeerStream, reason: string): void {
+  #handleClose(stream: PeerStream, reason: string): void {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
-    this.#openLater(reason);
+    this.#scheduleReconnect(reason);
   }
 
-  #openLater(reason: string): void {
+  #scheduleReconnect(reason: string): void {
     if (this.#isStopped) return;
     const { log, clock, fraction } = this.#context;
     log.debug("no stream to a peer", { peer: this.#peer.name, reason });
-    this.#redial = clock.after(this.#redialMs * (0.5 + fraction() / 2), () => this.open());
-    this.#redialMs = Math.min(this.#redialMs * 2, LAST_REDIAL_MS);
+    this.#reconnectTimer = clock.after(this.#reconnectDelayMs * (0.5 + fraction() / 2), () => this.open());
+    this.#reconnectDelayMs = Math.min(this.#reconnectDelayMs * 2, MAX_RECONNECT_MS);
   }
 }

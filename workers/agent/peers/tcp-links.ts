@@ -9,25 +9,25 @@ import { MAX_PEER_FRAME_BYTES, PEER_PORT, type PeerFrame } from "../../../src/co
 import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
-const ANSWER_TIMEOUT_MS = 400;
+const PROBE_TIMEOUT_MS = 400;
 /** The discard port, which is rarely open. A refused connection also proves that the address is reachable. */
-const ANSWER_PORT = 9;
+const PROBE_PORT = 9;
 /** The limit for all peers together. health-receiver.ts enforces the limit per peer. */
 const MAX_STREAMS = 1_024;
 
-type Receiver = {
-  opened(socket: Socket<Receiver | undefined>): void;
+type SocketHandler = {
+  opened(socket: Socket<SocketHandler | undefined>): void;
   receive(bytes: Uint8Array): void;
   drain(): void;
   ended(reason: string): void;
 };
 
 const HANDLERS = {
-  data: (socket: Socket<Receiver | undefined>, bytes: Uint8Array) => socket.data?.receive(bytes),
-  drain: (socket: Socket<Receiver | undefined>) => socket.data?.drain(),
-  close: (socket: Socket<Receiver | undefined>) => socket.data?.ended("the connection ended"),
-  end: (socket: Socket<Receiver | undefined>) => socket.data?.ended("the peer ended the connection"),
-  error: (socket: Socket<Receiver | undefined>, error: Error) => socket.data?.ended(error.message),
+  data: (socket: Socket<SocketHandler | undefined>, bytes: Uint8Array) => socket.data?.receive(bytes),
+  drain: (socket: Socket<SocketHandler | undefined>) => socket.data?.drain(),
+  close: (socket: Socket<SocketHandler | undefined>) => socket.data?.ended("the connection ended"),
+  end: (socket: Socket<SocketHandler | undefined>) => socket.data?.ended("the peer ended the connection"),
+  error: (socket: Socket<SocketHandler | undefined>, error: Error) => socket.data?.ended(error.message),
 };
 
 /**
@@ -36,31 +36,31 @@ const HANDLERS = {
  */
 export class TcpLinks implements PeerLinks {
   readonly #port: number;
-  readonly #answerPort: number;
-  #listener: TCPSocketListener<Receiver | undefined> | undefined;
+  readonly #probePort: number;
+  #listener: TCPSocketListener<SocketHandler | undefined> | undefined;
   #address: string | undefined;
-  #streams = 0;
+  #streamCount = 0;
 
-  constructor(port: number = PEER_PORT, answerPort: number = ANSWER_PORT) {
+  constructor(port: number = PEER_PORT, probePort: number = PROBE_PORT) {
     this.#port = port;
-    this.#answerPort = answerPort;
+    this.#probePort = probePort;
   }
 
   async dial(address: string): Promise<PeerStream> {
     const stream = new TcpStream();
-    const connecting = Bun.connect<Receiver | undefined>({
+    const connecting = Bun.connect<SocketHandler | undefined>({
       hostname: address,
       port: this.#port,
       data: stream,
       socket: { ...HANDLERS, open: (socket) => stream.opened(socket) },
     });
-    const { promise: late, reject } = Promise.withResolvers<never>();
+    const { promise: timeout, reject } = Promise.withResolvers<never>();
     const timer = setTimeout(() => {
       stream.close("too late");
       reject(new Error(`no connection to ${address} within ${DIAL_TIMEOUT_MS} ms`));
     }, DIAL_TIMEOUT_MS);
     try {
-      await Promise.race([connecting, late]);
+      await Promise.race([connecting, timeout]);
       return stream;
     } finally {
       clearTimeout(timer);
@@ -71,14 +71,14 @@ export class TcpLinks implements PeerLinks {
   async listenAt(address: string, accept: (stream: PeerStream, from: string) => void): Promise<void> {
     if (this.#address === address) return;
     this.close();
-    this.#listener = Bun.listen<Receiver | undefined>({
+    this.#listener = Bun.listen<SocketHandler | undefined>({
       hostname: address,
       port: this.#port,
       socket: {
         ...HANDLERS,
         open: (socket) => {
-          this.#streams++;
-          if (this.#streams > MAX_STREAMS) {
+          this.#streamCount++;
+          if (this.#streamCount > MAX_STREAMS) {
             socket.terminate();
             return;
           }
@@ -88,7 +88,7 @@ export class TcpLinks implements PeerLinks {
           accept(stream, socket.remoteAddress);
         },
         close: (socket) => {
-          this.#streams--;
+          this.#streamCount--;
           HANDLERS.close(socket);
         },
       },
@@ -98,8 +98,8 @@ export class TcpLinks implements PeerLinks {
 
   answers(address: string): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
-    const socket = connect({ host: address, port: this.#answerPort });
-    socket.setTimeout(ANSWER_TIMEOUT_MS, () => resolve(false));
+    const socket = connect({ host: address, port: this.#probePort });
+    socket.setTimeout(PROBE_TIMEOUT_MS, () => resolve(false));
     socket.once("connect", () => resolve(true));
     socket.once("error", (error: NodeJS.ErrnoException) => resolve(error.code === "ECONNREFUSED"));
     return promise.finally(() => socket.destroy());
@@ -112,40 +112,40 @@ export class TcpLinks implements PeerLinks {
   }
 }
 
-class TcpStream implements PeerStream, Receiver {
+class TcpStream implements PeerStream, SocketHandler {
   readonly #decoder = new FrameDecoder(MAX_PEER_FRAME_BYTES);
-  #socket: Socket<Receiver | undefined> | undefined;
-  #waiting = new Uint8Array(0);
-  #arrived: { readonly type: string }[] = [];
+  #socket: Socket<SocketHandler | undefined> | undefined;
+  #writeBuffer = new Uint8Array(0);
+  #pendingFrames: { readonly type: string }[] = [];
   #onFrame: ((frame: { readonly type: string }) => void) | undefined;
   #onClose: ((reason: string) => void) | undefined;
-  #ended: string | undefined;
+  #closeReason: string | undefined;
 
-  opened(socket: Socket<Receiver | undefined>): void {
+  opened(socket: Socket<SocketHandler | undefined>): void {
     this.#socket = socket;
-    if (this.#ended !== undefined) socket.terminate();
+    if (this.#closeReason !== undefined) socket.terminate();
   }
 
   send(frame: PeerFrame): void {
-    if (this.#ended !== undefined) return;
+    if (this.#closeReason !== undefined) return;
     // Every report is a full list, so the buffer needs room for only a few. A peer that lets more pile up is
     // disconnected.
-    this.#waiting = Buffer.concat([this.#waiting, Buffer.from(`${JSON.stringify(frame)}\n`)]);
-    if (this.#waiting.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer does not read");
+    this.#writeBuffer = Buffer.concat([this.#writeBuffer, Buffer.from(`${JSON.stringify(frame)}\n`)]);
+    if (this.#writeBuffer.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer does not read");
     this.drain();
   }
 
   drain(): void {
-    if (this.#waiting.length === 0 || this.#socket === undefined) return;
-    const written = this.#socket.write(this.#waiting);
-    if (written > 0) this.#waiting = this.#waiting.subarray(written);
+    if (this.#writeBuffer.length === 0 || this.#socket === undefined) return;
+    const written = this.#socket.write(this.#writeBuffer);
+    if (written > 0) this.#writeBuffer = this.#writeBuffer.subarray(written);
   }
 
   receive(bytes: Uint8Array): void {
-    if (this.#ended !== undefined) return;
+    if (this.#closeReason !== undefined) return;
     try {
-      this.#arrived.push(...this.#decoder.push(bytes));
-      this.#hand();
+      this.#pendingFrames.push(...this.#decoder.push(bytes));
+      this.#deliverFrames();
     } catch (error) {
       this.close(reasonOf(error));
     }
@@ -153,12 +153,12 @@ class TcpStream implements PeerStream, Receiver {
 
   onFrame(receive: (frame: { readonly type: string }) => void): void {
     this.#onFrame = receive;
-    this.#hand();
+    this.#deliverFrames();
   }
 
-  onClose(closed: (reason: string) => void): void {
-    this.#onClose = closed;
-    if (this.#ended !== undefined) closed(this.#ended);
+  onClose(listener: (reason: string) => void): void {
+    this.#onClose = listener;
+    if (this.#closeReason !== undefined) listener(this.#closeReason);
   }
 
   close(reason: string): void {
@@ -167,14 +167,14 @@ class TcpStream implements PeerStream, Receiver {
   }
 
   ended(reason: string): void {
-    if (this.#ended !== undefined) return;
-    this.#ended = reason;
-    this.#arrived = [];
+    if (this.#closeReason !== undefined) return;
+    this.#closeReason = reason;
+    this.#pendingFrames = [];
     this.#onClose?.(reason);
   }
 
-  #hand(): void {
+  #deliverFrames(): void {
     if (this.#onFrame === undefined) return;
-    for (const frame of this.#arrived.splice(0)) if (this.#ended === undefined) this.#onFrame(frame);
+    for (const frame of this.#pendingFrames.splice(0)) if (this.#closeReason === undefined) this.#onFrame(frame);
   }
 }

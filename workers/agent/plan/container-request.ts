@@ -1,7 +1,7 @@
 // Builds the name and labels of an attempt's container. The labels let the agent identify its containers even if it has
 // lost its state.
 
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";
@@ -9,31 +9,33 @@ import { BRIDGE, type PlanInput } from "./types.ts";
 export const ADDRESS_LABEL = "davit.address";
 
 /** Returns the request that creates the container for one attempt. */
-export function containerRequest(input: PlanInput, work: TaskWork, attempt: number): ContainerRequest {
+export function containerRequest(input: PlanInput, assignment: TaskAssignment, attempt: number): ContainerRequest {
   return {
-    name: containerName(work, input.node?.nodeName ?? "node", attempt),
+    name: containerName(assignment, input.node?.nodeName ?? "node", attempt),
     labels: {
       "davit.cluster": input.clusterId,
       "davit.node": input.nodeId,
-      "davit.service": work.serviceName,
-      "davit.service.id": work.serviceId,
-      ...(work.stack === undefined ? {} : { "davit.stack": work.stack, "com.docker.stack.namespace": work.stack }),
-      "davit.task": work.taskId,
-      "davit.slot": String(work.slot),
-      "davit.version": String(work.specVersion),
-      "davit.attempt": String(attempt),
-      [ADDRESS_LABEL]: work.address,
-      [LIMITS_LABEL]: limitsKey(work.resources),
-      ...(work.hostPorts.length === 0
+      "davit.service": assignment.serviceName,
+      "davit.service.id": assignment.serviceId,
+      ...(assignment.stack === undefined
         ? {}
-        : { "davit.ports": work.hostPorts.map((port) => `${port.published}/${port.protocol}`).join(",") }),
+        : { "davit.stack": assignment.stack, "com.docker.stack.namespace": assignment.stack }),
+      "davit.task": assignment.taskId,
+      "davit.slot": String(assignment.slot),
+      "davit.version": String(assignment.specVersion),
+      "davit.attempt": String(attempt),
+      [ADDRESS_LABEL]: assignment.address,
+      [LIMITS_LABEL]: limitsKey(assignment.resources),
+      ...(assignment.hostPorts.length === 0
+        ? {}
+        : { "davit.ports": assignment.hostPorts.map((port) => `${port.published}/${port.protocol}`).join(",") }),
     },
-    task: work,
+    task: assignment,
     network: BRIDGE,
   };
 }
 
 /** `<service>.<slot or node>.<task id's first 8>.<attempt>` */
-export function containerName(work: TaskWork, nodeName: string, attempt: number): string {
-  return `${work.serviceName}.${work.slot === 0 ? nodeName : work.slot}.${work.taskId.slice(0, 8)}.${attempt}`;
+export function containerName(assignment: TaskAssignment, nodeName: string, attempt: number): string {
+  return `${assignment.serviceName}.${assignment.slot === 0 ? nodeName : assignment.slot}.${assignment.taskId.slice(0, 8)}.${attempt}`;
 }

@@ -4,7 +4,7 @@
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import { firstRun, isEnded, nextAttempt } from "./transitions.ts";
-import { attemptOf, type PlanInput, type SeenContainer, type TaskRun } from "./types.ts";
+import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
  * Adopts the task's newest container, unless the coordinator's status is further ahead. In that case the record
@@ -12,14 +12,15 @@ import { attemptOf, type PlanInput, type SeenContainer, type TaskRun } from "./t
  * attempt that the coordinator has recorded also stays as it is: a second inspection could give a different result, and
  * the task's resources may already be reassigned.
  */
-export function found(input: PlanInput, taskId: TaskId, containers: readonly SeenContainer[]): TaskRun {
+export function initialRun(input: PlanInput, taskId: TaskId, containers: readonly ObservedContainer[]): TaskRun {
   const newest = containers.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
-  const known = input.knownOf(taskId);
+  const knownStatus = input.knownStatusOf(taskId);
   const first = firstRun(taskId, input.bootId, input.nowMs);
-  const isKnown = (attempt: number): boolean =>
-    known !== undefined && (attempt < known.attempt || (attempt === known.attempt && isEnded(known.state)));
-  if (known !== undefined && (newest === undefined || isKnown(attemptOf(newest))))
-    return remembered(known, first, input);
+  const isCoveredByKnownStatus = (attempt: number): boolean =>
+    knownStatus !== undefined &&
+    (attempt < knownStatus.attempt || (attempt === knownStatus.attempt && isEnded(knownStatus.state)));
+  if (knownStatus !== undefined && (newest === undefined || isCoveredByKnownStatus(attemptOf(newest))))
+    return fromKnownStatus(knownStatus, first, input);
   if (newest === undefined) return first;
   return { ...first, status: { ...first.status, attempt: attemptOf(newest), containerId: newest.id } };
 }
@@ -28,7 +29,7 @@ export function found(input: PlanInput, taskId: TaskId, containers: readonly See
  * Restores a run record from the coordinator's status. That status shows whether another attempt follows, but not when,
  * so it starts now.
  */
-function remembered(known: TaskStatus, first: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
-  const run = { ...first, status: known };
-  return isEnded(known.state) && !known.exhausted ? nextAttempt(run, bootId, nowMs) : run;
+function fromKnownStatus(knownStatus: TaskStatus, first: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
+  const run = { ...first, status: knownStatus };
+  return isEnded(knownStatus.state) && !knownStatus.exhausted ? nextAttempt(run, bootId, nowMs) : run;
 }

@@ -1,9 +1,9 @@
 // Evaluates the health of a running container, and decides whether the agent must probe it. A task without a health
 // check is ready when it listens on its ports. Has no side effects.
 
-import { probeSince } from "../../../src/core/protocol/unknown-to-agent.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
-import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, SeenContainer, TaskRun } from "./types.ts";
+import { firstProtocolWithProbe } from "../../../src/core/protocol/unknown-to-agent.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
  * Listen probes are cheap. They run often at first, then once a second, until the task listens or its time limit has
@@ -18,35 +18,37 @@ const LISTEN_CHECK = {
 } as const;
 
 /** Returns the probe that the agent must run for the container, if any. */
-export function probeOf(work: TaskWork, container: SeenContainer): { readonly probe?: ProbeTarget } {
-  const health = ownCheck(work, container);
+export function probeOf(assignment: TaskAssignment, container: ObservedContainer): { readonly probe?: ProbeTarget } {
+  const health = agentCheckOf(assignment, container);
   if (health === undefined) return {};
-  return { probe: targetOf(work, container.id, health) };
+  return { probe: targetOf(assignment, container.id, health) };
 }
 
 /** Returns the task's health check if it uses the network, and therefore works while Docker is down. */
-export function networkProbeOf(work: TaskWork, containerId: string): ProbeTarget | undefined {
-  return isOwnProbe(work) && "port" in work.health.probe ? targetOf(work, containerId, work.health) : undefined;
+export function networkProbeOf(assignment: TaskAssignment, containerId: string): ProbeTarget | undefined {
+  return isAgentProbe(assignment) && "port" in assignment.health.probe
+    ? targetOf(assignment, containerId, assignment.health)
+    : undefined;
 }
 
-function targetOf(work: TaskWork, containerId: string, health: AgentCheck): ProbeTarget {
+function targetOf(assignment: TaskAssignment, containerId: string, health: AgentCheck): ProbeTarget {
   return {
     containerId,
-    taskId: work.taskId,
+    taskId: assignment.taskId,
     // A task on the host network has no address of its own.
-    address: work.container.networkMode === "host" ? "127.0.0.1" : work.address,
+    address: assignment.container.networkMode === "host" ? "127.0.0.1" : assignment.address,
     health,
   };
 }
 
-function ownCheck(work: TaskWork, container: SeenContainer): AgentCheck | undefined {
-  if (isOwnProbe(work)) return work.health;
-  const probe = listenProbe(work, container);
+function agentCheckOf(assignment: TaskAssignment, container: ObservedContainer): AgentCheck | undefined {
+  if (isAgentProbe(assignment)) return assignment.health;
+  const probe = listenProbe(assignment, container);
   return probe === undefined ? undefined : { ...LISTEN_CHECK, probe };
 }
 
 /** Returns undefined if the container has a real health check, or if it has no known ports. */
-function listenProbe({ awaits }: TaskWork, container: SeenContainer): ListenProbe | undefined {
+function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): ListenProbe | undefined {
   const { pid, engineHealth, declaredPorts = [] } = container;
   if (awaits === undefined || engineHealth !== undefined || pid === undefined) return undefined;
   const declared = [...new Set([...awaits.declared, ...declaredPorts])];
@@ -67,48 +69,60 @@ type Health =
  * Returns the container's health. A task without a health check is healthy when it listens. If it has no known ports,
  * it is healthy once it has run for `settleMs`.
  */
-export function verdictOf(input: PlanInput, work: TaskWork, run: TaskRun, container: SeenContainer): Health {
-  if (isOwnProbe(work)) {
+export function evaluateHealth(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+): Health {
+  if (isAgentProbe(assignment)) {
     const verdict = input.verdicts.get(container.id);
     if (verdict === undefined) return { kind: "open" };
     return verdict.healthy ? { kind: "good" } : { kind: "bad", answer: verdict.answer };
   }
-  const { kind } = work.health.probe;
+  const { kind } = assignment.health.probe;
   if (kind !== "image" && kind !== "none")
     return { kind: "open", reason: `this node's agent does not know ${kind} health checks: run davit upgrade` };
-  const engine = kind === "image" ? container.engineHealth : undefined;
-  if (engine !== undefined) {
-    if (engine.status === "starting") return { kind: "open" };
-    return engine.status === "healthy" ? { kind: "good" } : { kind: "bad", answer: engine.answer };
+  const engineHealth = kind === "image" ? container.engineHealth : undefined;
+  if (engineHealth !== undefined) {
+    if (engineHealth.status === "starting") return { kind: "open" };
+    return engineHealth.status === "healthy" ? { kind: "good" } : { kind: "bad", answer: engineHealth.answer };
   }
-  const probe = listenProbe(work, container);
-  return probe === undefined ? settled(input, work, run) : listening(input, probe, run, container);
+  const probe = listenProbe(assignment, container);
+  return probe === undefined
+    ? healthFromUptime(input, assignment, run)
+    : healthFromListening(input, probe, run, container);
 }
 
 /** A task that does not listen is not stopped. When its time limit has passed, it counts as ready. */
-function listening({ verdicts }: PlanInput, probe: ListenProbe, run: TaskRun, { id }: SeenContainer): Health {
+function healthFromListening(
+  { verdicts }: PlanInput,
+  probe: ListenProbe,
+  run: TaskRun,
+  { id }: ObservedContainer,
+): Health {
   const verdict = verdicts.get(id);
   if (verdict !== undefined)
     return verdict.answer === "" ? { kind: "good" } : { kind: "good", warning: verdict.answer };
   // A restarted agent probes tasks again that were already ready.
   if (run.status.healthy === true) return { kind: "open" };
-  return { kind: "open", reason: `waits until it listens on ${portsInWords(awaitedOf(probe))}` };
+  return { kind: "open", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}` };
 }
 
-function settled(input: PlanInput, work: TaskWork, run: TaskRun): Health {
-  const settledAtMs = (run.status.startedAtMs ?? input.nowMs) + work.settleMs;
+function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Health {
+  const readyAtMs = (run.status.startedAtMs ?? input.nowMs) + assignment.settleMs;
   // If the wall clock was set back, the task must not stay pending for long.
-  if (input.nowMs >= settledAtMs || settledAtMs > input.nowMs + work.settleMs) return { kind: "good" };
-  return { kind: "open", wakeAtMs: settledAtMs };
+  if (input.nowMs >= readyAtMs || readyAtMs > input.nowMs + assignment.settleMs) return { kind: "good" };
+  return { kind: "open", wakeAtMs: readyAtMs };
 }
 
 /** Returns the ports to wait for: the published or routed ones, or the declared ones if there are none. */
-export function awaitedOf({ called, declared }: ListenProbe): readonly number[] {
+export function awaitedPorts({ called, declared }: ListenProbe): readonly number[] {
   return called.length > 0 ? called : declared;
 }
 
 /** Formats ports as "port 80", "ports 80 and 443" or "ports 1, 2 and 3". */
-export function portsInWords(ports: readonly number[]): string {
+export function formatPorts(ports: readonly number[]): string {
   const last = ports.at(-1);
   return ports.length < 2 ? `port ${last}` : `ports ${ports.slice(0, -1).join(", ")} and ${last}`;
 }
@@ -117,7 +131,7 @@ export function portsInWords(ports: readonly number[]): string {
  * Returns whether the agent runs the health check itself. Docker runs the image's check, and a kind that is too new for
  * this agent does not run at all.
  */
-function isOwnProbe({ health }: TaskWork): boolean {
+function isAgentProbe({ health }: TaskAssignment): boolean {
   const { kind } = health.probe;
-  return kind !== "image" && kind !== "none" && probeSince(kind) !== undefined;
+  return kind !== "image" && kind !== "none" && firstProtocolWithProbe(kind) !== undefined;
 }

@@ -1,10 +1,10 @@
 // Applies the outcome of an operation to a task's run record. If Docker was unreachable, nothing changes and the
 // operation is planned again. Has no side effects.
 
-import type { TaskWork } from "../../../src/core/model/work.ts";
-import { refusalReason } from "./reasons.ts";
-import { resized } from "./resize.ts";
-import { advance, condemnStart, endAttempt, isEnded } from "./transitions.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import { startFailureReason } from "./reasons.ts";
+import { afterResize } from "./resize.ts";
+import { advance, markStartFailed, endAttempt, isEnded } from "./transitions.ts";
 import type { ImageFact, Operation, Outcome, PortOwner, TaskRun } from "./types.ts";
 
 export type OutcomeContext = {
@@ -14,24 +14,24 @@ export type OutcomeContext = {
 };
 
 /** Returns the run record after an operation on the task's container, or the same object if nothing changes. */
-export function runAfter(
+export function applyOutcome(
   run: TaskRun,
-  work: TaskWork,
+  assignment: TaskAssignment,
   operation: Operation,
   outcome: Outcome,
   context: OutcomeContext,
 ): TaskRun {
   if (isEnded(run.status.state)) return run;
-  if (operation.kind === "resize") return resized(run, operation, outcome, context.nowMs);
-  const isAsked = operation.kind === "postStart" && operation.attempt === run.status.attempt;
-  if (outcome.ok && isAsked) return { ...run, postStarted: true };
+  if (operation.kind === "resize") return afterResize(run, operation, outcome, context.nowMs);
+  const isCurrentPostStart = operation.kind === "postStart" && operation.attempt === run.status.attempt;
+  if (outcome.ok && isCurrentPostStart) return { ...run, postStarted: true };
   if (outcome.ok)
     return operation.kind === "create" && outcome.containerId !== undefined
       ? advance(run, "ready", context.nowMs, { containerId: outcome.containerId })
       : run;
   if (outcome.fault === "unreachable") return run;
   if (operation.kind === "postStart")
-    return isAsked && outcome.fault !== "ended" ? condemnStart(run, outcome.reason) : run;
+    return isCurrentPostStart && outcome.fault !== "ended" ? markStartFailed(run, outcome.reason) : run;
   if (operation.kind !== "create" && operation.kind !== "start") return run;
   // The image was removed after it was inspected. It is pulled again and the attempt continues.
   if (operation.kind === "create" && outcome.fault === "image_not_found") return run;
@@ -41,8 +41,8 @@ export function runAfter(
   // The container may be running, so a new attempt could result in two. It is inspected before the start is retried.
   if (operation.kind === "start" && outcome.fault === "timeout")
     return advance(run, "starting", context.nowMs, { reason: outcome.reason });
-  const reason = refusalReason(outcome.fault, outcome.reason, work, context.nodeName, context.portOwner);
-  return endAttempt(run, work, { state: "rejected", reason, interrupted: false }, context.nowMs);
+  const reason = startFailureReason(outcome.fault, outcome.reason, assignment, context.nodeName, context.portOwner);
+  return endAttempt(run, assignment, { state: "rejected", reason, interrupted: false }, context.nowMs);
 }
 
 /**
@@ -50,19 +50,19 @@ export function runAfter(
  * used.
  */
 export function imageAfterFailure(
-  known: ImageFact | undefined,
+  previous: ImageFact | undefined,
   image: string,
   outcome: Extract<Outcome, { ok: false }>,
   nodeName: string,
   nowMs: number,
 ): ImageFact | undefined {
   if (outcome.fault === "unreachable") return undefined;
-  if (known?.kind === "present" && (outcome.fault === "registry_unreachable" || outcome.fault === "timeout"))
-    return { ...known, pulledAtMs: nowMs };
-  return { kind: "failed", reason: pullReason(image, outcome, nodeName), atMs: nowMs };
+  if (previous?.kind === "present" && (outcome.fault === "registry_unreachable" || outcome.fault === "timeout"))
+    return { ...previous, pulledAtMs: nowMs };
+  return { kind: "failed", reason: pullFailureReason(image, outcome, nodeName), atMs: nowMs };
 }
 
-function pullReason(image: string, outcome: Extract<Outcome, { ok: false }>, nodeName: string): string {
+function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false }>, nodeName: string): string {
   switch (outcome.fault) {
     case "image_not_found":
       return `image ${image} was not found: check its name and tag, or push it`;

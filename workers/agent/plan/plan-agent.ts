@@ -3,7 +3,7 @@
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
-import type { AgentPlan, Operation, PlanInput, ProbeTarget, SeenContainer, TaskRun } from "./types.ts";
+import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /** Plans every assigned task, and the removal of this cluster's containers that belong to no assigned task. */
 export function planAgent(input: PlanInput): AgentPlan {
@@ -11,14 +11,14 @@ export function planAgent(input: PlanInput): AgentPlan {
   const operations = new Map<string, Operation>();
   const probes: ProbeTarget[] = [];
   const runs: TaskRun[] = [];
-  const forget: TaskId[] = [];
+  const removedTaskIds: TaskId[] = [];
   const unsettled = new Set<TaskId>();
   let wakeAtMs = Infinity;
   for (const taskId of taskIds(input, byTask)) {
     const run = input.runs.get(taskId);
-    const plan = planOne(input, taskId, run, byTask.get(taskId) ?? []);
+    const plan = planTaskOrRemoval(input, taskId, run, byTask.get(taskId) ?? []);
     if (plan.run !== undefined && plan.run !== run) runs.push(plan.run);
-    if (plan.forget === true) forget.push(taskId);
+    if (plan.forget === true) removedTaskIds.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
     if (!plan.settled) unsettled.add(taskId);
     // Two tasks can need the same image or volume, so operations are deduplicated by subject.
@@ -28,7 +28,7 @@ export function planAgent(input: PlanInput): AgentPlan {
   }
   return {
     runs,
-    forget,
+    removedTaskIds,
     probes,
     unsettled,
     operations: [...operations.values()],
@@ -36,14 +36,14 @@ export function planAgent(input: PlanInput): AgentPlan {
   };
 }
 
-function planOne(
+function planTaskOrRemoval(
   input: PlanInput,
   taskId: TaskId,
   run: TaskRun | undefined,
-  containers: readonly SeenContainer[],
+  containers: readonly ObservedContainer[],
 ): TaskPlan {
-  const work = input.tasks.get(taskId);
-  if (work !== undefined) return planTask(input, work, run, containers);
+  const assignment = input.tasks.get(taskId);
+  if (assignment !== undefined) return planTask(input, assignment, run, containers);
   return planRemoval(input, taskId, run, containers);
 }
 
@@ -51,13 +51,13 @@ function planOne(
  * Returns all task IDs, sorted so that the plan is deterministic. Returns none before the first assignments have
  * arrived, so that nothing is removed.
  */
-function taskIds(input: PlanInput, byTask: ReadonlyMap<TaskId, readonly SeenContainer[]>): readonly TaskId[] {
+function taskIds(input: PlanInput, byTask: ReadonlyMap<TaskId, readonly ObservedContainer[]>): readonly TaskId[] {
   if (input.node === undefined) return [];
   return [...new Set([...input.tasks.keys(), ...input.runs.keys(), ...byTask.keys()])].toSorted();
 }
 
-function groupByTask(input: PlanInput): ReadonlyMap<TaskId, readonly SeenContainer[]> {
-  const groups = new Map<TaskId, SeenContainer[]>();
+function groupByTask(input: PlanInput): ReadonlyMap<TaskId, readonly ObservedContainer[]> {
+  const groups = new Map<TaskId, ObservedContainer[]>();
   for (const container of input.containers) {
     const taskId = container.labels["davit.task"];
     if (taskId === undefined || container.labels["davit.cluster"] !== input.clusterId) continue;

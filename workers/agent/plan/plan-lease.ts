@@ -2,9 +2,9 @@
 // if another operation for the task is in progress. It is not started without a lease, or shortly before the lease
 // expires. Has no side effects.
 
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import { stop } from "./task-operations.ts";
-import { isUp, type Operation, type PlanInput, type SeenContainer, type TaskRun } from "./types.ts";
+import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
  * A container is started only if more than this is left of its lease. Docker is slow, so it would otherwise be stopped
@@ -16,23 +16,26 @@ const START_MARGIN_MS = 5_000;
  * Returns stop operations for containers whose lease has expired. They have their own subject, so that a hanging
  * operation of the task cannot delay them.
  */
-export function stopsByLease(
+export function stopsOnLeaseExpiry(
   input: PlanInput,
-  work: TaskWork,
-  containers: readonly SeenContainer[],
+  assignment: TaskAssignment,
+  containers: readonly ObservedContainer[],
 ): readonly Operation[] {
-  const { taskId, leaseMs } = work;
+  const { taskId, leaseMs } = assignment;
   if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > 0) return [];
   return containers
     .filter((container) => isUp(container) && !input.stopping.has(container.id))
     .map((container) => ({
-      ...stop(taskId, container, leaseOver(leaseMs), work.container),
+      ...stop(taskId, container, leaseExpiredReason(leaseMs), assignment.container),
       subject: `lease/${container.id}`,
     }));
 }
 
 /** Returns why the task must wait for its lease, or undefined if it may start. */
-export function heldByLease(input: Pick<PlanInput, "leaseLeftMs">, { leaseMs }: TaskWork): string | undefined {
+export function leaseWaitReason(
+  input: Pick<PlanInput, "leaseLeftMs">,
+  { leaseMs }: TaskAssignment,
+): string | undefined {
   if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > START_MARGIN_MS) return undefined;
   return `waits for its lease: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
 }
@@ -41,14 +44,14 @@ export function heldByLease(input: Pick<PlanInput, "leaseLeftMs">, { leaseMs }: 
  * Returns the wall clock time at which the lease expires unless it is renewed. Returns undefined if the task has no
  * lease or it has already expired.
  */
-export function leaseEndMs(input: PlanInput, { leaseMs }: TaskWork): number | undefined {
+export function leaseExpiresAtMs(input: PlanInput, { leaseMs }: TaskAssignment): number | undefined {
   if (leaseMs === undefined) return undefined;
-  const leftMs = input.leaseLeftMs(leaseMs);
-  return leftMs > 0 ? input.nowMs + leftMs : undefined;
+  const remainingMs = input.leaseLeftMs(leaseMs);
+  return remainingMs > 0 ? input.nowMs + remainingMs : undefined;
 }
 
 /** Returns the status reason for a task that was stopped because its lease expired. */
-export function leaseOver(leaseMs: number): string {
+export function leaseExpiredReason(leaseMs: number): string {
   return `its lease is over: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
 }
 
@@ -56,14 +59,14 @@ export function leaseOver(leaseMs: number): string {
  * Clears the `unleased` flag if the lease was renewed before the container was stopped. A later exit is then treated as
  * the task's own.
  */
-export function leasedAgain(
+export function afterLeaseRenewal(
   input: PlanInput,
-  { leaseMs = 0 }: TaskWork,
+  { leaseMs = 0 }: TaskAssignment,
   run: TaskRun | undefined,
-  containers: readonly SeenContainer[],
+  containers: readonly ObservedContainer[],
 ): TaskRun | undefined {
   if (run?.unleased === undefined || input.leaseLeftMs(leaseMs) <= 0) return run;
   if (!containers.some((container) => isUp(container) && !input.stopping.has(container.id))) return run;
-  const { unleased: _over, ...rest } = run;
+  const { unleased: _unleased, ...rest } = run;
   return rest;
 }

@@ -4,7 +4,7 @@
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import { networkProbeOf } from "./health.ts";
-import type { PlanInput, ProbeTarget, TaskRun, Verdict } from "./types.ts";
+import type { PlanInput, ProbeTarget, TaskRun, HealthVerdict } from "./types.ts";
 
 export type OutageInput = Pick<PlanInput, "tasks" | "runs" | "verdicts"> & {
   /** Ids of the containers that have a process. */
@@ -23,20 +23,20 @@ export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInpu
   const probes: ProbeTarget[] = [];
   for (const run of runs.values()) {
     const { id, state, containerId } = run.status;
-    const work = tasks.get(id);
-    if (work === undefined || state !== "running" || containerId === undefined) continue;
+    const assignment = tasks.get(id);
+    if (assignment === undefined || state !== "running" || containerId === undefined) continue;
     const isLive = liveContainers.has(containerId);
-    const probe = isLive ? networkProbeOf(work, containerId) : undefined;
+    const probe = isLive ? networkProbeOf(assignment, containerId) : undefined;
     if (probe !== undefined) probes.push(probe);
     const next = isLive
-      ? judgeLive(run, probe === undefined ? undefined : verdicts.get(containerId))
+      ? applyHealthVerdict(run, probe === undefined ? undefined : verdicts.get(containerId))
       : markDown(run, "exited", "its process is gone");
     if (next !== run) changed.push(next);
   }
   return { runs: changed, probes };
 }
 
-function judgeLive(run: TaskRun, verdict: Verdict | undefined): TaskRun {
+function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): TaskRun {
   if (run.condemned !== undefined) return markDown(run, "unhealthy", run.condemned);
   if (verdict === undefined) return run;
   if (!verdict.healthy) return markDown(run, "unhealthy", `unhealthy: ${verdict.answer}`);

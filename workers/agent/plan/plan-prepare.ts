@@ -2,16 +2,16 @@
 // and host ports. Returns the operations that inspect or provide them, or the reason why the attempt must wait or is
 // rejected. Has no side effects.
 
-import { parsePort, type PortPlace, portOwner } from "../../../src/core/facts/ports.ts";
+import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { ConfigMount, Mount } from "../../../src/core/model/mounts.ts";
 import { secretUses } from "../../../src/core/model/secret.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeWork, TaskWork } from "../../../src/core/model/work.ts";
-import type { BridgeFault } from "../engine/bridge-options.ts";
+import type { VolumeAssignment, TaskAssignment } from "../../../src/core/model/work.ts";
+import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import { ADDRESS_LABEL } from "./container-request.ts";
-import { isItsTurn } from "./turn.ts";
+import { mayStartNow } from "./turn.ts";
 import { BRIDGE, isUp, type Operation, type PlanInput, type TaskRun } from "./types.ts";
 
 /** The delay before the bridge is inspected again, after a failed inspection or a mismatch. */
@@ -31,28 +31,28 @@ export type Preparation =
 /**
  * Checks all prerequisites. A rejection takes precedence over operations, and operations take precedence over waiting.
  */
-export function planPrepare(input: PlanInput, work: TaskWork, run: TaskRun): Preparation {
-  const parts = [
+export function planPrepare(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Preparation {
+  const results = [
     prepareBridge(input),
-    prepareNetwork(input, work),
-    prepareAddress(input, work),
-    prepareImage(input, work, run),
-    ...work.volumes.map((volume) => prepareVolume(input, volume, run)),
-    ...[...work.container.mounts.flatMap(configsOf), ...secretsOf(work.container)].map((config) =>
+    prepareNetwork(input, assignment),
+    prepareAddress(input, assignment),
+    prepareImage(input, assignment, run),
+    ...assignment.volumes.map((volume) => prepareVolume(input, volume, run)),
+    ...[...assignment.container.mounts.flatMap(configsOf), ...secretsOf(assignment.container)].map((config) =>
       prepareConfig(input, config, run),
     ),
     // Ports are checked only when the task may start. Until then, the task that it replaces uses them.
-    ...(isItsTurn(input, work) ? [preparePorts(input, work)] : []),
+    ...(mayStartNow(input, assignment) ? [preparePorts(input, assignment)] : []),
   ];
-  const refused = parts.find((part) => part.kind === "refused");
+  const refused = results.find((result) => result.kind === "refused");
   if (refused !== undefined) return refused;
-  const operations = parts.flatMap((part) => (part.kind === "working" ? part.operations : []));
+  const operations = results.flatMap((result) => (result.kind === "working" ? result.operations : []));
   if (operations.length > 0) return { kind: "working", operations };
-  return parts.find((part) => part.kind === "waiting") ?? { kind: "ready" };
+  return results.find((result) => result.kind === "waiting") ?? { kind: "ready" };
 }
 
 /** Returns whether the bridge may be inspected again. A wall clock that was set back must not delay that. */
-function isDue(atMs: number, nowMs: number): boolean {
+function isBridgeRetryDue(atMs: number, nowMs: number): boolean {
   return nowMs >= atMs + BRIDGE_RETRY_MS || nowMs < atMs;
 }
 
@@ -60,11 +60,11 @@ function isDue(atMs: number, nowMs: number): boolean {
  * Returns whether a fact was recorded during this attempt. A time in the future dates from before the wall clock was
  * set back.
  */
-function isOfAttempt(atMs: number, run: TaskRun, nowMs: number): boolean {
+function isFromThisAttempt(atMs: number, run: TaskRun, nowMs: number): boolean {
   return atMs >= run.attemptAtMs && atMs <= nowMs;
 }
 
-function working(operation: Operation): Preparation {
+function needsOperation(operation: Operation): Preparation {
   return { kind: "working", operations: [operation] };
 }
 
@@ -73,22 +73,23 @@ function prepareBridge(input: PlanInput): Preparation {
   const subject = "bridge";
   if (node === undefined)
     return { kind: "waiting", reason: "the node has no subnet yet", wakeAtMs: nowMs + BRIDGE_RETRY_MS };
-  if (bridge === undefined) return working({ kind: "inspectBridge", pool: "look", subject });
+  if (bridge === undefined) return needsOperation({ kind: "inspectBridge", pool: "look", subject });
   switch (bridge.kind) {
     case "missing":
-      return working({ kind: "createBridge", pool: "make", subject, subnet: node.subnet });
+      return needsOperation({ kind: "createBridge", pool: "make", subject, subnet: node.subnet });
     case "failed":
-      if (isDue(bridge.atMs, nowMs)) return working({ kind: "inspectBridge", pool: "look", subject });
+      if (isBridgeRetryDue(bridge.atMs, nowMs)) return needsOperation({ kind: "inspectBridge", pool: "look", subject });
       return {
         kind: "waiting",
         reason: `network ${BRIDGE}: ${bridge.reason}`,
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
     case "present":
-      if (bridge.subnet === node.subnet && (bridge.fault === undefined || isBorne(bridge))) return { kind: "ready" };
+      if (bridge.subnet === node.subnet && (bridge.fault === undefined || isMismatchTolerated(bridge)))
+        return { kind: "ready" };
       if (bridge.containers === 0)
-        return working({ kind: "removeBridge", pool: "make", subject, subnet: bridge.subnet });
-      if (isDue(bridge.atMs, nowMs)) return working({ kind: "inspectBridge", pool: "look", subject });
+        return needsOperation({ kind: "removeBridge", pool: "make", subject, subnet: bridge.subnet });
+      if (isBridgeRetryDue(bridge.atMs, nowMs)) return needsOperation({ kind: "inspectBridge", pool: "look", subject });
       return {
         kind: "waiting",
         reason:
@@ -104,19 +105,25 @@ function prepareBridge(input: PlanInput): Preparation {
  * After a Docker upgrade, containers remain on the old bridge. A tolerable mismatch is accepted until they are gone,
  * and the bridge is then recreated.
  */
-function isBorne({ fault, containers }: { readonly fault?: BridgeFault; readonly containers: number }): boolean {
-  return fault?.isBearable === true && containers > 0;
+function isMismatchTolerated({
+  fault,
+  containers,
+}: {
+  readonly fault?: BridgeMismatch;
+  readonly containers: number;
+}): boolean {
+  return fault?.isTolerable === true && containers > 0;
 }
 
 /** Needs no timer: applying the network configuration wakes the planner. */
-function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskWork): Preparation {
+function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskAssignment): Preparation {
   if (network.isInForceFor(taskId)) return { kind: "ready" };
   const reason = `waits for its network on ${node?.nodeName ?? "this node"}: ${network.reason}`;
   return { kind: "waiting", reason, wakeAtMs: Infinity };
 }
 
 /** A node that was wrongly marked as dead can return with containers whose addresses have since been reassigned. */
-function prepareAddress(input: PlanInput, { address, taskId }: TaskWork): Preparation {
+function prepareAddress(input: PlanInput, { address, taskId }: TaskAssignment): Preparation {
   const holder = input.containers.find(
     (container) =>
       isUp(container) && container.labels[ADDRESS_LABEL] === address && container.labels["davit.task"] !== taskId,
@@ -126,35 +133,35 @@ function prepareAddress(input: PlanInput, { address, taskId }: TaskWork): Prepar
   return { kind: "waiting", reason, wakeAtMs: input.nowMs + HOLDER_RETRY_MS };
 }
 
-function prepareImage(input: PlanInput, work: TaskWork, run: TaskRun): Preparation {
-  const { image, pullPolicy } = work.container;
+function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Preparation {
+  const { image, pullPolicy } = assignment.container;
   const fact = input.images.get(image);
   const subject = `image/${image}`;
   const nodeName = input.node?.nodeName ?? "this node";
-  if (fact === undefined) return working({ kind: "inspectImage", pool: "look", subject, image });
+  if (fact === undefined) return needsOperation({ kind: "inspectImage", pool: "look", subject, image });
   switch (fact.kind) {
     case "failed":
-      if (isOfAttempt(fact.atMs, run, input.nowMs)) return { kind: "refused", reason: fact.reason };
-      return working({ kind: "inspectImage", pool: "look", subject, image });
+      if (isFromThisAttempt(fact.atMs, run, input.nowMs)) return { kind: "refused", reason: fact.reason };
+      return needsOperation({ kind: "inspectImage", pool: "look", subject, image });
     case "missing":
       if (pullPolicy === "never" && !isClusterImage(image))
         return { kind: "refused", reason: `image ${image} is not on ${nodeName}, and its pull policy is never` };
-      return working({ kind: "pull", pool: "pull", subject, image });
+      return needsOperation({ kind: "pull", pool: "pull", subject, image });
     case "present":
       // Only a task's first attempt pulls again, because later attempts must run the same image.
       if (pullPolicy === "always" && run.status.attempt === 1 && (fact.pulledAtMs ?? 0) < run.attemptAtMs) {
-        return working({ kind: "pull", pool: "pull", subject, image });
+        return needsOperation({ kind: "pull", pool: "pull", subject, image });
       }
       return { kind: "ready" };
   }
 }
 
-function prepareVolume(input: PlanInput, volume: VolumeWork, run: TaskRun): Preparation {
+function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun): Preparation {
   const { name } = volume;
   const subject = `volume/${name}`;
   const fact = input.volumes.get(name);
-  if (fact === undefined || !isOfAttempt(fact.atMs, run, input.nowMs))
-    return working({ kind: "inspectVolume", pool: "look", subject, volume: name });
+  if (fact === undefined || !isFromThisAttempt(fact.atMs, run, input.nowMs))
+    return needsOperation({ kind: "inspectVolume", pool: "look", subject, volume: name });
   switch (fact.kind) {
     case "present":
       return { kind: "ready" };
@@ -177,58 +184,66 @@ function prepareVolume(input: PlanInput, volume: VolumeWork, run: TaskRun): Prep
       const files = (volume.parts ?? []).map((config) => prepareConfig(input, { config, name }, run));
       return (
         files.find(({ kind }) => kind !== "ready") ??
-        working({ kind: "createVolume", pool: "make", subject, volume: ownVolume(input, volume) })
+        needsOperation({ kind: "createVolume", pool: "make", subject, volume: withClusterLabel(input, volume) })
       );
     }
   }
 }
 
 /** Adds the cluster label, by which uninstalling davit finds the volume. */
-function ownVolume({ clusterId }: PlanInput, volume: VolumeWork): VolumeWork {
+function withClusterLabel({ clusterId }: PlanInput, volume: VolumeAssignment): VolumeAssignment {
   return { ...volume, labels: { ...volume.labels, "davit.cluster": clusterId } };
 }
 
-type Config = Pick<ConfigMount, "config" | "name"> & { readonly isSecret?: true };
+type ConfigRef = Pick<ConfigMount, "config" | "name"> & { readonly isSecret?: true };
 
 /** Returns each secret value once, even if several files and variables use it. */
-function secretsOf(container: ContainerSpec): readonly Config[] {
+function secretsOf(container: ContainerSpec): readonly ConfigRef[] {
   const values = new Map(secretUses(container).map(({ secret, value = "" }) => [value, secret]));
   return [...values].map(([config, name]) => ({ config, name, isSecret: true }));
 }
 
-function configsOf(mount: Mount): readonly Config[] {
+function configsOf(mount: Mount): readonly ConfigRef[] {
   if (mount.kind === "config") return [mount];
   return mount.kind === "folder" ? mount.parts.map((config) => ({ config, name: mount.name })) : [];
 }
 
-function prepareConfig(input: PlanInput, { config, name, isSecret }: Config, run: TaskRun): Preparation {
-  if (input.heldConfigs.has(config)) return { kind: "ready" };
+function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, run: TaskRun): Preparation {
+  if (input.storedConfigs.has(config)) return { kind: "ready" };
   const fact = input.configs.get(config);
-  if (fact !== undefined && isOfAttempt(fact.atMs, run, input.nowMs)) return { kind: "refused", reason: fact.reason };
+  if (fact !== undefined && isFromThisAttempt(fact.atMs, run, input.nowMs))
+    return { kind: "refused", reason: fact.reason };
   if (!input.isConnected) {
     // Needs no timer: a new session wakes the planner.
     const reason = `${isSecret === true ? "secret" : "config"} ${name} has not arrived on ${input.node?.nodeName ?? "this node"}, and no coordinator is connected that could send it`;
     return { kind: "waiting", reason, wakeAtMs: Infinity };
   }
-  const secret = isSecret === true ? { isSecret } : {};
-  return working({ kind: "fetchConfig", pool: "make", subject: `config/${config}`, config, name, ...secret });
+  const secretField = isSecret === true ? { isSecret } : {};
+  return needsOperation({
+    kind: "fetchConfig",
+    pool: "make",
+    subject: `config/${config}`,
+    config,
+    name,
+    ...secretField,
+  });
 }
 
-function preparePorts(input: PlanInput, work: TaskWork): Preparation {
-  for (const port of work.hostPorts) {
-    const text = `${port.published}/${port.protocol}`;
-    const holder = portOwner(port, portsOfOthers(input, work));
+function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation {
+  for (const port of assignment.hostPorts) {
+    const portKey = `${port.published}/${port.protocol}`;
+    const holder = portOwner(port, portsOfOtherTasks(input, assignment));
     if (holder !== undefined)
       return {
         kind: "waiting",
-        reason: `waits for port ${text}, still held by ${holder.by}`,
+        reason: `waits for port ${portKey}, still held by ${holder.by}`,
         wakeAtMs: input.nowMs + HOLDER_RETRY_MS,
       };
-    const owner = input.portOwner(text, port.hostIp);
+    const owner = input.portOwner(portKey, port.hostIp);
     if (owner !== undefined) {
       return {
         kind: "refused",
-        reason: `port ${text} is taken on ${input.node?.nodeName ?? "this node"} by ${owner}: free it, or publish another port`,
+        reason: `port ${portKey} is taken on ${input.node?.nodeName ?? "this node"} by ${owner}: free it, or publish another port`,
       };
     }
   }
@@ -239,14 +254,17 @@ function preparePorts(input: PlanInput, work: TaskWork): Preparation {
  * Yields the ports that the running containers of other tasks publish, with the container's name. The ports come from
  * the labels, and their host addresses from the assignments.
  */
-function* portsOfOthers(input: PlanInput, work: TaskWork): Iterable<PortPlace & { readonly by: string }> {
+function* portsOfOtherTasks(
+  input: PlanInput,
+  assignment: TaskAssignment,
+): Iterable<HostPortBinding & { readonly by: string }> {
   for (const { labels, name, state } of input.containers) {
     const taskId = labels["davit.task"];
-    if (state !== "running" || taskId === work.taskId) continue;
-    const known = input.tasks.get(asId<"task">(taskId ?? ""))?.hostPorts ?? [];
-    for (const text of (labels["davit.ports"] ?? "").split(",")) {
-      const ports = known.filter(({ published, protocol }) => `${published}/${protocol}` === text);
-      for (const port of ports.length > 0 ? ports : [parsePort(text)]) yield { ...port, by: name };
+    if (state !== "running" || taskId === assignment.taskId) continue;
+    const assignedPorts = input.tasks.get(asId<"task">(taskId ?? ""))?.hostPorts ?? [];
+    for (const portKey of (labels["davit.ports"] ?? "").split(",")) {
+      const ports = assignedPorts.filter(({ published, protocol }) => `${published}/${protocol}` === portKey);
+      for (const port of ports.length > 0 ? ports : [parsePort(portKey)]) yield { ...port, by: name };
     }
   }
 }

@@ -5,27 +5,33 @@
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import { ENDED_WELL, RUNS_AGAIN } from "../../../src/core/facts/restarts.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/facts/restarts.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import { containerRequest } from "./container-request.ts";
-import { found } from "./found-run.ts";
-import { probeOf, verdictOf } from "./health.ts";
+import { initialRun } from "./found-run.ts";
+import { probeOf, evaluateHealth } from "./health.ts";
 import { planDrain } from "./plan-drain.ts";
-import { isItsTurn } from "./turn.ts";
-import { heldByLease, leasedAgain, leaseEndMs, leaseOver, stopsByLease } from "./plan-lease.ts";
+import { mayStartNow } from "./turn.ts";
+import {
+  leaseWaitReason,
+  afterLeaseRenewal,
+  leaseExpiresAtMs,
+  leaseExpiredReason,
+  stopsOnLeaseExpiry,
+} from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
-import { exitReason, stoppedByOthers } from "./reasons.ts";
+import { exitReason, externalStopReason } from "./reasons.ts";
 import { planResize } from "./resize.ts";
-import { examine, postStart, remove, start, stop } from "./task-operations.ts";
-import { advance, condemn, endAttempt, isEnded, nextAttempt } from "./transitions.ts";
+import { collectExitInfo, postStart, remove, start, stop } from "./task-operations.ts";
+import { advance, markFailed, endAttempt, isEnded, nextAttempt } from "./transitions.ts";
 import {
   attemptOf,
   isUp,
   type Operation,
   type PlanInput,
   type ProbeTarget,
-  type SeenContainer,
+  type ObservedContainer,
   type TaskRun,
   taskSubject,
 } from "./types.ts";
@@ -44,7 +50,7 @@ const SETTLED: TaskPlan = { operations: [], settled: true };
  * The exit codes of a container that Docker or the host has stopped. They include 0, for a container that handles
  * SIGTERM, and 255, for an exit that Docker did not observe.
  */
-const STOPPED_FROM_OUTSIDE: ReadonlySet<number> = new Set([0, 137, 143, 255]);
+const EXTERNAL_STOP_EXIT_CODES: ReadonlySet<number> = new Set([0, 137, 143, 255]);
 
 /**
  * Plans an assigned task, whose desired state is running, shutdown or remove. `containers` are those of all its
@@ -52,34 +58,34 @@ const STOPPED_FROM_OUTSIDE: ReadonlySet<number> = new Set([0, 137, 143, 255]);
  */
 export function planTask(
   input: PlanInput,
-  work: TaskWork,
+  assignment: TaskAssignment,
   run: TaskRun | undefined,
-  containers: readonly SeenContainer[],
+  containers: readonly ObservedContainer[],
 ): TaskPlan {
-  const operations = stopsByLease(input, work, containers);
+  const operations = stopsOnLeaseExpiry(input, assignment, containers);
   if (operations.length > 0) {
-    const before = run ?? found(input, work.taskId, containers);
-    return { run: before.unleased === true ? before : { ...before, unleased: true }, operations, settled: false };
+    const previous = run ?? initialRun(input, assignment.taskId, containers);
+    return { run: previous.unleased === true ? previous : { ...previous, unleased: true }, operations, settled: false };
   }
-  const plan = planDesired(input, work, leasedAgain(input, work, run, containers), containers);
-  const wakeAtMs = Math.min(plan.wakeAtMs ?? Infinity, leaseEndMs(input, work) ?? Infinity);
+  const plan = planDesired(input, assignment, afterLeaseRenewal(input, assignment, run, containers), containers);
+  const wakeAtMs = Math.min(plan.wakeAtMs ?? Infinity, leaseExpiresAtMs(input, assignment) ?? Infinity);
   return wakeAtMs === Infinity ? plan : { ...plan, wakeAtMs };
 }
 
 function planDesired(
   input: PlanInput,
-  work: TaskWork,
+  assignment: TaskAssignment,
   run: TaskRun | undefined,
-  containers: readonly SeenContainer[],
+  containers: readonly ObservedContainer[],
 ): TaskPlan {
-  if (input.busy.has(taskSubject(work.taskId))) return { operations: [], settled: false };
-  switch (work.desired) {
+  if (input.busy.has(taskSubject(assignment.taskId))) return { operations: [], settled: false };
+  switch (assignment.desired) {
     case "remove":
-      return planRemoval(input, work.taskId, run, containers, work.container);
+      return planRemoval(input, assignment.taskId, run, containers, assignment.container);
     case "shutdown":
-      return planShutdown(input, work, run ?? found(input, work.taskId, containers), containers);
+      return planShutdown(input, assignment, run ?? initialRun(input, assignment.taskId, containers), containers);
     case "running":
-      return planRunning(input, work, run ?? found(input, work.taskId, containers), containers);
+      return planRunning(input, assignment, run ?? initialRun(input, assignment.taskId, containers), containers);
   }
 }
 
@@ -91,7 +97,7 @@ export function planRemoval(
   input: PlanInput,
   taskId: TaskId,
   run: TaskRun | undefined,
-  containers: readonly SeenContainer[],
+  containers: readonly ObservedContainer[],
   spec?: ContainerSpec,
 ): TaskPlan {
   if (input.busy.has(taskSubject(taskId))) return { operations: [], settled: false };
@@ -102,7 +108,7 @@ export function planRemoval(
 
 function nextRemoval(
   taskId: TaskId,
-  containers: readonly SeenContainer[],
+  containers: readonly ObservedContainer[],
   reason: string,
   spec: ContainerSpec | undefined,
 ): Operation | undefined {
@@ -112,22 +118,27 @@ function nextRemoval(
   return first === undefined ? undefined : remove(taskId, first, reason);
 }
 
-function planShutdown(input: PlanInput, work: TaskWork, run: TaskRun, containers: readonly SeenContainer[]): TaskPlan {
-  const { taskId } = work;
+function planShutdown(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  containers: readonly ObservedContainer[],
+): TaskPlan {
+  const { taskId } = assignment;
   const running = containers.find(isUp);
   if (running !== undefined) {
-    const drain = planDrain(input, work, run, running);
+    const drain = planDrain(input, assignment, run, running);
     if (drain.kind === "draining") return { ...drain, settled: false };
     return {
       run,
-      operations: [stop(taskId, running, "the task is to shut down", work.container)],
+      operations: [stop(taskId, running, "the task is to shut down", assignment.container)],
       settled: false,
     };
   }
   const unstarted = containers.find((container) => container.state === "created");
   if (unstarted !== undefined)
     return { run, operations: [remove(taskId, unstarted, "it was never started")], settled: false };
-  const current = currentOf(run, containers);
+  const current = currentContainer(run, containers);
   // Report that no further attempt follows, so that a task that waits for this one (the next writer of a volume) can
   // start.
   if (isEnded(run.status.state))
@@ -137,7 +148,7 @@ function planShutdown(input: PlanInput, work: TaskWork, run: TaskRun, containers
       settled: true,
     };
   if (current !== undefined && current.examined === undefined)
-    return { run, operations: [examine(taskId, current)], settled: false };
+    return { run, operations: [collectExitInfo(taskId, current)], settled: false };
   const { healthy: _, ...status } = run.status;
   const changes = current?.exitCode === undefined ? { reason: "" } : { reason: "", exitCode: current.exitCode };
   return { run: advance({ ...run, status }, "shutdown", input.nowMs, changes), operations: [], settled: true };
@@ -145,37 +156,38 @@ function planShutdown(input: PlanInput, work: TaskWork, run: TaskRun, containers
 
 function planRunning(
   input: PlanInput,
-  work: TaskWork,
-  before: TaskRun,
-  containers: readonly SeenContainer[],
+  assignment: TaskAssignment,
+  previous: TaskRun,
+  containers: readonly ObservedContainer[],
 ): TaskPlan {
-  const { taskId } = work;
-  let run = before;
+  const { taskId } = assignment;
+  let run = previous;
   if (isEnded(run.status.state)) {
     if (!isRetryDue(run, input.nowMs)) {
-      const tidy = oldContainers(run, containers, 1)[0];
+      const oldContainer = oldContainers(run, containers, 1)[0];
       return {
         run,
-        operations: tidy === undefined ? [] : [remove(taskId, tidy, "only the last ended attempt is kept")],
+        operations:
+          oldContainer === undefined ? [] : [remove(taskId, oldContainer, "only the last ended attempt is kept")],
         settled: true,
         ...(run.retryAtMs === undefined ? {} : { wakeAtMs: run.retryAtMs }),
       };
     }
     run = nextAttempt(run, input.bootId, input.nowMs);
   }
-  const stray = containers.find((container) => attemptOf(container) !== run.status.attempt && isUp(container));
-  if (stray !== undefined)
+  const outdated = containers.find((container) => attemptOf(container) !== run.status.attempt && isUp(container));
+  if (outdated !== undefined)
     return {
       run,
-      operations: [stop(taskId, stray, "a later attempt takes its place", work.container)],
+      operations: [stop(taskId, outdated, "a later attempt takes its place", assignment.container)],
       settled: false,
     };
-  const plan = planAttempt(input, work, run, currentOf(run, containers));
+  const plan = planAttempt(input, assignment, run, currentContainer(run, containers));
   if (plan.operations.length > 0) return plan;
-  const [old] = oldContainers(plan.run ?? run, containers, 1);
-  return old === undefined
+  const [oldContainer] = oldContainers(plan.run ?? run, containers, 1);
+  return oldContainer === undefined
     ? plan
-    : { ...plan, operations: [remove(taskId, old, "only the last ended attempt is kept")] };
+    : { ...plan, operations: [remove(taskId, oldContainer, "only the last ended attempt is kept")] };
 }
 
 /** If the wall clock was set back to before the attempt ended, the retry must not be delayed. */
@@ -184,29 +196,42 @@ function isRetryDue(run: TaskRun, nowMs: number): boolean {
   return nowMs >= run.retryAtMs || nowMs < run.status.stateAtMs;
 }
 
-function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: SeenContainer | undefined): TaskPlan {
-  const { taskId } = work;
+function planAttempt(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer | undefined,
+): TaskPlan {
+  const { taskId } = assignment;
   if (container === undefined) {
-    if (run.status.containerId === undefined) return planCreate(input, work, run);
+    if (run.status.containerId === undefined) return planCreate(input, assignment, run);
     // The loss of a container that was only prepared and never started does not count as a failure of the task.
-    const interrupted = work.onlyPrepare === true && run.status.state === "ready";
+    const interrupted = assignment.onlyPrepare === true && run.status.state === "ready";
     const end = { state: "failed", reason: "its container was removed by somebody else", interrupted } as const;
-    return { run: endAttempt(run, work, end, input.nowMs), operations: [], settled: false, wakeAtMs: input.nowMs };
+    return {
+      run: endAttempt(run, assignment, end, input.nowMs),
+      operations: [],
+      settled: false,
+      wakeAtMs: input.nowMs,
+    };
   }
   switch (container.state) {
     case "created": {
-      if (!isItsTurn(input, work)) {
+      if (!mayStartNow(input, assignment)) {
         const prepared = advance(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
         return { run: prepared, operations: [], settled: true };
       }
-      const reason = heldByLease(input, work);
+      const reason = leaseWaitReason(input, assignment);
       if (reason !== undefined)
         return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
       // The container may have been created before a reboot. That reboot must not be blamed if it exits later.
-      const inThisBoot = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
+      const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
       // The wait is over, so clear its reason. Later attempts keep the reason why the previous one ended.
-      const waitIsOver = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
-      const starting = advance(inThisBoot, "starting", input.nowMs, { containerId: container.id, ...waitIsOver });
+      const clearedReason = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
+      const starting = advance(withCurrentBootId, "starting", input.nowMs, {
+        containerId: container.id,
+        ...clearedReason,
+      });
       return {
         run: starting,
         operations: [start(taskId, container, run.status.state === "starting")],
@@ -219,14 +244,15 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
       // Right after a restart, Docker may not have noticed the exit yet. A stop makes it report the exit code.
       if (run.status.outage === "exited")
         return { run, operations: [stop(taskId, container, "its process is gone", undefined)], settled: false };
-      return planRunningContainer(input, work, withoutOutage(run), container);
+      return planRunningContainer(input, assignment, withoutOutage(run), container);
     case "removing":
       return { run, operations: [], settled: false };
     case "exited":
     case "dead":
-      if (container.examined === undefined) return { run, operations: [examine(taskId, container)], settled: false };
+      if (container.examined === undefined)
+        return { run, operations: [collectExitInfo(taskId, container)], settled: false };
       return {
-        run: endOf(input, work, run, container, container.examined.lastOutput),
+        run: endAttemptOnExit(input, assignment, run, container, container.examined.lastOutput),
         operations: [],
         settled: false,
         wakeAtMs: input.nowMs,
@@ -234,17 +260,17 @@ function planAttempt(input: PlanInput, work: TaskWork, run: TaskRun, container: 
   }
 }
 
-function planCreate(input: PlanInput, work: TaskWork, run: TaskRun): TaskPlan {
+function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun): TaskPlan {
   // Facts are compared with the attempt's start time. If the wall clock was set back, move that time back too, or the
   // inspections would repeat forever.
-  const made = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
-  const preparing = advance(made, "preparing", input.nowMs);
-  const preparation = planPrepare(input, work, preparing);
+  const clamped = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
+  const preparing = advance(clamped, "preparing", input.nowMs);
+  const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
     case "refused": {
       const end = { state: "rejected", reason: preparation.reason, interrupted: false } as const;
       return {
-        run: endAttempt(preparing, work, end, input.nowMs),
+        run: endAttempt(preparing, assignment, end, input.nowMs),
         operations: [],
         settled: false,
         wakeAtMs: input.nowMs,
@@ -264,8 +290,8 @@ function planCreate(input: PlanInput, work: TaskWork, run: TaskRun): TaskPlan {
         settled: false,
       };
     case "ready": {
-      const { taskId } = work;
-      const request = containerRequest(input, work, run.status.attempt);
+      const { taskId } = assignment;
+      const request = containerRequest(input, assignment, run.status.attempt);
       return {
         run: preparing,
         operations: [{ kind: "create", pool: "start", subject: taskSubject(taskId), taskId, request }],
@@ -275,117 +301,138 @@ function planCreate(input: PlanInput, work: TaskWork, run: TaskRun): TaskPlan {
   }
 }
 
-function planRunningContainer(input: PlanInput, work: TaskWork, before: TaskRun, container: SeenContainer): TaskPlan {
+function planRunningContainer(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  previous: TaskRun,
+  container: ObservedContainer,
+): TaskPlan {
   const started: Partial<TaskStatus> = {
     containerId: container.id,
-    startedAtMs: container.startedAtMs ?? before.status.startedAtMs ?? input.nowMs,
+    startedAtMs: container.startedAtMs ?? previous.status.startedAtMs ?? input.nowMs,
   };
-  const isNew = before.status.state !== "running";
-  if (before.condemned !== undefined) {
+  const isNew = previous.status.state !== "running";
+  if (previous.condemned !== undefined) {
     return {
-      run: before,
-      operations: [stop(work.taskId, container, before.condemned, work.container)],
+      run: previous,
+      operations: [stop(assignment.taskId, container, previous.condemned, assignment.container)],
       settled: false,
     };
   }
-  if (isNew && before.postStarted !== true && (work.container.postStart ?? []).length > 0) {
+  if (isNew && previous.postStarted !== true && (assignment.container.postStart ?? []).length > 0) {
     return {
-      run: advance(before, "starting", input.nowMs, started),
+      run: advance(previous, "starting", input.nowMs, started),
       operations:
-        container.state === "running" ? [postStart(work.taskId, container, before.status.attempt, work.container)] : [],
+        container.state === "running"
+          ? [postStart(assignment.taskId, container, previous.status.attempt, assignment.container)]
+          : [],
       settled: false,
     };
   }
   const resize = planResize(
-    work,
-    advance(before, "running", input.nowMs, isNew ? { ...started, reason: "" } : started),
+    assignment,
+    advance(previous, "running", input.nowMs, isNew ? { ...started, reason: "" } : started),
     container,
     input.nowMs,
   );
   if (resize.operation !== undefined)
-    return { run: resize.run, operations: [resize.operation], settled: false, ...probeOf(work, container) };
+    return { run: resize.run, operations: [resize.operation], settled: false, ...probeOf(assignment, container) };
   const { run } = resize;
-  const verdict = verdictOf(input, work, run, container);
-  if (verdict.kind === "bad") {
-    const condemned = condemn(
+  const health = evaluateHealth(input, assignment, run, container);
+  if (health.kind === "bad") {
+    const markedFailed = markFailed(
       run,
-      `unhealthy: ${verdict.answer === "" ? "its probe failed" : verdict.answer}`,
-      verdict.answer,
+      `unhealthy: ${health.answer === "" ? "its probe failed" : health.answer}`,
+      health.answer,
     );
     return {
-      run: condemned,
-      operations: [stop(work.taskId, container, "unhealthy", work.container)],
+      run: markedFailed,
+      operations: [stop(assignment.taskId, container, "unhealthy", assignment.container)],
       settled: false,
     };
   }
-  const watched = { operations: [], settled: true, ...probeOf(work, container) };
-  if (verdict.kind === "good")
+  const basePlan = { operations: [], settled: true, ...probeOf(assignment, container) };
+  if (health.kind === "good")
     return {
-      ...watched,
-      run: advance(run, "running", input.nowMs, { healthy: true, reason: verdict.warning ?? reasonLeft(work, run) }),
+      ...basePlan,
+      run: advance(run, "running", input.nowMs, {
+        healthy: true,
+        reason: health.warning ?? remainingReason(assignment, run),
+      }),
     };
-  const open = verdict.reason === undefined ? run : advance(run, "running", input.nowMs, { reason: verdict.reason });
-  return { ...watched, run: open, ...(verdict.wakeAtMs === undefined ? {} : { wakeAtMs: verdict.wakeAtMs }) };
+  const pending = health.reason === undefined ? run : advance(run, "running", input.nowMs, { reason: health.reason });
+  return { ...basePlan, run: pending, ...(health.wakeAtMs === undefined ? {} : { wakeAtMs: health.wakeAtMs }) };
 }
 
 /** Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits. */
-function reasonLeft(work: TaskWork, { status }: TaskRun): string {
-  return status.unresizedTo === work.specVersion ? status.reason : "";
+function remainingReason(assignment: TaskAssignment, { status }: TaskRun): string {
+  return status.unresizedTo === assignment.specVersion ? status.reason : "";
 }
 
-function endOf(input: PlanInput, work: TaskWork, run: TaskRun, container: SeenContainer, lastOutput: string): TaskRun {
+function endAttemptOnExit(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+  lastOutput: string,
+): TaskRun {
   const exitCode = container.exitCode ?? 0;
   const changes: Partial<TaskStatus> = {
     containerId: container.id,
     exitCode,
     ...(lastOutput === "" ? {} : { lastOutput }),
   };
-  const stoppedFor = run.condemned ?? (run.unleased === undefined ? undefined : leaseOver(work.leaseMs ?? 0));
-  if (stoppedFor !== undefined) {
+  const stopReason =
+    run.condemned ?? (run.unleased === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
+  if (stopReason !== undefined) {
     const interrupted = run.condemned === undefined;
-    return endAttempt(run, work, { state: "failed", reason: stoppedFor, interrupted, changes }, input.nowMs);
+    return endAttempt(run, assignment, { state: "failed", reason: stopReason, interrupted, changes }, input.nowMs);
   }
   const rebooted = run.bootId !== input.bootId;
-  const fromOutside = STOPPED_FROM_OUTSIDE.has(exitCode) && container.oomKilled !== true;
-  if (exitCode === 0 && (work.isJob || !(rebooted || container.endedUnseen === true))) {
+  const isExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
+  if (exitCode === 0 && (assignment.isJob || !(rebooted || container.endedUnseen === true))) {
     return endAttempt(
       run,
-      work,
+      assignment,
       {
         state: "complete",
-        reason: work.isJob ? "" : (stoppedByOthers(container, work) ?? endedWell(work)),
+        reason: assignment.isJob ? "" : (externalStopReason(container, assignment) ?? cleanExitReason(assignment)),
         interrupted: false,
         changes: { containerId: container.id, exitCode },
       },
       input.nowMs,
     );
   }
-  if (fromOutside && (rebooted || container.endedUnseen === true)) {
+  if (isExternalStop && (rebooted || container.endedUnseen === true)) {
     const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
-    return endAttempt(run, work, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
+    return endAttempt(run, assignment, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
   }
   return endAttempt(
     run,
-    work,
-    { state: "failed", reason: exitReason(container, work), interrupted: false, changes },
+    assignment,
+    { state: "failed", reason: exitReason(container, assignment), interrupted: false, changes },
     input.nowMs,
   );
 }
 
-function endedWell({ restart }: TaskWork): string {
-  return restart.condition === "any" ? RUNS_AGAIN : ENDED_WELL;
+function cleanExitReason({ restart }: TaskAssignment): string {
+  return restart.condition === "any" ? CLEAN_EXIT_RESTART_HINT : CLEAN_EXIT_MESSAGE;
 }
 
-function currentOf(run: TaskRun, containers: readonly SeenContainer[]): SeenContainer | undefined {
+function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]): ObservedContainer | undefined {
   return containers.find((container) => attemptOf(container) === run.status.attempt);
 }
 
 /**
  * Returns the stopped containers of earlier attempts, except the newest `keep`. Removing them also removes their logs.
  */
-function oldContainers(run: TaskRun, containers: readonly SeenContainer[], keep: number): readonly SeenContainer[] {
-  const old = containers.filter(
+function oldContainers(
+  run: TaskRun,
+  containers: readonly ObservedContainer[],
+  keep: number,
+): readonly ObservedContainer[] {
+  const stopped = containers.filter(
     (container) => attemptOf(container) !== run.status.attempt && !isUp(container) && container.state !== "removing",
   );
-  return old.toSorted((a, b) => attemptOf(b) - attemptOf(a)).slice(keep);
+  return stopped.toSorted((a, b) => attemptOf(b) - attemptOf(a)).slice(keep);
 }

@@ -1,7 +1,7 @@
 // Builds the messages that explain to users why an attempt ended or could not start.
 
-import type { TaskWork } from "../../../src/core/model/work.ts";
-import type { PortOwner, SeenContainer } from "./types.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { PortOwner, ObservedContainer } from "./types.ts";
 
 const SIGNALS: Readonly<Record<number, string>> = {
   1: "SIGHUP",
@@ -18,33 +18,33 @@ const SIGNALS: Readonly<Record<number, string>> = {
 };
 
 /** The time after the grace period within which Docker kills a container and reports it. */
-const KILLED_MS = 10_000;
+const KILL_MARGIN_MS = 10_000;
 
 /**
  * Returns a message if the container was stopped outside davit. davit's own stops have their own reasons, which callers
  * check first.
  */
-export function stoppedByOthers(
-  { signal, finishedAtMs, exitCode = 0 }: SeenContainer,
-  work: TaskWork,
+export function externalStopReason(
+  { signal, finishedAtMs, exitCode = 0 }: ObservedContainer,
+  assignment: TaskAssignment,
 ): string | undefined {
   if (signal === undefined || finishedAtMs === undefined) return undefined;
   // A much earlier signal, for example one to reload the configuration, did not cause the exit.
-  if (finishedAtMs - signal.atMs > work.container.stopGraceMs + KILLED_MS) return undefined;
+  if (finishedAtMs - signal.atMs > assignment.container.stopGraceMs + KILL_MARGIN_MS) return undefined;
   const name = SIGNALS[signal.number] ?? `signal ${signal.number}`;
   return `it was stopped outside davit, for example with docker stop (${name}, exit code ${exitCode})`;
 }
 
 /** Returns the reason why a container exited. */
-export function exitReason(container: SeenContainer, work: TaskWork): string {
+export function exitReason(container: ObservedContainer, assignment: TaskAssignment): string {
   const code = container.exitCode ?? 0;
   if (container.oomKilled === true) {
-    const limit = work.resources.limits.memoryBytes;
-    const at = limit > 0 ? ` at its limit of ${renderBytes(limit)}` : "";
-    return `out of memory: the kernel killed it${at} (exit code ${code}); give it more with deploy.resources.limits.memory`;
+    const limit = assignment.resources.limits.memoryBytes;
+    const limitText = limit > 0 ? ` at its limit of ${formatBytes(limit)}` : "";
+    return `out of memory: the kernel killed it${limitText} (exit code ${code}); give it more with deploy.resources.limits.memory`;
   }
-  const stopped = stoppedByOthers(container, work);
-  if (stopped !== undefined) return stopped;
+  const externalStop = externalStopReason(container, assignment);
+  if (externalStop !== undefined) return externalStop;
   if (container.error !== undefined && container.error !== "") return `exit code ${code}: ${container.error}`;
   if (code === 126) return "exit code 126: its command cannot be executed";
   if (code === 127) return "exit code 127: its command was not found in the image";
@@ -57,16 +57,16 @@ export function exitReason(container: SeenContainer, work: TaskWork): string {
  * Returns the reason why a task could not start, based on Docker's error. `portOwner` looks up which process uses a
  * port.
  */
-export function refusalReason(
+export function startFailureReason(
   fault: string,
   message: string,
-  work: TaskWork,
+  assignment: TaskAssignment,
   nodeName: string,
   portOwner: PortOwner,
 ): string {
   switch (fault) {
     case "port_taken": {
-      const port = takenPort(message, work);
+      const port = takenPort(message, assignment);
       if (port === undefined) return `a host port is taken on ${nodeName}: ${message}`;
       const owner = portOwner(port);
       return `port ${port} is taken on ${nodeName}${owner === undefined ? "" : ` by ${owner}`}`;
@@ -77,16 +77,16 @@ export function refusalReason(
 }
 
 /** Returns the task's port ("8080/tcp") that Docker's error message refers to, if it can be determined. */
-export function takenPort(message: string, work: TaskWork): string | undefined {
+export function takenPort(message: string, assignment: TaskAssignment): string | undefined {
   for (const match of message.matchAll(/:(\d{1,5})\b/g)) {
-    const port = work.hostPorts.find((candidate) => String(candidate.published) === match[1]);
+    const port = assignment.hostPorts.find((candidate) => String(candidate.published) === match[1]);
     if (port !== undefined) return `${port.published}/${port.protocol}`;
   }
-  const [only, ...others] = work.hostPorts;
+  const [only, ...others] = assignment.hostPorts;
   return only !== undefined && others.length === 0 ? `${only.published}/${only.protocol}` : undefined;
 }
 
-export function renderBytes(bytes: number): string {
+export function formatBytes(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let value = bytes;
   let unit = 0;

@@ -3,9 +3,9 @@
 
 import { canonicalJson } from "../../../src/core/model/canonical.ts";
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import { advance } from "./transitions.ts";
-import { type Operation, type Outcome, type SeenContainer, type TaskRun, taskSubject } from "./types.ts";
+import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskSubject } from "./types.ts";
 
 /** The container label that holds the limits it was created with. */
 export const LIMITS_LABEL = "davit.limits";
@@ -23,25 +23,25 @@ export function limitsKey({ limits, reservations }: ResourceSpec): string {
  * current.
  */
 export function planResize(
-  work: TaskWork,
+  assignment: TaskAssignment,
   run: TaskRun,
-  container: SeenContainer,
+  container: ObservedContainer,
   nowMs: number,
 ): { readonly run: TaskRun; readonly operation?: Operation } {
-  const wanted = limitsKey(work.resources);
-  const has = run.limits ?? container.labels[LIMITS_LABEL] ?? wanted;
-  if (has === wanted) return { run: advance(run, "running", nowMs, { limitsOf: work.specVersion }) };
-  if (run.refusedLimits === wanted) return { run };
-  const { memorySwapBytes } = work.container.runtime;
+  const desired = limitsKey(assignment.resources);
+  const current = run.limits ?? container.labels[LIMITS_LABEL] ?? desired;
+  if (current === desired) return { run: advance(run, "running", nowMs, { limitsOf: assignment.specVersion }) };
+  if (run.refusedLimits === desired) return { run };
+  const { memorySwapBytes } = assignment.container.runtime;
   const operation: Operation = {
     kind: "resize",
     pool: "make",
-    subject: taskSubject(work.taskId),
-    taskId: work.taskId,
+    subject: taskSubject(assignment.taskId),
+    taskId: assignment.taskId,
     containerId: container.id,
-    version: work.specVersion,
-    resources: work.resources,
-    before: has,
+    version: assignment.specVersion,
+    resources: assignment.resources,
+    before: current,
     ...(run.status.limitsOf === undefined ? {} : { versionBefore: run.status.limitsOf }),
     ...(memorySwapBytes === undefined ? {} : { memorySwapBytes }),
   };
@@ -54,7 +54,7 @@ export function planResize(
  * Returns the run record after a resize operation. If Docker gave no definite response, the record is unchanged and the
  * resize is retried.
  */
-export function resized(
+export function afterResize(
   run: TaskRun,
   operation: Extract<Operation, { kind: "resize" }>,
   outcome: Outcome,

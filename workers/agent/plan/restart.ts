@@ -9,11 +9,11 @@ import type { TaskRun } from "./types.ts";
 /** The minimum delay from the second consecutive failure on, regardless of the policy. */
 export const RETRY_DELAY_MIN_MS = 500;
 /** An attempt that ran at least this long resets the backoff. */
-export const LASTING_RUN_MS = 60_000;
+export const STABLE_RUN_MS = 60_000;
 /** The number of retry times that are kept. No realistic policy allows more attempts within its window. */
 export const MAX_RETRIES_KEPT = 100;
 
-export type Ended = {
+export type EndedAttempt = {
   readonly policy: RestartPolicy;
   readonly isJob: boolean;
   readonly succeeded: boolean;
@@ -24,20 +24,21 @@ export type Ended = {
 
 export type RetryDecision =
   | { readonly retryAtMs: number; readonly streak: number }
-  | { readonly exhausted: true; readonly why: string };
+  | { readonly exhausted: true; readonly reason: string };
 
 /** Decides whether and when an ended attempt is retried. */
-export function decideRetry(run: TaskRun, ended: Ended): RetryDecision {
+export function decideRetry(run: TaskRun, ended: EndedAttempt): RetryDecision {
   const { policy, nowMs } = ended;
-  if (ended.succeeded && (ended.isJob || policy.condition === "on-failure")) return { exhausted: true, why: "" };
+  if (ended.succeeded && (ended.isJob || policy.condition === "on-failure")) return { exhausted: true, reason: "" };
   if (ended.interrupted && !(ended.isJob && policy.condition === "none")) return { retryAtMs: nowMs, streak: 0 };
-  if (policy.condition === "none") return { exhausted: true, why: "restart condition is none" };
-  const recent = policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);
-  if (policy.maxAttempts > 0 && recent.length >= Math.min(policy.maxAttempts, MAX_RETRIES_KEPT)) {
-    return { exhausted: true, why: `no attempts left: it was restarted ${policy.maxAttempts} times` };
+  if (policy.condition === "none") return { exhausted: true, reason: "restart condition is none" };
+  const recentRetries =
+    policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);
+  if (policy.maxAttempts > 0 && recentRetries.length >= Math.min(policy.maxAttempts, MAX_RETRIES_KEPT)) {
+    return { exhausted: true, reason: `no attempts left: it was restarted ${policy.maxAttempts} times` };
   }
-  const lasted = run.status.startedAtMs !== undefined && nowMs - run.status.startedAtMs >= LASTING_RUN_MS;
-  const streak = lasted ? 1 : run.streak + 1;
+  const wasStable = run.status.startedAtMs !== undefined && nowMs - run.status.startedAtMs >= STABLE_RUN_MS;
+  const streak = wasStable ? 1 : run.streak + 1;
   return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, streak), streak };
 }
 

@@ -2,7 +2,7 @@
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import { type Operation, type SeenContainer, taskSubject } from "./types.ts";
+import { type Operation, type ObservedContainer, taskSubject } from "./types.ts";
 
 /**
  * Stops a container with the grace period and hooks of the task's spec. Without a spec, the container's own stop
@@ -10,7 +10,7 @@ import { type Operation, type SeenContainer, taskSubject } from "./types.ts";
  */
 export function stop(
   taskId: TaskId,
-  container: SeenContainer,
+  container: ObservedContainer,
   reason: string,
   spec: ContainerSpec | undefined,
 ): Operation {
@@ -26,20 +26,32 @@ export function stop(
   };
 }
 
-export function remove(taskId: TaskId, container: SeenContainer, reason: string): Operation {
+export function remove(taskId: TaskId, container: ObservedContainer, reason: string): Operation {
   return { kind: "remove", pool: "make", subject: taskSubject(taskId), taskId, containerId: container.id, reason };
 }
 
-export function examine(taskId: TaskId, container: SeenContainer): Operation {
+export function collectExitInfo(taskId: TaskId, container: ObservedContainer): Operation {
   return { kind: "examine", pool: "look", subject: taskSubject(taskId), taskId, containerId: container.id };
 }
 
-export function start(taskId: TaskId, container: SeenContainer, isRepeat: boolean): Operation {
-  return { kind: "start", pool: "start", subject: taskSubject(taskId), taskId, containerId: container.id, isRepeat };
+export function start(taskId: TaskId, container: ObservedContainer, isRepeat: boolean): Operation {
+  return {
+    kind: "start",
+    pool: "start",
+    subject: taskSubject(taskId),
+    taskId,
+    containerId: container.id,
+    isRetry: isRepeat,
+  };
 }
 
 /** Has its own subject, so that a task whose hook hangs can still be stopped. */
-export function postStart(taskId: TaskId, container: SeenContainer, attempt: number, spec: ContainerSpec): Operation {
+export function postStart(
+  taskId: TaskId,
+  container: ObservedContainer,
+  attempt: number,
+  spec: ContainerSpec,
+): Operation {
   return {
     kind: "postStart",
     pool: "hook",

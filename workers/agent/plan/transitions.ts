@@ -3,16 +3,16 @@
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import { stateRank } from "../../../src/core/work/merge-status.ts";
 import { decideRetry, MAX_RETRIES_KEPT } from "./restart.ts";
 import type { TaskRun } from "./types.ts";
 
-const ENDED: ReadonlySet<TaskState> = new Set(["complete", "shutdown", "failed", "rejected", "remove"]);
+const FINAL_STATES: ReadonlySet<TaskState> = new Set(["complete", "shutdown", "failed", "rejected", "remove"]);
 
 /** Returns whether this is a final state of an attempt. */
 export function isEnded(state: TaskState): boolean {
-  return ENDED.has(state);
+  return FINAL_STATES.has(state);
 }
 
 /** Returns the run record for the first attempt of a newly assigned task. */
@@ -51,14 +51,14 @@ export function advance(run: TaskRun, state: TaskState, nowMs: number, changes: 
   const { status } = run;
   if (stateRank(state) < stateRank(status.state)) return run;
   if (state !== status.state) return { ...run, status: { ...status, ...changes, state, stateAtMs: nowMs } };
-  return isNothingNew(status, changes) ? run : { ...run, status: { ...status, ...changes } };
+  return isUnchanged(status, changes) ? run : { ...run, status: { ...status, ...changes } };
 }
 
-function isNothingNew(status: TaskStatus, changes: Partial<TaskStatus>): boolean {
+function isUnchanged(status: TaskStatus, changes: Partial<TaskStatus>): boolean {
   return Object.entries(changes).every(([key, value]) => status[key as keyof TaskStatus] === value);
 }
 
-export type End = {
+export type AttemptEnd = {
   readonly state: "complete" | "failed" | "rejected";
   readonly reason: string;
   readonly interrupted: boolean;
@@ -66,40 +66,40 @@ export type End = {
 };
 
 /** Ends an attempt and records whether and when it is retried. */
-export function endAttempt(run: TaskRun, work: TaskWork, end: End, nowMs: number): TaskRun {
+export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: AttemptEnd, nowMs: number): TaskRun {
   const succeeded = end.state === "complete";
   const decision = decideRetry(run, {
-    policy: work.restart,
-    isJob: work.isJob,
+    policy: assignment.restart,
+    isJob: assignment.isJob,
     succeeded,
     interrupted: end.interrupted,
     nowMs,
   });
   const {
-    condemned: _,
-    retryAtMs: __,
-    postStarted: ____,
-    unleased: _____,
+    condemned: _condemned,
+    retryAtMs: _retryAtMs,
+    postStarted: _postStarted,
+    unleased: _unleased,
     ...rest
   } = advance(run, end.state, nowMs, {
     ...end.changes,
     reason: end.reason,
     ...(end.interrupted ? { interrupted: (run.status.interrupted ?? 0) + 1 } : {}),
   });
-  const { healthy: ___, ...status } = rest.status;
+  const { healthy: _healthy, ...status } = rest.status;
   if ("exhausted" in decision) {
-    const reason = [end.reason, decision.why].filter((part) => part !== "").join("; ");
+    const reason = [end.reason, decision.reason].filter((part) => part !== "").join("; ");
     return { ...rest, status: { ...status, exhausted: true, reason } };
   }
   return { ...rest, status, streak: decision.streak, retryAtMs: decision.retryAtMs };
 }
 
 /** Marks an attempt as failed whose container runs but could not finish its startup. The planner then stops it. */
-export function condemnStart(run: TaskRun, reason: string): TaskRun {
+export function markStartFailed(run: TaskRun, reason: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, reason } };
 }
 
 /** Marks an unhealthy attempt as failed. The planner then stops it. */
-export function condemn(run: TaskRun, reason: string, probeAnswer: string): TaskRun {
+export function markFailed(run: TaskRun, reason: string, probeAnswer: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, healthy: false, reason, probeAnswer } };
 }

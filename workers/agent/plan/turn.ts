@@ -2,14 +2,17 @@
 // see that itself, so it does not wait for the coordinator. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
-import type { PlanInput, SeenContainer } from "./types.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { PlanInput, ObservedContainer } from "./types.ts";
 
 /**
  * Returns whether a task may be started instead of only prepared: either the coordinator allows it, or all its
  * predecessors on this node have ended.
  */
-export function isItsTurn(input: Pick<PlanInput, "tasks" | "containers">, { onlyPrepare, after }: TaskWork): boolean {
+export function mayStartNow(
+  input: Pick<PlanInput, "tasks" | "containers">,
+  { onlyPrepare, after }: TaskAssignment,
+): boolean {
   if (onlyPrepare !== true) return true;
   return after?.every((taskId) => hasEnded(input, taskId)) === true;
 }
@@ -27,6 +30,6 @@ function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">
  * A container shows as exited only after Docker has released its ports. For one without ports, the `die` event is
  * enough.
  */
-function isDown({ state, labels, hasDied }: SeenContainer): boolean {
+function isDown({ state, labels, hasDied }: ObservedContainer): boolean {
   return state === "exited" || state === "dead" || (hasDied === true && (labels["davit.ports"] ?? "") === "");
 }

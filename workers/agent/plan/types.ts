@@ -3,9 +3,9 @@
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { AwaitedPorts, NodeWork, TaskWork, VolumeWork } from "../../../src/core/model/work.ts";
+import type { ReadinessPorts, NodeAssignment, TaskAssignment, VolumeAssignment } from "../../../src/core/model/work.ts";
 import type { ContainerRequest, EngineContainer, SentSignal } from "../../../src/ports/container-engine.ts";
-import type { BridgeFault } from "../engine/bridge-options.ts";
+import type { BridgeMismatch } from "../engine/bridge-options.ts";
 
 /** The name of the Docker network that every task joins, and of its bridge interface. */
 export const BRIDGE = "davit0";
@@ -47,11 +47,11 @@ export type TaskRun = {
 };
 
 /** The details of an exited container that the planner needs to report the reason. */
-export type Examined = { readonly lastOutput: string };
+export type ExitInfo = { readonly lastOutput: string };
 
-export type SeenContainer = EngineContainer & {
+export type ObservedContainer = EngineContainer & {
   /** Set once the exit details have been collected. */
-  readonly examined?: Examined;
+  readonly examined?: ExitInfo;
   /**
    * Docker has sent a `die` event, but may not have released the ports yet. The inspection that follows clears this
    * flag.
@@ -64,12 +64,12 @@ export type SeenContainer = EngineContainer & {
 };
 
 /** Returns whether the container has a process or is restarting. */
-export function isUp({ state }: SeenContainer): boolean {
+export function isUp({ state }: ObservedContainer): boolean {
   return state === "running" || state === "paused" || state === "restarting";
 }
 
 /** Returns the container's attempt number, from its label. */
-export function attemptOf(container: SeenContainer): number {
+export function attemptOf(container: ObservedContainer): number {
   return Number(container.labels["davit.attempt"] ?? 0);
 }
 
@@ -97,7 +97,7 @@ export type BridgeFact =
       readonly subnet: string;
       readonly containers: number;
       /** The option mismatch that blocks traffic between nodes, if any. */
-      readonly fault?: BridgeFault;
+      readonly fault?: BridgeMismatch;
       readonly atMs: number;
     }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
@@ -106,9 +106,9 @@ export type BridgeFact =
 export type ConfigFact = { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
 
 /** The current health of a container according to its probes. `answer` is the output of the last failed probe. */
-export type Verdict = { readonly healthy: boolean; readonly answer: string };
+export type HealthVerdict = { readonly healthy: boolean; readonly answer: string };
 
-export type HeldTasks = ReadonlyMap<TaskId, TaskWork>;
+export type AssignedTasks = ReadonlyMap<TaskId, TaskAssignment>;
 
 /**
  * Describes the process that listens on a host port ("8080/tcp"), on `hostIp` or, without it, on any address. Returns
@@ -120,15 +120,15 @@ export type PlanInput = {
   readonly clusterId: string;
   readonly nodeId: string;
   /** Undefined until the first assignments have arrived. Until then, nothing is planned. */
-  readonly node: NodeWork | undefined;
-  readonly tasks: HeldTasks;
+  readonly node: NodeAssignment | undefined;
+  readonly tasks: AssignedTasks;
   readonly runs: ReadonlyMap<TaskId, TaskRun>;
   /**
    * Returns the task's status from the coordinator's last full snapshot. It is the fallback for a missing run record.
    */
-  readonly knownOf: (taskId: TaskId) => TaskStatus | undefined;
+  readonly knownStatusOf: (taskId: TaskId) => TaskStatus | undefined;
   /** Only the containers of this cluster. */
-  readonly containers: readonly SeenContainer[];
+  readonly containers: readonly ObservedContainer[];
   readonly images: ReadonlyMap<string, ImageFact>;
   readonly volumes: ReadonlyMap<string, VolumeFact>;
   readonly bridge: BridgeFact | undefined;
@@ -137,15 +137,15 @@ export type PlanInput = {
    * tasks are waiting for.
    */
   readonly network: { readonly isInForceFor: (taskId: TaskId) => boolean; readonly reason: string };
-  readonly heldConfigs: ReadonlySet<string>;
+  readonly storedConfigs: ReadonlySet<string>;
   readonly configs: ReadonlyMap<string, ConfigFact>;
   /** A coordinator is connected. */
   readonly isConnected: boolean;
   /** Open connections can be counted, so that tasks can be drained. */
-  readonly drains: boolean;
+  readonly canCountConnections: boolean;
   /** The last connection count of each draining task. */
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
-  readonly verdicts: ReadonlyMap<string, Verdict>;
+  readonly verdicts: ReadonlyMap<string, HealthVerdict>;
   /**
    * Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, the task must not run.
    */
@@ -170,7 +170,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
   | { readonly kind: "inspectImage"; readonly pool: "look"; readonly image: string }
   | { readonly kind: "pull"; readonly pool: "pull"; readonly image: string }
   | { readonly kind: "inspectVolume"; readonly pool: "look"; readonly volume: string }
-  | { readonly kind: "createVolume"; readonly pool: "make"; readonly volume: VolumeWork }
+  | { readonly kind: "createVolume"; readonly pool: "make"; readonly volume: VolumeAssignment }
   | {
       readonly kind: "fetchConfig";
       readonly pool: "make";
@@ -185,7 +185,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
       readonly taskId: TaskId;
       readonly containerId: string;
       /** True if an earlier start request had an unknown result. */
-      readonly isRepeat: boolean;
+      readonly isRetry: boolean;
     }
   | {
       readonly kind: "postStart";
@@ -242,7 +242,7 @@ export type Outcome =
  * Checks whether a container listens on its ports. It reads the kernel's socket table for the network namespace of
  * `pid`, and opens no connection.
  */
-export type ListenProbe = AwaitedPorts & { readonly kind: "listen"; readonly pid: number };
+export type ListenProbe = ReadinessPorts & { readonly kind: "listen"; readonly pid: number };
 
 /** A health check from the spec, or the listen probe that is used if there is none. */
 export type AgentCheck = Omit<HealthSpec, "probe"> & { readonly probe: HealthSpec["probe"] | ListenProbe };
@@ -260,7 +260,7 @@ export type AgentPlan = {
   /** The run records that this plan changes. */
   readonly runs: readonly TaskRun[];
   /** The tasks that are completely removed, and whose run records can be deleted. */
-  readonly forget: readonly TaskId[];
+  readonly removedTaskIds: readonly TaskId[];
   readonly operations: readonly Operation[];
   /** The earliest wall clock time at which planning again could give a different result. */
   readonly wakeAtMs?: number;

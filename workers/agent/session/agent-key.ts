@@ -33,15 +33,15 @@ export async function loadAgentSigner(path: string): Promise<Signer> {
     key: JSON.parse(await readFile(path, "utf8")) as webcrypto.JsonWebKey,
     format: "jwk",
   });
-  const header = encode({ alg: "EdDSA", typ: "JWT" });
+  const header = encodeSegment({ alg: "EdDSA", typ: "JWT" });
   return {
     async sign(claims: Claims) {
-      const signed = `${header}.${encode(claims)}`;
-      return `${signed}.${sign(null, Buffer.from(signed), key).toString("base64url")}`;
+      const signingInput = `${header}.${encodeSegment(claims)}`;
+      return `${signingInput}.${sign(null, Buffer.from(signingInput), key).toString("base64url")}`;
     },
   };
 }
 
-function encode(value: object): string {
+function encodeSegment(value: object): string {
   return Buffer.from(JSON.stringify(value)).toString("base64url");
 }

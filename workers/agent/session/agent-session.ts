@@ -6,20 +6,20 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { RoutesDelta } from "../../../src/core/model/routes.ts";
-import type { WorkDelta } from "../../../src/core/model/work.ts";
+import type { AssignmentsDelta } from "../../../src/core/model/work.ts";
 import {
-  type AskHeld,
+  type StoredStateRequest,
   type CoordinatorFrame,
-  type Grant,
-  type Open,
-  OPENING_VERSION,
-  type Refuse,
+  type LeaseRenewal,
+  type OpenFrame,
+  HANDSHAKE_VERSION,
+  type RefuseFrame,
   type RoutesFrame,
 } from "../../../src/core/protocol/frames.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
 import { ConfigFetcher } from "../held/config-fetcher.ts";
 import { checkOpening } from "./check-token.ts";
-import { HeldText } from "./held-text.ts";
+import { StateReporter } from "./held-text.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
 
 /** The minimum interval between `observe` frames. The first change is sent immediately, and later ones are batched. */
@@ -35,15 +35,15 @@ export class AgentSession implements OpenSession {
   #epoch: Epoch | undefined;
   #isOpen = false;
   #isClosed = false;
-  #work: Promise<void> = Promise.resolve();
-  readonly #heldText: HeldText;
+  #frameQueue: Promise<void> = Promise.resolve();
+  readonly #stateReporter: StateReporter;
   #openingTimer: Timer;
   #heartbeatTimer: Timer | undefined;
   #batchTimer: Timer | undefined;
   /** When the last `observe` frame was sent, in boot time. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
   readonly #changed = new Map<string, TaskStatus>();
-  readonly #gone = new Set<string>();
+  readonly #removed = new Set<string>();
   /** The parts of a routes delta that have arrived so far. */
   #routesParts: RoutesDelta[] = [];
 
@@ -52,13 +52,13 @@ export class AgentSession implements OpenSession {
     this.#shared = shared;
     this.#nonce = shared.newNonce();
     this.#configs = new ConfigFetcher((frame) => stream.send(frame), shared.clock);
-    this.#heldText = new HeldText(shared, this.#nonce);
-    this.#openingTimer = this.#awaitOpening();
+    this.#stateReporter = new StateReporter(shared, this.#nonce);
+    this.#openingTimer = this.#startOpeningTimer();
     stream.onFrame((frame) => this.#receive(frame));
     stream.onClose((reason) => this.#end(reason));
     stream.send({
       type: "challenge",
-      protocol: OPENING_VERSION,
+      protocol: HANDSHAKE_VERSION,
       agentVersion: shared.agentVersion,
       nodeId: shared.nodeId,
       nonce: this.#nonce,
@@ -67,27 +67,27 @@ export class AgentSession implements OpenSession {
     });
   }
 
-  #awaitOpening(): Timer {
+  #startOpeningTimer(): Timer {
     return this.#shared.clock.after(OPENING_TIMEOUT_MS, () => this.close("no opening in time"));
   }
 
   /** Reports changed and removed tasks, within OBSERVE_BATCH_MS. */
-  observe(statuses: readonly TaskStatus[], gone: readonly string[]): void {
+  observe(statuses: readonly TaskStatus[], removed: readonly string[]): void {
     if (!this.#isOpen || this.#isClosed) return;
     for (const status of statuses) {
       this.#changed.set(status.id, status);
-      this.#gone.delete(status.id);
+      this.#removed.delete(status.id);
     }
-    for (const id of gone) {
-      this.#gone.add(id);
+    for (const id of removed) {
+      this.#removed.add(id);
       this.#changed.delete(id);
     }
-    const sinceMs = this.#shared.clock.bootMs() - this.#flushedAtMs;
-    this.#batchTimer ??= this.#shared.clock.after(Math.max(0, OBSERVE_BATCH_MS - sinceMs), () => this.#flush());
+    const sinceFlushMs = this.#shared.clock.bootMs() - this.#flushedAtMs;
+    this.#batchTimer ??= this.#shared.clock.after(Math.max(0, OBSERVE_BATCH_MS - sinceFlushMs), () => this.#flush());
   }
 
   /** Sends a frame. Does nothing unless the session is open. */
-  tell(frame: Parameters<OpenSession["tell"]>[0]): void {
+  sendFrame(frame: Parameters<OpenSession["sendFrame"]>[0]): void {
     if (this.#isOpen && !this.#isClosed) this.#stream.send(frame);
   }
 
@@ -99,7 +99,7 @@ export class AgentSession implements OpenSession {
     return this.#configs.fetch(config);
   }
 
-  refuse(code: Refuse["code"], message: string): void {
+  refuse(code: RefuseFrame["code"], message: string): void {
     if (this.#isClosed) return;
     this.#shared.log.warn("coordinator refused", { code, message });
     this.#stream.send({ type: "refuse", code, message });
@@ -118,7 +118,7 @@ export class AgentSession implements OpenSession {
     this.#heartbeatTimer?.cancel();
     this.#batchTimer?.cancel();
     this.#configs.end(reason);
-    this.#shared.ended(this, reason);
+    this.#shared.onSessionEnded(this, reason);
   }
 
   /**
@@ -127,26 +127,28 @@ export class AgentSession implements OpenSession {
    */
   #receive(frame: CoordinatorFrame): void {
     if (this.#isClosed) return;
-    if (frame.type === "grant") return this.#takeGrant(frame);
-    this.#work = this.#work.then(() => this.#take(frame)).catch((error: unknown) => this.close(reasonOf(error)));
+    if (frame.type === "grant") return this.#handleLeaseRenewal(frame);
+    this.#frameQueue = this.#frameQueue
+      .then(() => this.#handleFrame(frame))
+      .catch((error: unknown) => this.close(reasonOf(error)));
   }
 
-  async #take(frame: Exclude<CoordinatorFrame, Grant>): Promise<void> {
+  async #handleFrame(frame: Exclude<CoordinatorFrame, LeaseRenewal>): Promise<void> {
     if (this.#isClosed) return;
     switch (frame.type) {
       case "open":
         return this.#open(frame);
       case "askHeld":
-        return this.#tellHeld(frame);
+        return this.#sendStateReport(frame);
       case "work":
-        return this.#takeWork(frame.delta);
+        return this.#handleAssignments(frame.delta);
       case "routes":
-        return this.#takeRoutes(frame);
+        return this.#handleRoutes(frame);
       case "config":
       case "noConfig":
-        return this.#configs.take(frame);
+        return this.#configs.handleFrame(frame);
       case "moving":
-        return this.#shared.moving(frame.tasks);
+        return this.#shared.onTasksMoving(frame.tasks);
       case "bye":
         return this.close(`the coordinator closed the connection: ${frame.message}`);
       case "refuse":
@@ -157,21 +159,21 @@ export class AgentSession implements OpenSession {
   }
 
   /** Sends a part of this node's state report. The coordinator does not need to open the session for this. */
-  async #tellHeld({ token, offset }: AskHeld): Promise<void> {
+  async #sendStateReport({ token, offset }: StoredStateRequest): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "the session is open already");
     this.#openingTimer.cancel();
-    this.#openingTimer = this.#awaitOpening();
+    this.#openingTimer = this.#startOpeningTimer();
     try {
-      const part = await this.#heldText.part(token, offset);
+      const part = await this.#stateReporter.readPart(token, offset);
       if (!this.#isClosed) this.#stream.send(part);
     } catch (error) {
       this.refuse("unauthenticated", reasonOf(error));
     }
   }
 
-  async #open(frame: Open): Promise<void> {
+  async #open(frame: OpenFrame): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "a session is opened once");
-    if (frame.protocol !== OPENING_VERSION) return this.refuse("protocol", otherOpening(frame.protocol));
+    if (frame.protocol !== HANDSHAKE_VERSION) return this.refuse("protocol", protocolMismatchMessage(frame.protocol));
     const shared = this.#shared;
     let opening: Awaited<ReturnType<typeof checkOpening>>;
     try {
@@ -179,8 +181,8 @@ export class AgentSession implements OpenSession {
     } catch (error) {
       return this.refuse("unauthenticated", reasonOf(error));
     }
-    const obedience = await shared.epochs.obey(opening.epoch, frame.chain);
-    if (obedience.kind === "forked") return this.refuse("forked_history", obedience.message);
+    const epochCheck = await shared.epochs.accept(opening.epoch, frame.chain);
+    if (epochCheck.kind === "forked") return this.refuse("forked_history", epochCheck.message);
     await shared.issuerKeys.replace(frame.issuerKeys);
     const token = await shared.signChallenge(frame.nonce);
     const node = await shared.nodeFacts();
@@ -188,47 +190,47 @@ export class AgentSession implements OpenSession {
     // During the awaits above, the epoch of a newer coordinator start may have been accepted.
     if (shared.epochs.newest?.nonce !== opening.epoch.nonce)
       return this.refuse("superseded", "a later start of the coordinator took its place");
-    shared.issuerTime.learn(opening.issuedAtMs);
+    shared.issuerTime.sync(opening.issuedAtMs);
     this.#epoch = opening.epoch;
     this.#openingTimer.cancel();
     this.#isOpen = true;
-    shared.opened(this);
-    const { held, routes } = shared;
+    shared.onSessionOpened(this);
+    const { assignments, routes } = shared;
     this.#stream.send({
       type: "welcome",
       token,
-      ...(held.position === undefined ? {} : { held: held.position }),
-      heldHashes: held.hashes,
+      ...(assignments.position === undefined ? {} : { held: assignments.position }),
+      heldHashes: assignments.hashes,
       ...(routes.position === undefined ? {} : { routes: { held: routes.position, hashes: routes.hashes } }),
       node,
       tasks: shared.statuses(),
     });
-    if (shared.isLeaving) this.#stream.send({ type: "leaving" });
-    this.observe([], shared.goneTasks());
+    if (shared.isShuttingDown) this.#stream.send({ type: "leaving" });
+    this.observe([], shared.removedTaskIds());
     shared.sendProgress();
     this.#heartbeat();
   }
 
   #heartbeat(): void {
     if (this.#isClosed) return;
-    const seq = this.#shared.lease.heartbeat();
+    const seq = this.#shared.lease.recordHeartbeat();
     this.#stream.send({ type: "beat", seq });
     this.#heartbeatTimer = this.#shared.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#heartbeat());
   }
 
-  #takeGrant(grant: Grant): void {
+  #handleLeaseRenewal(grant: LeaseRenewal): void {
     const epoch = this.#epoch;
     if (!this.#isOpen || epoch === undefined || grant.epoch !== epoch.epoch || grant.nonce !== epoch.nonce) return;
-    this.#shared.issuerTime.learn(grant.issuerTimeMs);
-    this.#shared.lease.granted(grant.seq, grant.leaseMs, grant.work, this.#shared.held.position);
+    this.#shared.issuerTime.sync(grant.issuerTimeMs);
+    this.#shared.lease.renew(grant.seq, grant.leaseMs, grant.work, this.#shared.assignments.position);
   }
 
-  async #takeWork(delta: WorkDelta): Promise<void> {
+  async #handleAssignments(delta: AssignmentsDelta): Promise<void> {
     if (!this.#isOpen) return this.refuse("protocol", "work before the opening");
-    const receipt = await this.#shared.held.receive(delta);
-    switch (receipt.kind) {
+    const result = await this.#shared.assignments.receive(delta);
+    switch (result.kind) {
       case "kept":
-        return this.#shared.workReceived(receipt.changed);
+        return this.#shared.onAssignmentsReceived(result.changed);
       case "stale":
         return this.#shared.log.warn("stale work ignored", { epoch: delta.epoch, generation: delta.generation });
       case "resync":
@@ -236,17 +238,17 @@ export class AgentSession implements OpenSession {
     }
   }
 
-  async #takeRoutes({ delta, more }: RoutesFrame): Promise<void> {
+  async #handleRoutes({ delta, more }: RoutesFrame): Promise<void> {
     if (!this.#isOpen) return this.refuse("protocol", "routes before the opening");
     this.#routesParts.push(delta);
     if (more === true) return this.#stream.send({ type: "moreRoutes" });
     const parts = this.#routesParts;
     this.#routesParts = [];
     const put = Object.assign({}, ...parts.map((part) => part.put)) as RoutesDelta["put"];
-    const receipt = await this.#shared.routes.receive({ ...delta, put, drop: parts.flatMap((part) => part.drop) });
-    switch (receipt.kind) {
+    const result = await this.#shared.routes.receive({ ...delta, put, drop: parts.flatMap((part) => part.drop) });
+    switch (result.kind) {
       case "kept":
-        return this.#shared.routesReceived();
+        return this.#shared.onRoutesReceived();
       case "stale":
         return this.#shared.log.warn("stale routes ignored", { epoch: delta.epoch, generation: delta.generation });
       case "resync":
@@ -257,16 +259,16 @@ export class AgentSession implements OpenSession {
   #flush(): void {
     this.#batchTimer = undefined;
     this.#flushedAtMs = this.#shared.clock.bootMs();
-    if (this.#changed.size === 0 && this.#gone.size === 0) return;
-    this.#stream.send({ type: "observe", tasks: [...this.#changed.values()], gone: [...this.#gone] });
+    if (this.#changed.size === 0 && this.#removed.size === 0) return;
+    this.#stream.send({ type: "observe", tasks: [...this.#changed.values()], gone: [...this.#removed] });
     this.#changed.clear();
-    this.#gone.clear();
+    this.#removed.clear();
   }
 }
 
 /** Returns the error for a protocol version mismatch. The coordinator shows it as the node's message. */
-function otherOpening(protocol: number): string {
-  return protocol < OPENING_VERSION
+function protocolMismatchMessage(protocol: number): string {
+  return protocol < HANDSHAKE_VERSION
     ? "this coordinator is too old for the node's agent: run davit upgrade with the newest davit"
     : "the node's agent is too old for this coordinator: run davit upgrade";
 }

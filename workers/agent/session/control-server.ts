@@ -11,7 +11,7 @@ import type { AgentStream } from "./shared.ts";
 /** The limit for concurrent streams: the active one, its successor, and a few that may be dead but not yet closed. */
 const MAX_STREAMS = 8;
 /** A `welcome` frame with all tasks can exceed the normal queue limit. */
-const MAX_WAITING_BYTES = MAX_QUEUED_BYTES + 4 * 1024 * 1024;
+const MAX_WRITE_QUEUE_BYTES = MAX_QUEUED_BYTES + 4 * 1024 * 1024;
 
 /** Opens the socket (mode 0660, group `groupId`) and passes each connection to `accept` as a stream. */
 export function listenForControl(
@@ -20,31 +20,31 @@ export function listenForControl(
   accept: (stream: AgentStream) => void,
 ): UnixSocketListener<SocketStream> {
   rmSync(path, { force: true });
-  let streams = 0;
+  let openStreams = 0;
   const listener = Bun.listen<SocketStream>({
     unix: path,
     socket: {
       open(socket) {
-        streams++;
+        openStreams++;
         socket.data = new SocketStream(socket);
-        if (streams > MAX_STREAMS) socket.data.close("too many control streams");
+        if (openStreams > MAX_STREAMS) socket.data.close("too many control streams");
         else accept(socket.data);
       },
       data: (socket, bytes) => socket.data.receive(bytes),
       drain: (socket) => socket.data.drain(),
       close(socket) {
-        streams--;
-        socket.data.ended("the connection ended");
+        openStreams--;
+        socket.data.markEnded("the connection ended");
       },
-      error: (socket, error) => socket.data.ended(error.message),
+      error: (socket, error) => socket.data.markEnded(error.message),
     },
   });
-  openToGroup(path, groupId);
+  grantGroupAccess(path, groupId);
   return listener;
 }
 
 /** Sets root:davit and mode 0660, so that only root and the coordinator's SSH user can connect. */
-export function openToGroup(path: string, groupId: number | undefined): void {
+export function grantGroupAccess(path: string, groupId: number | undefined): void {
   if (groupId !== undefined) chownSync(path, 0, groupId);
   chmodSync(path, 0o660);
 }
@@ -52,8 +52,8 @@ export function openToGroup(path: string, groupId: number | undefined): void {
 class SocketStream implements AgentStream {
   readonly #socket: Socket<SocketStream>;
   readonly #decoder = new FrameDecoder();
-  #waiting: Uint8Array[] = [];
-  #waitingBytes = 0;
+  #writeQueue: Uint8Array[] = [];
+  #queuedBytes = 0;
   #onFrame: (frame: CoordinatorFrame) => void = () => {};
   #onClose: (reason: string) => void = () => {};
   #isEnded = false;
@@ -64,22 +64,22 @@ class SocketStream implements AgentStream {
 
   send(frame: Parameters<AgentStream["send"]>[0]): void {
     if (this.#isEnded) return;
-    this.#waiting.push(encodeFrame(frame));
-    this.#waitingBytes += this.#waiting.at(-1)?.length ?? 0;
+    this.#writeQueue.push(encodeFrame(frame));
+    this.#queuedBytes += this.#writeQueue.at(-1)?.length ?? 0;
     this.drain();
-    if (this.#waitingBytes > MAX_WAITING_BYTES) this.close("the coordinator does not read");
+    if (this.#queuedBytes > MAX_WRITE_QUEUE_BYTES) this.close("the coordinator does not read");
   }
 
   drain(): void {
-    for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
+    for (let first = this.#writeQueue[0]; first !== undefined; first = this.#writeQueue[0]) {
       const written = this.#socket.write(first);
       if (written <= 0) return;
-      this.#waitingBytes -= written;
+      this.#queuedBytes -= written;
       if (written < first.length) {
-        this.#waiting[0] = first.subarray(written);
+        this.#writeQueue[0] = first.subarray(written);
         return;
       }
-      this.#waiting.shift();
+      this.#writeQueue.shift();
     }
   }
 
@@ -97,19 +97,19 @@ class SocketStream implements AgentStream {
     this.#onFrame = receive;
   }
 
-  onClose(closed: (reason: string) => void): void {
-    this.#onClose = closed;
+  onClose(listener: (reason: string) => void): void {
+    this.#onClose = listener;
   }
 
   close(reason: string): void {
     this.#socket.end();
-    this.ended(reason);
+    this.markEnded(reason);
   }
 
-  ended(reason: string): void {
+  markEnded(reason: string): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    this.#waiting = [];
+    this.#writeQueue = [];
     this.#onClose(reason);
   }
 }

@@ -5,77 +5,78 @@ import type { LeavingFrame } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 
 /** The timeout for the first response. A coordinator that takes longer is too old for this feature, or hangs. */
-export const ANSWER_MS = 5_000;
+export const FIRST_RESPONSE_TIMEOUT_MS = 5_000;
 /**
  * The maximum delay of a shutdown. It is enough to start a replacement and then stop the task, and shorter than
  * systemd's stop timeout for other services.
  */
-export const LEAVE_MS = 60_000;
+export const MAX_SHUTDOWN_DELAY_MS = 60_000;
 /**
  * How long to wait for peers to receive the report that no task here is ready. A peer on a busy host can take this
  * long.
  */
-export const HEARD_MS = 5_000;
+export const PEER_ACK_TIMEOUT_MS = 5_000;
 /** The time that peers need after that report to stop routing to this node. */
-export const HUSH_MS = 1_000;
-const LOOK_MS = 1_000;
+export const PEER_REROUTE_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 
-export type DepartureInput = {
+export type HostShutdownInput = {
   readonly clock: Clock;
-  readonly tell: (frame: LeavingFrame) => void;
+  readonly sendFrame: (frame: LeavingFrame) => void;
   readonly isConnected: () => boolean;
   /** Returns whether the node's lease is valid. A session can look open even though the link is down. */
-  readonly isGranted: () => boolean;
+  readonly hasLease: () => boolean;
 };
 
-export class Departure {
-  readonly #input: DepartureInput;
+export class HostShutdown {
+  readonly #input: HostShutdownInput;
   readonly #startedMs: number;
-  readonly #over = Promise.withResolvers<string>();
+  readonly #done = Promise.withResolvers<string>();
   /** The number of tasks that are still moving, as last reported by the coordinator. */
-  #tasks: number | undefined;
+  #movingTasks: number | undefined;
 
-  constructor(input: DepartureInput) {
+  constructor(input: HostShutdownInput) {
     this.#input = input;
     this.#startedMs = input.clock.bootMs();
-    input.tell({ type: "leaving" });
-    this.#look();
+    input.sendFrame({ type: "leaving" });
+    this.#poll();
   }
 
   /** Resolves with the reason when the shutdown may continue. */
-  get over(): Promise<string> {
-    return this.#over.promise;
+  get done(): Promise<string> {
+    return this.#done.promise;
   }
 
   /** A short status text that says what the shutdown is waiting for. */
   get state(): string {
-    return this.#tasks === undefined
+    return this.#movingTasks === undefined
       ? "the host shuts down: asks the coordinator to move tasks away"
-      : `tasks that move away before the host shuts down: ${this.#tasks}`;
+      : `tasks that move away before the host shuts down: ${this.#movingTasks}`;
   }
 
   /** Records the coordinator's report of how many tasks are still moving. */
-  hear(tasks: number): void {
-    this.#tasks = tasks;
-    this.#judge();
+  setMovingTasks(tasks: number): void {
+    this.#movingTasks = tasks;
+    this.#resolveIfDone();
   }
 
-  #look(): void {
-    if (!this.#judge()) this.#input.clock.after(LOOK_MS, () => this.#look());
+  #poll(): void {
+    if (!this.#resolveIfDone()) this.#input.clock.after(POLL_INTERVAL_MS, () => this.#poll());
   }
 
-  #judge(): boolean {
-    const end = this.#end();
-    if (end !== undefined) this.#over.resolve(end);
-    return end !== undefined;
+  #resolveIfDone(): boolean {
+    const reason = this.#doneReason();
+    if (reason !== undefined) this.#done.resolve(reason);
+    return reason !== undefined;
   }
 
-  #end(): string | undefined {
-    const { clock, isConnected, isGranted } = this.#input;
+  #doneReason(): string | undefined {
+    const { clock, isConnected, hasLease } = this.#input;
     const waitedMs = clock.bootMs() - this.#startedMs;
-    if (this.#tasks === 0) return "nothing is left to move";
-    if (!isConnected() || !isGranted()) return "no coordinator is in contact";
-    if (this.#tasks === undefined) return waitedMs >= ANSWER_MS ? "the coordinator does not answer" : undefined;
-    return waitedMs >= LEAVE_MS ? `tasks that did not get away in time: ${this.#tasks}` : undefined;
+    if (this.#movingTasks === 0) return "nothing is left to move";
+    if (!isConnected() || !hasLease()) return "no coordinator is in contact";
+    if (this.#movingTasks === undefined)
+      return waitedMs >= FIRST_RESPONSE_TIMEOUT_MS ? "the coordinator does not answer" : undefined;
+    return waitedMs >= MAX_SHUTDOWN_DELAY_MS ? `tasks that did not get away in time: ${this.#movingTasks}` : undefined;
   }
 }

@@ -3,31 +3,31 @@
 // returns with old data cannot take over the node.
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
-import { OneByOne } from "../../../src/core/model/one-by-one.ts";
+import { SerialQueue } from "../../../src/core/model/one-by-one.ts";
 import type { AgentDisk } from "../held/disk.ts";
 import { readState } from "../held/read-state.ts";
 
-const FILE = "epoch.json";
+const EPOCH_FILE = "epoch.json";
 /**
  * Holds the coordinator's whole epoch chain. A coordinator that is restored from a backup reads it to find the epochs
  * that its data lacks.
  */
 const CHAIN_FILE = "epochs.json";
 
-export type Obedience = { readonly kind: "obeyed" } | { readonly kind: "forked"; readonly message: string };
+export type EpochCheck = { readonly kind: "accepted" } | { readonly kind: "forked"; readonly message: string };
 
-export class EpochKeeper {
+export class EpochStore {
   readonly #disk: AgentDisk;
   #newest: Epoch | undefined;
-  readonly #turns = new OneByOne();
+  readonly #queue = new SerialQueue();
 
   private constructor(disk: AgentDisk, newest: Epoch | undefined) {
     this.#disk = disk;
     this.#newest = newest;
   }
 
-  static async load(disk: AgentDisk): Promise<EpochKeeper> {
-    return new EpochKeeper(disk, (await readState(disk, FILE)) as Epoch | undefined);
+  static async load(disk: AgentDisk): Promise<EpochStore> {
+    return new EpochStore(disk, (await readState(disk, EPOCH_FILE)) as Epoch | undefined);
   }
 
   get newest(): Epoch | undefined {
@@ -37,40 +37,40 @@ export class EpochKeeper {
   /** Returns the epochs that this node has seen, oldest first, ending with the newest accepted one. */
   async chain(): Promise<EpochChain> {
     // Older agent versions did not write this file.
-    const known = (await readState(this.#disk, CHAIN_FILE).catch(() => undefined)) as EpochChain | undefined;
+    const storedChain = (await readState(this.#disk, CHAIN_FILE).catch(() => undefined)) as EpochChain | undefined;
     const newest = this.#newest;
     if (newest === undefined) return [];
-    return [...(known ?? []).filter((epoch) => !isSame(epoch, newest)), newest];
+    return [...(storedChain ?? []).filter((epoch) => !isSameEpoch(epoch, newest)), newest];
   }
 
   /**
    * Accepts the head of a chain if the chain contains the newest accepted epoch. The head is on disk when this
    * resolves.
    */
-  obey(head: Epoch, chain: EpochChain): Promise<Obedience> {
+  accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
     // Calls are queued, so that each one is checked against the epoch that the previous one stored.
-    return this.#turns.run(() => this.#obey(head, chain));
+    return this.#queue.run(() => this.#accept(head, chain));
   }
 
-  async #obey(head: Epoch, chain: EpochChain): Promise<Obedience> {
+  async #accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
     const newest = this.#newest;
     const last = chain.at(-1);
-    if (last === undefined || !isSame(last, head))
+    if (last === undefined || !isSameEpoch(last, head))
       return { kind: "forked", message: "the coordinator's token is not of the newest epoch of its chain" };
-    if (newest !== undefined && !chain.some((epoch) => isSame(epoch, newest))) {
+    if (newest !== undefined && !chain.some((epoch) => isSameEpoch(epoch, newest))) {
       return {
         kind: "forked",
         message: `its data is old or belongs to another cluster: it does not contain epoch ${newest.epoch}, which this node has accepted`,
       };
     }
-    if (newest !== undefined && isSame(newest, head)) return { kind: "obeyed" };
+    if (newest !== undefined && isSameEpoch(newest, head)) return { kind: "accepted" };
     await this.#disk.write(CHAIN_FILE, JSON.stringify(chain));
-    await this.#disk.write(FILE, JSON.stringify(head));
+    await this.#disk.write(EPOCH_FILE, JSON.stringify(head));
     this.#newest = head;
-    return { kind: "obeyed" };
+    return { kind: "accepted" };
   }
 }
 
-function isSame(a: Epoch, b: Epoch): boolean {
+function isSameEpoch(a: Epoch, b: Epoch): boolean {
   return a.epoch === b.epoch && a.nonce === b.nonce;
 }

@@ -2,18 +2,18 @@
 // environments, so it requires a token from the cluster's issuer. The challenge in the token prevents a replay.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
-import type { HeldReport } from "../../../src/core/model/held-report.ts";
-import { HELD_PART_CHARS, type HeldPart } from "../../../src/core/protocol/frames.ts";
+import type { NodeStateReport } from "../../../src/core/model/held-report.ts";
+import { STORED_STATE_PART_CHARS, type StoredStatePart } from "../../../src/core/protocol/frames.ts";
 import type { SessionShared } from "./shared.ts";
 
 /** The kinds of route sections that are omitted, because they contain private keys or ACME challenge responses. */
 const SECRET_KINDS: ReadonlySet<string> = new Set(["certificate", "challenge"]);
 
-export class HeldText {
+export class StateReporter {
   readonly #shared: SessionShared;
   readonly #nonce: string;
   /** The serialised report. It is cached, so that all parts come from the same snapshot. */
-  #text: string | undefined;
+  #reportJson: string | undefined;
 
   constructor(shared: SessionShared, nonce: string) {
     this.#shared = shared;
@@ -24,31 +24,31 @@ export class HeldText {
    * Returns the part of the report at `offset`. Rejects with `unauthenticated` or `forbidden` unless the token is from
    * the issuer and for this node.
    */
-  async part(token: string, offset: number): Promise<HeldPart> {
+  async readPart(token: string, offset: number): Promise<StoredStatePart> {
     const { verifier, nodeId } = this.#shared;
     const claims = await verifier.verify(token);
     checkClaims(claims, { audience: nodeId, scope: "agent:held", challenge: this.#nonce });
-    this.#text ??= JSON.stringify(await reportOf(this.#shared));
+    this.#reportJson ??= JSON.stringify(await buildReport(this.#shared));
     return {
       type: "held",
       offset,
-      length: this.#text.length,
-      data: this.#text.slice(offset, offset + HELD_PART_CHARS),
+      length: this.#reportJson.length,
+      data: this.#reportJson.slice(offset, offset + STORED_STATE_PART_CHARS),
     };
   }
 }
 
-async function reportOf(shared: SessionShared): Promise<HeldReport> {
-  const { held, routes, epochs, lease } = shared;
+async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
+  const { assignments, routes, epochs, lease } = shared;
   return {
     chain: await epochs.chain(),
     // Check the lease too, because a connection to a machine that has lost power looks open for a long time.
     isDriven: shared.isConnected && lease.isHeld,
-    tasks: [...held.tasks.values()],
+    tasks: [...assignments.tasks.values()],
     statuses: shared.statuses(),
     routes: Object.values(routes.sections)
       .map(({ content }) => content)
       .filter(({ kind }) => !SECRET_KINDS.has(kind)),
-    copies: await shared.stateCopies(),
+    copies: await shared.listStateBackups(),
   };
 }

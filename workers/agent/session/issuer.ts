@@ -3,31 +3,35 @@
 // restart. The issuer's time is the last authenticated timestamp plus the boot time elapsed since, so a jump of the
 // node's wall clock cannot disconnect the node.
 
-import { OneByOne } from "../../../src/core/model/one-by-one.ts";
+import { SerialQueue } from "../../../src/core/model/one-by-one.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { AgentDisk } from "../held/disk.ts";
 import { readState } from "../held/read-state.ts";
 
-const FILE = "issuers.json";
+const ISSUERS_FILE = "issuers.json";
 
-type Stored = { readonly joined: readonly string[]; readonly keys: readonly string[] };
+type StoredIssuerKeys = { readonly joined: readonly string[]; readonly keys: readonly string[] };
 
 export class IssuerKeys {
   readonly #disk: AgentDisk;
-  readonly #joined: readonly string[];
+  readonly #joinKeys: readonly string[];
   #keys: readonly string[];
-  readonly #turns = new OneByOne();
+  readonly #queue = new SerialQueue();
 
   private constructor(disk: AgentDisk, joined: readonly string[], keys: readonly string[]) {
     this.#disk = disk;
-    this.#joined = joined;
+    this.#joinKeys = joined;
     this.#keys = keys;
   }
 
   /** `joined` holds the keys that the last join installed. They apply until a later opening replaces them. */
   static async load(disk: AgentDisk, joined: readonly string[]): Promise<IssuerKeys> {
-    const stored = (await readState(disk, FILE)) as Stored | undefined;
-    return new IssuerKeys(disk, joined, stored !== undefined && isSame(stored.joined, joined) ? stored.keys : joined);
+    const stored = (await readState(disk, ISSUERS_FILE)) as StoredIssuerKeys | undefined;
+    return new IssuerKeys(
+      disk,
+      joined,
+      stored !== undefined && hasSameKeys(stored.joined, joined) ? stored.keys : joined,
+    );
   }
 
   get all(): readonly string[] {
@@ -45,24 +49,24 @@ export class IssuerKeys {
   /** Replaces the trusted keys. An empty list is ignored. */
   replace(keys: readonly string[]): Promise<void> {
     // Calls are queued, so that the later of two concurrent openings wins.
-    return this.#turns.run(() => this.#replace(keys));
+    return this.#queue.run(() => this.#replace(keys));
   }
 
   async #replace(keys: readonly string[]): Promise<void> {
-    if (keys.length === 0 || isSame(keys, this.#keys)) return;
-    const stored: Stored = { joined: this.#joined, keys };
-    await this.#disk.write(FILE, JSON.stringify(stored));
+    if (keys.length === 0 || hasSameKeys(keys, this.#keys)) return;
+    const stored: StoredIssuerKeys = { joined: this.#joinKeys, keys };
+    await this.#disk.write(ISSUERS_FILE, JSON.stringify(stored));
     this.#keys = keys;
   }
 }
 
-function isSame(a: readonly string[], b: readonly string[]): boolean {
+function hasSameKeys(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((key) => b.includes(key));
 }
 
 export class IssuerTime {
   readonly #clock: Clock;
-  #known: { readonly issuerMs: number; readonly bootMs: number } | undefined;
+  #lastSync: { readonly issuerMs: number; readonly bootMs: number } | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -72,13 +76,13 @@ export class IssuerTime {
    * Records an authenticated timestamp: from a lease renewal, or the issue time of a token that is bound to a fresh
    * challenge.
    */
-  learn(issuerMs: number): void {
-    this.#known = { issuerMs, bootMs: this.#clock.bootMs() };
+  sync(issuerMs: number): void {
+    this.#lastSync = { issuerMs, bootMs: this.#clock.bootMs() };
   }
 
   /** Returns the issuer's time in milliseconds since 1970, or undefined before the first timestamp. */
   nowMs(): number | undefined {
-    if (this.#known === undefined) return undefined;
-    return this.#known.issuerMs + this.#clock.bootMs() - this.#known.bootMs;
+    if (this.#lastSync === undefined) return undefined;
+    return this.#lastSync.issuerMs + this.#clock.bootMs() - this.#lastSync.bootMs;
   }
 }

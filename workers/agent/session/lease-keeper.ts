@@ -3,19 +3,19 @@
 // remaining time survives an agent restart but not a reboot.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import { comparePositions, type WorkPosition } from "../../../src/core/model/work.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/work.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { AgentDisk } from "../held/disk.ts";
 
-const FILE = "lease.json";
+const LEASE_FILE = "lease.json";
 /**
  * The format of the lease file. A fence also reads it, because it must stop tasks with an expired lease if the agent
  * does not.
  */
-type Stored = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
+type StoredLease = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
 
-export class LeaseKeeper {
+export class LeaseStore {
   readonly #disk: AgentDisk;
   readonly #clock: Clock;
   readonly #log: Log;
@@ -31,10 +31,10 @@ export class LeaseKeeper {
     this.#lease = lease;
   }
 
-  static async load(disk: AgentDisk, clock: Clock, log: Log): Promise<LeaseKeeper> {
-    const text = await disk.readVolatile(FILE);
-    const { endsBootMs, confirmedBootMs } = text === undefined ? { endsBootMs: 0 } : (JSON.parse(text) as Stored);
-    return new LeaseKeeper(disk, clock, log, startLease(endsBootMs, confirmedBootMs));
+  static async load(disk: AgentDisk, clock: Clock, log: Log): Promise<LeaseStore> {
+    const text = await disk.readVolatile(LEASE_FILE);
+    const { endsBootMs, confirmedBootMs } = text === undefined ? { endsBootMs: 0 } : (JSON.parse(text) as StoredLease);
+    return new LeaseStore(disk, clock, log, initialLease(endsBootMs, confirmedBootMs));
   }
 
   /** When the node's lease expires, in boot-time milliseconds. */
@@ -43,7 +43,7 @@ export class LeaseKeeper {
   }
 
   /** Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, it has expired. */
-  leftOf(leaseMs: number): number {
+  remainingTaskLeaseMs(leaseMs: number): number {
     return this.#lease.confirmedBootMs + leaseMs - this.#clock.bootMs();
   }
 
@@ -56,7 +56,7 @@ export class LeaseKeeper {
   }
 
   /** Records that a heartbeat is being sent, and returns its sequence number. */
-  heartbeat(): number {
+  recordHeartbeat(): number {
     const { lease, seq } = sendHeartbeat(this.#lease, this.#clock.bootMs());
     this.#lease = lease;
     return seq;
@@ -66,20 +66,21 @@ export class LeaseKeeper {
    * Applies a lease renewal. `requiredVersion` is the assignments version that it was granted for, and `storedVersion`
    * is the version that this node has.
    */
-  granted(seq: number, leaseMs: number, work?: WorkPosition, held?: WorkPosition): void {
-    this.#become(confirmLease(takeGrant(this.#lease, seq, leaseMs, work), held));
+  renew(seq: number, leaseMs: number, requiredVersion?: DocumentVersion, storedVersion?: DocumentVersion): void {
+    this.#setLease(confirmLease(applyRenewal(this.#lease, seq, leaseMs, requiredVersion), storedVersion));
   }
 
   /** Call this when new assignments are stored. Renewals that were waiting for this version now take effect. */
-  holds(held: WorkPosition | undefined): void {
-    this.#become(confirmLease(this.#lease, held));
+  confirm(storedVersion: DocumentVersion | undefined): void {
+    this.#setLease(confirmLease(this.#lease, storedVersion));
   }
 
-  #become(lease: AgentLease): void {
-    const before = this.#lease;
+  #setLease(lease: AgentLease): void {
+    const previous = this.#lease;
     this.#lease = lease;
-    if (lease.endsBootMs !== before.endsBootMs || lease.confirmedBootMs !== before.confirmedBootMs) void this.#write();
-    if (lease.confirmedBootMs !== before.confirmedBootMs) this.onConfirmed();
+    if (lease.endsBootMs !== previous.endsBootMs || lease.confirmedBootMs !== previous.confirmedBootMs)
+      void this.#write();
+    if (lease.confirmedBootMs !== previous.confirmedBootMs) this.onConfirmed();
   }
 
   async #write(): Promise<void> {
@@ -88,7 +89,7 @@ export class LeaseKeeper {
     try {
       for (let written: AgentLease | undefined; written !== this.#lease;) {
         written = this.#lease;
-        await this.#disk.writeVolatile(FILE, JSON.stringify(stored(written)));
+        await this.#disk.writeVolatile(LEASE_FILE, JSON.stringify(toStoredLease(written)));
       }
     } catch (error) {
       this.#log.error("cannot write the lease", { reason: reasonOf(error) });
@@ -99,12 +100,12 @@ export class LeaseKeeper {
 }
 
 /** Omits `confirmedBootMs` if nothing was confirmed in this boot, because JSON cannot represent -Infinity. */
-function stored({ endsBootMs, confirmedBootMs }: AgentLease): Stored {
+function toStoredLease({ endsBootMs, confirmedBootMs }: AgentLease): StoredLease {
   return { endsBootMs, ...(Number.isFinite(confirmedBootMs) ? { confirmedBootMs } : {}) };
 }
 
 /** The number of heartbeats whose send time is kept. A renewal for an older heartbeat would already have expired. */
-export const REMEMBERED_HEARTBEATS = 64;
+export const MAX_TRACKED_HEARTBEATS = 64;
 
 export type AgentLease = {
   /** The expiry in boot-time milliseconds. 0 if no lease has been granted in this boot. */
@@ -119,13 +120,13 @@ export type AgentLease = {
    */
   readonly confirmedBootMs: number;
   /** Granted heartbeats whose assignments version has not arrived yet, oldest first. */
-  readonly unconfirmed: readonly Confirmation[];
+  readonly unconfirmed: readonly PendingRenewal[];
 };
 
-type Confirmation = { readonly sentMs: number; readonly work: WorkPosition };
+type PendingRenewal = { readonly sentMs: number; readonly work: DocumentVersion };
 
 /** Returns the lease state at agent startup. It keeps only the remaining time of a lease from the same boot. */
-export function startLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_INFINITY): AgentLease {
+export function initialLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_INFINITY): AgentLease {
   return { endsBootMs, grantedSeq: 0, sent: new Map(), nextSeq: 1, confirmedBootMs, unconfirmed: [] };
 }
 
@@ -142,18 +143,23 @@ export function sendHeartbeat(lease: AgentLease, bootMs: number): { readonly lea
   const seq = lease.nextSeq;
   const sent = new Map(lease.sent);
   sent.set(seq, bootMs);
-  sent.delete(seq - REMEMBERED_HEARTBEATS);
+  sent.delete(seq - MAX_TRACKED_HEARTBEATS);
   return { lease: { ...lease, sent, nextSeq: seq + 1 }, seq };
 }
 
 /**
  * Applies a lease renewal. It is ignored if its heartbeat was never sent, or is not newer than the last granted one.
  */
-export function takeGrant(lease: AgentLease, seq: number, leaseMs: number, work?: WorkPosition): AgentLease {
+export function applyRenewal(
+  lease: AgentLease,
+  seq: number,
+  leaseMs: number,
+  requiredVersion?: DocumentVersion,
+): AgentLease {
   const sentMs = lease.sent.get(seq);
   if (sentMs === undefined || seq <= lease.grantedSeq) return lease;
-  const granted = work === undefined ? [] : [{ sentMs, work }];
-  const unconfirmed = [...lease.unconfirmed, ...granted].slice(-REMEMBERED_HEARTBEATS);
+  const renewals = requiredVersion === undefined ? [] : [{ sentMs, work: requiredVersion }];
+  const unconfirmed = [...lease.unconfirmed, ...renewals].slice(-MAX_TRACKED_HEARTBEATS);
   return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };
 }
 
@@ -161,11 +167,12 @@ export function takeGrant(lease: AgentLease, seq: number, leaseMs: number, work?
  * Confirms the renewals that were granted for the stored assignments version or an earlier one. Only confirmed renewals
  * extend task leases.
  */
-export function confirmLease(lease: AgentLease, held: WorkPosition | undefined): AgentLease {
-  const isHeld = ({ work }: Confirmation): boolean => held !== undefined && comparePositions(work, held) <= 0;
-  const confirmed = lease.unconfirmed.filter(isHeld).map(({ sentMs }) => sentMs);
+export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion | undefined): AgentLease {
+  const isStored = ({ work }: PendingRenewal): boolean =>
+    storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;
+  const confirmed = lease.unconfirmed.filter(isStored).map(({ sentMs }) => sentMs);
   if (confirmed.length === 0) return lease;
-  const unconfirmed = lease.unconfirmed.filter((grant) => !isHeld(grant));
+  const unconfirmed = lease.unconfirmed.filter((grant) => !isStored(grant));
   return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmed) };
 }
 

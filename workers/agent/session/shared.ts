@@ -2,28 +2,30 @@
 // sessions share. AgentCore and the Unix socket adapter implement them, and so can the simulator.
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { AgentFrame, CoordinatorFrame, Refuse, Welcome } from "../../../src/core/protocol/frames.ts";
+import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { Verifier } from "../../../src/ports/signer.ts";
-import type { HeldRoutes } from "../held/held-routes.ts";
-import type { HeldWork } from "../held/held-work.ts";
-import type { EpochKeeper } from "./epoch-keeper.ts";
+import type { RoutesStore } from "../held/held-routes.ts";
+import type { AssignmentStore } from "../held/held-work.ts";
+import type { EpochStore } from "./epoch-keeper.ts";
 import type { IssuerKeys, IssuerTime } from "./issuer.ts";
-import type { LeaseKeeper } from "./lease-keeper.ts";
+import type { LeaseStore } from "./lease-keeper.ts";
 
 /** The methods with which the agent uses an open session. */
 export interface OpenSession {
   /** Reports changed and removed tasks. */
-  observe(statuses: readonly TaskStatus[], gone: readonly string[]): void;
+  observe(statuses: readonly TaskStatus[], removed: readonly string[]): void;
   /** Sends a report frame to the coordinator. */
-  tell(frame: Extract<AgentFrame, { readonly type: "node" | "measured" | "applied" | "called" | "leaving" }>): void;
+  sendFrame(
+    frame: Extract<AgentFrame, { readonly type: "node" | "measured" | "applied" | "called" | "leaving" }>,
+  ): void;
   /**
    * Fetches the contents of a config that an assigned task mounts. Rejects with a DavitError: `not_found` or
    * `unavailable`.
    */
   fetchConfig(config: string): Promise<Uint8Array>;
-  refuse(code: Refuse["code"], message: string): void;
+  refuse(code: RefuseFrame["code"], message: string): void;
   close(reason: string): void;
 }
 
@@ -33,34 +35,34 @@ export interface SessionShared {
   readonly clock: Clock;
   readonly log: Log;
   readonly verifier: Verifier;
-  readonly epochs: EpochKeeper;
-  readonly lease: LeaseKeeper;
-  readonly held: HeldWork;
-  readonly routes: HeldRoutes;
+  readonly epochs: EpochStore;
+  readonly lease: LeaseStore;
+  readonly assignments: AssignmentStore;
+  readonly routes: RoutesStore;
   readonly issuerTime: IssuerTime;
   readonly issuerKeys: IssuerKeys;
   /** True while the host is shutting down. */
-  readonly isLeaving: boolean;
+  readonly isShuttingDown: boolean;
   /** True while a session is open. */
   readonly isConnected: boolean;
   /** Returns the names of the coordinator's state backups on this node. */
-  stateCopies(): Promise<readonly string[]>;
+  listStateBackups(): Promise<readonly string[]>;
   newNonce(): string;
   /** Returns the agent's token in response to a coordinator's challenge. */
   signChallenge(challenge: string): Promise<string>;
   nodeFacts(): Promise<Welcome["node"]>;
   statuses(): readonly TaskStatus[];
   /** Returns the tasks with the desired state `remove` that are completely removed. */
-  goneTasks(): readonly string[];
+  removedTaskIds(): readonly string[];
   /** Called when a session has opened. It replaces any previous session. */
-  opened(session: OpenSession): void;
-  ended(session: OpenSession, reason: string): void;
+  onSessionOpened(session: OpenSession): void;
+  onSessionEnded(session: OpenSession, reason: string): void;
   /** Called when new assignments are on disk, with the keys of the changed sections. */
-  workReceived(changed: readonly string[]): void;
+  onAssignmentsReceived(changed: readonly string[]): void;
   /** Called when new routes are on disk. */
-  routesReceived(): void;
+  onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
-  moving(tasks: number): void;
+  onTasksMoving(tasks: number): void;
   /** Sends the received and applied versions, if there are any. */
   sendProgress(): void;
 }
@@ -70,6 +72,6 @@ export interface AgentStream {
   /** Called for each frame, in order. */
   onFrame(receive: (frame: CoordinatorFrame) => void): void;
   /** The listener is called once, with the reason. */
-  onClose(closed: (reason: string) => void): void;
+  onClose(listener: (reason: string) => void): void;
   close(reason: string): void;
 }

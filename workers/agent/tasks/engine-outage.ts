@@ -7,7 +7,7 @@ import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 
 /** Each check reads one small file for every process of the host. */
-const CHECK_EVERY_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 /** An outage that ends within this time is not reported. */
 const REPORT_AFTER_MS = 2_000;
 
@@ -36,9 +36,9 @@ export class EngineOutage {
   }
 
   /** Call this after each failed attempt to reach Docker. */
-  failed(error: unknown): void {
-    this.#outage = { sinceMs: this.#outage?.sinceMs ?? this.#context.clock.bootMs(), reason: reasonFor(error) };
-    this.#timer ??= this.#checkLater();
+  recordFailure(error: unknown): void {
+    this.#outage = { sinceMs: this.#outage?.sinceMs ?? this.#context.clock.bootMs(), reason: outageReason(error) };
+    this.#timer ??= this.#scheduleCheck();
   }
 
   /** Call this when Docker responds again. */
@@ -53,18 +53,18 @@ export class EngineOutage {
     this.#outage = undefined;
   }
 
-  #checkLater(): Timer {
-    return this.#context.clock.after(CHECK_EVERY_MS, () => this.#check());
+  #scheduleCheck(): Timer {
+    return this.#context.clock.after(CHECK_INTERVAL_MS, () => this.#check());
   }
 
   #check(): void {
     if (this.#outage === undefined) return;
     const { sinceMs, reason } = this.#outage;
-    this.#timer = this.#checkLater();
+    this.#timer = this.#scheduleCheck();
     this.#context.checkTasks();
     // Half an interval is subtracted, because timers can fire slightly early.
-    const isLasting = this.#context.clock.bootMs() - sinceMs > REPORT_AFTER_MS - CHECK_EVERY_MS / 2;
-    if (isLasting) this.#report({ conditions: { engine: { reason } } });
+    const shouldReport = this.#context.clock.bootMs() - sinceMs > REPORT_AFTER_MS - CHECK_INTERVAL_MS / 2;
+    if (shouldReport) this.#report({ conditions: { engine: { reason } } });
   }
 
   #report(facts: ConditionFacts): void {
@@ -74,7 +74,7 @@ export class EngineOutage {
   }
 }
 
-function reasonFor(error: unknown): string {
+function outageReason(error: unknown): string {
   if (!(error instanceof EngineError) || error.fault === "unreachable") return "Docker does not answer";
   return error.fault === "timeout" ? "Docker does not answer in time" : `Docker does not work (${reasonOf(error)})`;
 }

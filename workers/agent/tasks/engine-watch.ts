@@ -9,14 +9,14 @@ import type { EngineView } from "./engine-view.ts";
 
 const FIRST_RETRY_MS = 100;
 /** Docker takes a second or two to restart. */
-const LAST_RETRY_MS = 1_000;
+const MAX_RETRY_MS = 1_000;
 /** The interval between full refreshes, which catch lost events. */
-const RELOOK_MS = 60_000;
+const FULL_REFRESH_INTERVAL_MS = 60_000;
 /**
  * A hung Docker keeps its event stream open, so only a ping detects it. Including the ping's timeout, that takes at
  * most 6 s.
  */
-const PING_EVERY_MS = 2_000;
+const PING_INTERVAL_MS = 2_000;
 
 /** A component that may run only while Docker responds. */
 export interface EngineWorker {
@@ -36,8 +36,8 @@ export class EngineWatch {
   readonly #clock: Clock;
   readonly #log: Log;
   #connection = new AbortController();
-  #trouble: string | undefined = "not asked yet";
-  #looks: Promise<void> = Promise.resolve();
+  #unavailableReason: string | undefined = "not asked yet";
+  #updateQueue: Promise<void> = Promise.resolve();
 
   constructor(engine: ContainerEngine, view: EngineView, reconciler: EngineWorker, clock: Clock, log: Log) {
     this.#engine = engine;
@@ -48,12 +48,12 @@ export class EngineWatch {
   }
 
   /** The reason why Docker is unavailable, or undefined while it is available. */
-  get trouble(): string | undefined {
-    return this.#trouble;
+  get unavailableReason(): string | undefined {
+    return this.#unavailableReason;
   }
 
   /** Reconnects, because an operation found Docker unreachable. */
-  lost(reason: string): void {
+  reconnect(reason: string): void {
     this.#connection.abort(new Error(reason));
   }
 
@@ -67,7 +67,7 @@ export class EngineWatch {
       signal.addEventListener("abort", stop);
       try {
         await this.#engine.ping();
-        await this.#follow(connection, () => (retryMs = FIRST_RETRY_MS));
+        await this.#followEvents(connection, () => (retryMs = FIRST_RETRY_MS));
       } catch (error) {
         if (!signal.aborted) this.#pause(connection.signal.aborted ? connection.signal.reason : error);
       } finally {
@@ -76,67 +76,67 @@ export class EngineWatch {
       }
       if (signal.aborted) return this.#reconciler.pause();
       await this.#clock.sleep(retryMs);
-      retryMs = Math.min(retryMs * 2, LAST_RETRY_MS);
+      retryMs = Math.min(retryMs * 2, MAX_RETRY_MS);
     }
     // Start no more operations, because their results would not be observed.
     this.#reconciler.pause();
   }
 
-  async #follow(connection: AbortController, onUp: () => void): Promise<void> {
+  async #followEvents(connection: AbortController, onConnected: () => void): Promise<void> {
     const events = this.#engine.events(
       this.#view.label,
       connection.signal,
-      () => void this.#enqueue(connection, () => this.#lookAtAll(connection, onUp)),
+      () => void this.#enqueue(connection, () => this.#refreshAll(connection, onConnected)),
       (event) => {
-        if (this.#view.hear(event)) this.#reconciler.wake();
-        void this.#enqueue(connection, () => this.#receive(event));
+        if (this.#view.applyDieEvent(event)) this.#reconciler.wake();
+        void this.#enqueue(connection, () => this.#handleEvent(event));
       },
     );
-    this.#pingLater(connection);
+    this.#schedulePing(connection);
     await events;
   }
 
-  #pingLater(connection: AbortController): void {
-    this.#clock.after(PING_EVERY_MS, () => {
+  #schedulePing(connection: AbortController): void {
+    this.#clock.after(PING_INTERVAL_MS, () => {
       if (connection.signal.aborted) return;
       this.#engine.ping().then(
-        () => this.#pingLater(connection),
+        () => this.#schedulePing(connection),
         (error: unknown) => connection.abort(error),
       );
     });
   }
 
   /** Runs updates one at a time, in event order. A failed update causes a reconnect. */
-  #enqueue(connection: AbortController, look: () => Promise<void>): Promise<void> {
-    this.#looks = this.#looks.then(async () => {
+  #enqueue(connection: AbortController, update: () => Promise<void>): Promise<void> {
+    this.#updateQueue = this.#updateQueue.then(async () => {
       if (connection.signal.aborted) return;
-      await look().catch((error: unknown) => connection.abort(error));
+      await update().catch((error: unknown) => connection.abort(error));
     });
-    return this.#looks;
+    return this.#updateQueue;
   }
 
-  async #lookAtAll(connection: AbortController, onUp: () => void): Promise<void> {
-    if (this.#trouble !== undefined) this.#view.forgetFacts();
+  async #refreshAll(connection: AbortController, onConnected: () => void): Promise<void> {
+    if (this.#unavailableReason !== undefined) this.#view.clearFacts();
     await this.#view.refresh();
     if (connection.signal.aborted) return;
-    if (this.#trouble !== undefined)
+    if (this.#unavailableReason !== undefined)
       this.#log.info("container engine answers", { containers: this.#view.containers.length });
-    this.#trouble = undefined;
-    onUp();
+    this.#unavailableReason = undefined;
+    onConnected();
     this.#reconciler.resume();
-    this.#clock.after(RELOOK_MS, () => {
-      if (!connection.signal.aborted) void this.#enqueue(connection, () => this.#lookAtAll(connection, onUp));
+    this.#clock.after(FULL_REFRESH_INTERVAL_MS, () => {
+      if (!connection.signal.aborted) void this.#enqueue(connection, () => this.#refreshAll(connection, onConnected));
     });
   }
 
-  async #receive(event: EngineEvent): Promise<void> {
-    if (await this.#view.receive(event)) this.#reconciler.wake();
+  async #handleEvent(event: EngineEvent): Promise<void> {
+    if (await this.#view.applyEvent(event)) this.#reconciler.wake();
   }
 
   #pause(error: unknown): void {
     const reason = reasonOf(error);
-    if (this.#trouble === undefined) this.#log.warn("container engine lost", { reason });
-    this.#trouble = reason;
+    if (this.#unavailableReason === undefined) this.#log.warn("container engine lost", { reason });
+    this.#unavailableReason = reason;
     this.#reconciler.pause();
     this.#reconciler.failed(error);
   }

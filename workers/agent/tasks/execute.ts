@@ -4,7 +4,7 @@
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
-import type { LoginsWork } from "../../../src/core/model/work.ts";
+import type { LoginsAssignment } from "../../../src/core/model/work.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
   type ConfigPaths,
@@ -12,11 +12,11 @@ import {
   type ContainerRequest,
   EngineError,
 } from "../../../src/ports/container-engine.ts";
-import type { ConnectionCounter, Wiring } from "../../../src/ports/node-network.ts";
-import { bridgeFault } from "../engine/bridge-options.ts";
+import type { ConnectionCounter, ContainerNetwork } from "../../../src/ports/node-network.ts";
+import { findBridgeMismatch } from "../engine/bridge-options.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
 import { registryOf } from "../engine/image-reference.ts";
-import { lastLines } from "../engine/run-command.ts";
+import { readLastLogLines } from "../engine/run-command.ts";
 import type { ConfigStore } from "../held/config-store.ts";
 import type { SecretStore } from "../held/secret-store.ts";
 import { BRIDGE, type ImageFact, type Operation, type Outcome } from "../plan/types.ts";
@@ -27,10 +27,10 @@ export type ExecuteContext = {
   readonly engine: ContainerEngine;
   readonly view: EngineView;
   readonly clock: Clock;
-  readonly logins: () => LoginsWork["logins"];
+  readonly logins: () => LoginsAssignment["logins"];
   readonly configs: ConfigStore;
   readonly secrets: SecretStore;
-  readonly wiring: Wiring;
+  readonly containerNetwork: ContainerNetwork;
   /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
@@ -44,13 +44,13 @@ export type ExecuteContext = {
   readonly flush: () => Promise<void>;
   readonly onProgress: (operation: Operation, text: string) => void;
   /** Logs a failure that does not affect the outcome. */
-  readonly note: (text: string) => void;
+  readonly warn: (text: string) => void;
 };
 
 /** Never rejects. The view's containers are updated before the outcome is returned. */
 export async function execute(context: ExecuteContext, operation: Operation): Promise<Outcome> {
   try {
-    return await run(context, operation);
+    return await dispatch(context, operation);
   } catch (error) {
     return { ok: false, fault: faultOf(error), reason: reasonOf(error) };
   }
@@ -61,7 +61,7 @@ function faultOf(error: unknown): string {
   return error instanceof DavitError ? error.code : "failed";
 }
 
-function run(context: ExecuteContext, operation: Operation): Promise<Outcome> {
+function dispatch(context: ExecuteContext, operation: Operation): Promise<Outcome> {
   switch (operation.kind) {
     case "inspectBridge":
     case "createBridge":
@@ -84,33 +84,35 @@ function run(context: ExecuteContext, operation: Operation): Promise<Outcome> {
   }
 }
 
-type Of<Kind extends Operation["kind"]> = Extract<Operation, { readonly kind: Kind }>;
+type OperationOf<Kind extends Operation["kind"]> = Extract<Operation, { readonly kind: Kind }>;
 
 async function countConnections(
   { connections }: ExecuteContext,
-  { address }: Of<"countConnections">,
+  { address }: OperationOf<"countConnections">,
 ): Promise<Outcome> {
   return { ok: true, connections: (await connections?.openTo(address)) ?? 0 };
 }
 
 async function runOnBridge(
-  { engine, clock, wiring }: ExecuteContext,
-  operation: Of<"inspectBridge" | "createBridge" | "removeBridge">,
+  { engine, clock, containerNetwork }: ExecuteContext,
+  operation: OperationOf<"inspectBridge" | "createBridge" | "removeBridge">,
 ): Promise<Outcome> {
   switch (operation.kind) {
     case "inspectBridge": {
       const network = await engine.inspectNetwork(BRIDGE);
       if (network === undefined) return { ok: true, bridge: { kind: "missing" } };
       const { subnet, members, options } = network;
-      const fault = bridgeFault(options, await wiring.bridgeOptions(BRIDGE));
-      const known = fault === undefined ? {} : { fault };
+      const fault = findBridgeMismatch(options, await containerNetwork.bridgeOptions(BRIDGE));
+      const faultField = fault === undefined ? {} : { fault };
       return {
         ok: true,
-        bridge: { kind: "present", subnet, containers: members.length, ...known, atMs: clock.nowMs() },
+        bridge: { kind: "present", subnet, containers: members.length, ...faultField, atMs: clock.nowMs() },
       };
     }
     case "createBridge":
-      await engine.createNetwork(BRIDGE, operation.subnet, await wiring.bridgeOptions(BRIDGE), { "davit.bridge": "1" });
+      await engine.createNetwork(BRIDGE, operation.subnet, await containerNetwork.bridgeOptions(BRIDGE), {
+        "davit.bridge": "1",
+      });
       return { ok: true, bridge: { kind: "present", subnet: operation.subnet, containers: 0, atMs: clock.nowMs() } };
     case "removeBridge":
       await engine.removeNetwork(BRIDGE);
@@ -118,7 +120,7 @@ async function runOnBridge(
   }
 }
 
-async function runOnImage(context: ExecuteContext, operation: Of<"inspectImage" | "pull">): Promise<Outcome> {
+async function runOnImage(context: ExecuteContext, operation: OperationOf<"inspectImage" | "pull">): Promise<Outcome> {
   const { engine, clock, logins, onProgress, fetchImage } = context;
   if (operation.kind === "inspectImage") return { ok: true, image: await imageFact(context, operation.image) };
   const login = logins()[registryOf(operation.image)];
@@ -129,11 +131,11 @@ async function runOnImage(context: ExecuteContext, operation: Of<"inspectImage" 
 
 async function runOnVolume(
   { engine, clock, configs }: ExecuteContext,
-  operation: Of<"inspectVolume" | "createVolume">,
+  operation: OperationOf<"inspectVolume" | "createVolume">,
 ): Promise<Outcome> {
   if (operation.kind === "inspectVolume") {
-    const isThere = (await engine.volumeExists(operation.volume)) && !(await configs.isUnfinished(operation.volume));
-    const kind = isThere ? "present" : "missing";
+    const exists = (await engine.volumeExists(operation.volume)) && !(await configs.isUnfinished(operation.volume));
+    const kind = exists ? "present" : "missing";
     return { ok: true, volume: { kind, atMs: clock.nowMs() } };
   }
   await configs.makeVolume(operation.volume, () => engine.createVolume(operation.volume));
@@ -142,7 +144,7 @@ async function runOnVolume(
 
 async function runOnContainer(
   context: ExecuteContext,
-  operation: Of<"create" | "start" | "resize" | "examine" | "stop" | "remove">,
+  operation: OperationOf<"create" | "start" | "resize" | "examine" | "stop" | "remove">,
 ): Promise<Outcome> {
   const { engine, view, flush, mayStart } = context;
   switch (operation.kind) {
@@ -150,13 +152,13 @@ async function runOnContainer(
       await flush();
       const { name, labels } = operation.request;
       const request = await withSecretVariables(context, operation.request);
-      const containerId = await engine.createContainer(request, await placeFiles(context, request));
+      const containerId = await engine.createContainer(request, await prepareMounts(context, request));
       view.put({ id: containerId, name, labels, state: "created", imageId: "" });
       return { ok: true, containerId };
     }
     case "start":
-      if (operation.isRepeat) {
-        await view.look(operation.containerId);
+      if (operation.isRetry) {
+        await view.inspect(operation.containerId);
         // Starting a container that has already exited would run it a second time. The task may also have been told to
         // stop in the meantime.
         if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
@@ -164,18 +166,18 @@ async function runOnContainer(
       }
       await context.restoreSecrets(operation.taskId);
       await engine.startContainer(operation.containerId);
-      await view.look(operation.containerId);
+      await view.inspect(operation.containerId);
       return { ok: true };
     case "resize":
       await flush();
       await engine.updateContainer(operation.containerId, operation.resources, operation.memorySwapBytes);
       return { ok: true };
     case "examine":
-      await examine(context, operation.containerId);
+      await collectExitInfo(context, operation.containerId);
       return { ok: true };
     case "stop":
       await stop(context, operation);
-      await view.look(operation.containerId);
+      await view.inspect(operation.containerId);
       return { ok: true };
     case "remove":
       await flush();
@@ -197,22 +199,22 @@ async function imageFact(context: ExecuteContext, reference: string, pulledAtMs?
   };
 }
 
-async function fetchConfig(context: ExecuteContext, operation: Of<"fetchConfig">): Promise<Outcome> {
+async function fetchConfig(context: ExecuteContext, operation: OperationOf<"fetchConfig">): Promise<Outcome> {
   const store = operation.isSecret === true ? context.secrets : context.configs;
-  await store.keep(operation.config, await context.fetchConfig(operation.config));
+  await store.save(operation.config, await context.fetchConfig(operation.config));
   return { ok: true };
 }
 
 /** Prepares the files that the container mounts. Returns their host paths, keyed by the path in the container. */
-async function placeFiles(
-  { configs, secrets, wiring }: ExecuteContext,
+async function prepareMounts(
+  { configs, secrets, containerNetwork }: ExecuteContext,
   request: ContainerRequest,
 ): Promise<ConfigPaths> {
-  const names = wiring.resolvConf(request.task);
-  const paths: Record<string, string> = names === undefined ? {} : { [RESOLV_CONF]: names };
+  const resolvConfPath = containerNetwork.resolvConf(request.task);
+  const paths: Record<string, string> = resolvConfPath === undefined ? {} : { [RESOLV_CONF]: resolvConfPath };
   for (const mount of request.task.container.mounts)
-    if (mount.kind === "config" || mount.kind === "folder") paths[mount.target] = await configs.place(mount);
-    else if (mount.kind === "secret") paths[mount.target] = await secrets.place(mount);
+    if (mount.kind === "config" || mount.kind === "folder") paths[mount.target] = await configs.prepareMount(mount);
+    else if (mount.kind === "secret") paths[mount.target] = await secrets.prepareMount(mount);
   return paths;
 }
 
@@ -222,18 +224,21 @@ async function withSecretVariables({ secrets }: ExecuteContext, request: Contain
   const { secretEnv = [] } = task.container;
   if (secretEnv.length === 0) return request;
   const env: Record<string, string> = { ...task.container.env };
-  for (const use of secretEnv) env[use.variable] = await secrets.textOf(use);
+  for (const use of secretEnv) env[use.variable] = await secrets.readAsEnvValue(use);
   return { ...request, task: { ...task, container: { ...task.container, env } } };
 }
 
 /** If the container exits while its hooks run, the exit is reported instead of the hook failure. */
-async function postStart({ engine, clock, view }: ExecuteContext, operation: Of<"postStart">): Promise<Outcome> {
+async function postStart(
+  { engine, clock, view }: ExecuteContext,
+  operation: OperationOf<"postStart">,
+): Promise<Outcome> {
   const { containerId } = operation;
   try {
     await runPostStart(engine, clock, containerId, operation.hooks);
     return { ok: true };
   } catch (error) {
-    await view.look(containerId);
+    await view.inspect(containerId);
     if (view.container(containerId)?.state === "running") throw error;
     return { ok: false, fault: "ended", reason: reasonOf(error) };
   }
@@ -243,26 +248,26 @@ async function postStart({ engine, clock, view }: ExecuteContext, operation: Of<
  * Runs the pre_stop hooks and stops the container. Kills it if Docker has not stopped it within the grace period plus a
  * margin.
  */
-async function stop(context: ExecuteContext, operation: Of<"stop">): Promise<void> {
-  const { engine, clock, note } = context;
+async function stop(context: ExecuteContext, operation: OperationOf<"stop">): Promise<void> {
+  const { engine, clock, warn } = context;
   const { containerId, hooks, graceMs } = operation;
-  const leftMs =
+  const remainingGraceMs =
     graceMs === undefined || hooks.length === 0
       ? graceMs
-      : await runPreStop(engine, clock, containerId, hooks, graceMs, note);
+      : await runPreStop(engine, clock, containerId, hooks, graceMs, warn);
   try {
-    await engine.stopContainer(containerId, leftMs);
+    await engine.stopContainer(containerId, remainingGraceMs);
   } catch (error) {
     if (!(error instanceof EngineError && error.fault === "timeout")) throw error;
     await engine.killContainer(containerId);
   }
 }
 
-async function examine(context: ExecuteContext, containerId: string): Promise<void> {
+async function collectExitInfo(context: ExecuteContext, containerId: string): Promise<void> {
   const { engine, view } = context;
-  await view.look(containerId);
+  await view.inspect(containerId);
   const container = view.container(containerId);
   if (container === undefined) return;
-  const lastOutput = await lastLines(engine, containerId, container.tty === true);
+  const lastOutput = await readLastLogLines(engine, containerId, container.tty === true);
   view.put({ ...container, examined: { lastOutput } });
 }

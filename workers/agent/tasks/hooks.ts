@@ -5,7 +5,7 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Hook } from "../../../src/core/model/service-spec.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError } from "../../../src/ports/container-engine.ts";
-import { describeEnd, runCommand } from "../engine/run-command.ts";
+import { describeCommandFailure, runCommand } from "../engine/run-command.ts";
 
 /**
  * The timeout for each post_start hook. It leaves time to prepare data, but keeps a hung hook from blocking the task
@@ -13,7 +13,7 @@ import { describeEnd, runCommand } from "../engine/run-command.ts";
  */
 export const POST_START_TIMEOUT_MS = 60_000;
 /** The part of the grace period that is reserved for the container's own shutdown. */
-const STOP_SHARE_MS = 1_000;
+const RESERVED_STOP_MS = 1_000;
 
 /** Runs the hooks in order. Rejects with an EngineError `failed` that names the failed hook and its error. */
 export async function runPostStart(
@@ -23,11 +23,11 @@ export async function runPostStart(
   hooks: readonly Hook[],
 ): Promise<void> {
   for (const hook of hooks) {
-    const end = await runCommand(engine, clock, containerId, hook, POST_START_TIMEOUT_MS);
-    if (end.exitCode !== 0)
+    const result = await runCommand(engine, clock, containerId, hook, POST_START_TIMEOUT_MS);
+    if (result.exitCode !== 0)
       throw new EngineError(
         "failed",
-        `post_start hook ${describeEnd(hook.argv.join(" "), end, POST_START_TIMEOUT_MS)}`,
+        `post_start hook ${describeCommandFailure(hook.argv.join(" "), result, POST_START_TIMEOUT_MS)}`,
       );
   }
 }
@@ -41,23 +41,23 @@ export async function runPreStop(
   containerId: string,
   hooks: readonly Hook[],
   graceMs: number,
-  note: (text: string) => void,
+  warn: (text: string) => void,
 ): Promise<number> {
-  const endMs = clock.bootMs() + graceMs;
-  const stopMs = Math.min(STOP_SHARE_MS, graceMs / 2);
+  const deadlineMs = clock.bootMs() + graceMs;
+  const reservedMs = Math.min(RESERVED_STOP_MS, graceMs / 2);
   for (const hook of hooks) {
-    const leftMs = endMs - stopMs - clock.bootMs();
+    const remainingMs = deadlineMs - reservedMs - clock.bootMs();
     const command = hook.argv.join(" ");
-    if (leftMs <= 0) {
-      note(`pre_stop hook ${command}: not run, because the stop_grace_period of ${graceMs / 1_000} s is over`);
+    if (remainingMs <= 0) {
+      warn(`pre_stop hook ${command}: not run, because the stop_grace_period of ${graceMs / 1_000} s is over`);
       continue;
     }
     try {
-      const end = await runCommand(engine, clock, containerId, hook, leftMs);
-      if (end.exitCode !== 0) note(`pre_stop hook ${describeEnd(command, end, leftMs)}`);
+      const result = await runCommand(engine, clock, containerId, hook, remainingMs);
+      if (result.exitCode !== 0) warn(`pre_stop hook ${describeCommandFailure(command, result, remainingMs)}`);
     } catch (error) {
-      note(`pre_stop hook ${command}: ${reasonOf(error)}`);
+      warn(`pre_stop hook ${command}: ${reasonOf(error)}`);
     }
   }
-  return Math.max(stopMs, endMs - clock.bootMs());
+  return Math.max(reservedMs, deadlineMs - clock.bootMs());
 }

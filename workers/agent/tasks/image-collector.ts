@@ -12,26 +12,26 @@ import type { AgentDisk } from "../held/disk.ts";
 import { readState } from "../held/read-state.ts";
 import { diskBytes } from "../host/proc.ts";
 
-const FILE = "images.json";
+const IMAGE_USAGE_FILE = "images.json";
 const ID_PREFIX = "sha256:";
-const ROUND_MS = 3_600_000;
+const COLLECT_INTERVAL_MS = 3_600_000;
 /** Long enough that a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
 /** Above this disk usage, unused images are removed regardless of their age, least recently used first. */
-export const FULL_FRACTION = 0.85;
+export const DISK_FULL_FRACTION = 0.85;
 
 /** Maps an image reference or ID ("sha256:…") to the wall clock time at which a task on this node last used it. */
-export type ImageUse = Readonly<Record<string, number>>;
+export type ImageLastUsed = Readonly<Record<string, number>>;
 
 /** Returns the references and IDs to remove, least recently used first. */
 export function planCollection(
-  used: ImageUse,
+  lastUsed: ImageLastUsed,
   needed: ReadonlySet<string>,
   diskFraction: number,
   nowMs: number,
 ): readonly string[] {
-  const keepMs = diskFraction > FULL_FRACTION ? 0 : KEEP_UNUSED_MS;
-  return Object.entries(used)
+  const keepMs = diskFraction > DISK_FULL_FRACTION ? 0 : KEEP_UNUSED_MS;
+  return Object.entries(lastUsed)
     .filter(([reference, lastMs]) => !needed.has(reference) && nowMs - lastMs > keepMs)
     .toSorted((a, b) => a[1] - b[1] || (a[0] < b[0] ? -1 : 1))
     .map(([reference]) => reference);
@@ -43,7 +43,7 @@ export type CollectorContext = {
   readonly clock: Clock;
   readonly log: Log;
   readonly core: AgentCore;
-  readonly diskOf: () => string;
+  readonly diskPath: () => string;
 };
 
 export class ImageCollector {
@@ -56,15 +56,15 @@ export class ImageCollector {
       clock: context.clock,
       run: async () => {
         await this.collect();
-        return ROUND_MS;
+        return COLLECT_INTERVAL_MS;
       },
       onError: (error) => context.log.warn("cannot collect images", { reason: reasonOf(error) }),
-      retryMs: ROUND_MS,
+      retryMs: COLLECT_INTERVAL_MS,
     });
   }
 
   start(): void {
-    this.#loop.wakeIn(ROUND_MS / 6);
+    this.#loop.wakeIn(COLLECT_INTERVAL_MS / 6);
   }
 
   stop(): void {
@@ -73,30 +73,34 @@ export class ImageCollector {
 
   /** Records which images are in use, and removes those that have been unused for too long. */
   async collect(): Promise<void> {
-    const { engine, disk, clock, log, core, diskOf } = this.#context;
+    const { engine, disk, clock, log, core, diskPath } = this.#context;
     const nowMs = clock.nowMs();
     const needed = new Set(
-      [...core.held.tasks.values()].filter((work) => work.desired === "running").map((work) => work.container.image),
+      [...core.assignments.tasks.values()]
+        .filter((assignment) => assignment.desired === "running")
+        .map((assignment) => assignment.container.image),
     );
     for (const { imageId } of core.view.containers) needed.add(imageId);
-    const used: Record<string, number> = { ...((await readState(disk, FILE)) as ImageUse | undefined) };
-    for (const id of core.view.imageIds) used[id] = nowMs;
+    const lastUsed: Record<string, number> = {
+      ...((await readState(disk, IMAGE_USAGE_FILE)) as ImageLastUsed | undefined),
+    };
+    for (const id of core.view.imageIds) lastUsed[id] = nowMs;
     core.view.imageIds.clear();
-    for (const reference of core.view.images.keys()) used[reference] ??= nowMs;
-    for (const reference of needed) used[reference] = nowMs;
-    const space = diskBytes(diskOf());
-    for (const reference of planCollection(used, needed, 1 - space.free / space.total, nowMs)) {
+    for (const reference of core.view.images.keys()) lastUsed[reference] ??= nowMs;
+    for (const reference of needed) lastUsed[reference] = nowMs;
+    const space = diskBytes(diskPath());
+    for (const reference of planCollection(lastUsed, needed, 1 - space.free / space.total, nowMs)) {
       try {
-        if (reference.startsWith(ID_PREFIX) && (await hasName(engine, reference))) continue;
+        if (reference.startsWith(ID_PREFIX) && (await hasTag(engine, reference))) continue;
         await engine.removeImage(reference);
         core.view.images.delete(reference);
-        delete used[reference];
+        delete lastUsed[reference];
         log.info("image removed: unused", { image: reference });
       } catch (error) {
         log.info("image kept", { image: reference, reason: reasonOf(error) });
       }
     }
-    await disk.write(FILE, JSON.stringify(used));
+    await disk.write(IMAGE_USAGE_FILE, JSON.stringify(lastUsed));
   }
 }
 
@@ -104,6 +108,6 @@ export class ImageCollector {
  * A tagged image is not removed by ID, because that would also remove its tag. It is collected by its reference, or is
  * used outside davit.
  */
-async function hasName(engine: ContainerEngine, id: string): Promise<boolean> {
+async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;
 }

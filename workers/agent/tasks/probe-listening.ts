@@ -1,8 +1,8 @@
 // Checks whether a container listens on its published or routed ports, for tasks without a health check. It reads the
 // kernel's socket table instead of connecting, because the program might count or log a connection.
 
-import { isLoopback, type Listening, listeningIn } from "../host/listening.ts";
-import { awaitedOf, portsInWords } from "../plan/health.ts";
+import { isLoopback, type ListeningSocket, readListenersOfProcess } from "../host/listening.ts";
+import { awaitedPorts, formatPorts } from "../plan/health.ts";
 import type { ListenProbe } from "../plan/types.ts";
 import type { ProbeResult } from "./prober.ts";
 
@@ -10,26 +10,26 @@ import type { ProbeResult } from "./prober.ts";
  * How long to wait if only some ports listen, or if the ports are only declared. Some programs use fewer ports than are
  * published, and many images declare ports for several programs.
  */
-const PARTLY_MS = 10_000;
+const PARTIAL_LISTEN_GRACE_MS = 10_000;
 /**
  * How long to wait if none of the published ports is reachable. Such a task is useless, so the longer wait gives the
  * user time to see the reason.
  */
-const NOWHERE_MS = 60_000;
+const NO_LISTEN_GRACE_MS = 60_000;
 
 export function probeListening(probe: ListenProbe): ProbeResult {
-  return judgeListening(probe, listeningIn(probe.pid));
+  return evaluateListening(probe, readListenersOfProcess(probe.pid));
 }
 
 /** Evaluates the listening sockets of a container against the awaited ports. */
-export function judgeListening(probe: ListenProbe, sockets: readonly Listening[]): ProbeResult {
-  const awaited = awaitedOf(probe);
+export function evaluateListening(probe: ListenProbe, sockets: readonly ListeningSocket[]): ProbeResult {
+  const awaited = awaitedPorts(probe);
   const reachable = new Set(sockets.filter(({ address }) => isReachable(address)).map(({ port }) => port));
   const missing = awaited.filter((port) => !reachable.has(`${port}/tcp`));
   if (missing.length === 0) return { ok: true, answer: "" };
   if (probe.called.length === 0 || missing.length < awaited.length)
-    return { ok: false, answer: "", excusedMs: PARTLY_MS };
-  return { ok: false, answer: tellWhy(missing, sockets), excusedMs: NOWHERE_MS };
+    return { ok: false, answer: "", excusedMs: PARTIAL_LISTEN_GRACE_MS };
+  return { ok: false, answer: explainMissingPorts(missing, sockets), excusedMs: NO_LISTEN_GRACE_MS };
 }
 
 /** Clients connect to the container's own IPv4 address. */
@@ -37,10 +37,12 @@ function isReachable(address: string): boolean {
   return address === "any" || (address.includes(".") && !isLoopback(address));
 }
 
-function tellWhy(missing: readonly number[], sockets: readonly Listening[]): string {
-  const hidden = sockets.find(({ port }) => missing.some((number) => port === `${number}/tcp`));
-  if (hidden === undefined)
-    return `nothing listens on ${portsInWords(missing)} in the container: correct the published port, or the program's settings`;
-  const where = isLoopback(hidden.address) ? "only on the container's loopback address" : "only on an IPv6 address";
-  return `${portsInWords([Number.parseInt(hidden.port, 10)])} listens ${where}, which others cannot reach: let the program listen on 0.0.0.0`;
+function explainMissingPorts(missing: readonly number[], sockets: readonly ListeningSocket[]): string {
+  const unreachable = sockets.find(({ port }) => missing.some((missingPort) => port === `${missingPort}/tcp`));
+  if (unreachable === undefined)
+    return `nothing listens on ${formatPorts(missing)} in the container: correct the published port, or the program's settings`;
+  const location = isLoopback(unreachable.address)
+    ? "only on the container's loopback address"
+    : "only on an IPv6 address";
+  return `${formatPorts([Number.parseInt(unreachable.port, 10)])} listens ${location}, which others cannot reach: let the program listen on 0.0.0.0`;
 }

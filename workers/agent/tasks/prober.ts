@@ -4,14 +4,14 @@
 // so that a database that is still initialising is not stopped sooner. A listen probe ends once it has a verdict.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { AgentCheck, ProbeTarget, Verdict } from "../plan/types.ts";
+import type { AgentCheck, ProbeTarget, HealthVerdict } from "../plan/types.ts";
 
 /**
  * The schedule of early probes: the first after `firstMs`, and each next one after a share of the container's age.
  * Network probes are cheap, so they repeat after 25% of the age. Command probes start a process, so they repeat less
  * often.
  */
-const EARLY = {
+const EARLY_PROBE_SCHEDULE = {
   network: { firstMs: 10, share: 0.25 },
   process: { firstMs: 50, share: 1 },
 } as const;
@@ -50,7 +50,7 @@ export class Prober {
   readonly #clock: Clock;
   readonly #onVerdict: () => void;
   readonly #watches = new Map<string, Watch>();
-  readonly #verdicts = new Map<string, Verdict>();
+  readonly #verdicts = new Map<string, HealthVerdict>();
 
   constructor(runner: ProbeRunner, clock: Clock, onVerdict: () => void) {
     this.#runner = runner;
@@ -59,25 +59,25 @@ export class Prober {
   }
 
   /** The verdicts by container ID. A container without an entry has no verdict yet. */
-  get verdicts(): ReadonlyMap<string, Verdict> {
+  get verdicts(): ReadonlyMap<string, HealthVerdict> {
     return this.#verdicts;
   }
 
   /** Starts probing these targets and stops probing all others. */
   sync(targets: readonly ProbeTarget[]): void {
-    const wanted = new Map(targets.map((target) => [target.containerId, target]));
+    const targetsById = new Map(targets.map((target) => [target.containerId, target]));
     for (const [id, watch] of this.#watches) {
-      if (isSameProcess(watch.target, wanted.get(id))) continue;
+      if (isSameProcess(watch.target, targetsById.get(id))) continue;
       watch.timer.cancel();
       this.#watches.delete(id);
       this.#verdicts.delete(id);
     }
-    for (const target of targets) if (!this.#watches.has(target.containerId)) this.#begin(target);
+    for (const target of targets) if (!this.#watches.has(target.containerId)) this.#startWatch(target);
   }
 
-  #begin(target: ProbeTarget): void {
+  #startWatch(target: ProbeTarget): void {
     const id = target.containerId;
-    const timer = this.#clock.after(earlyOf(target).firstMs, () => void this.#look(id));
+    const timer = this.#clock.after(earlyScheduleOf(target).firstMs, () => void this.#runProbe(id));
     this.#watches.set(id, {
       target,
       sinceMs: this.#clock.bootMs(),
@@ -88,20 +88,20 @@ export class Prober {
     });
   }
 
-  async #look(id: string): Promise<void> {
+  async #runProbe(id: string): Promise<void> {
     const watch = this.#watches.get(id);
     if (watch === undefined) return;
     const result = await this.#runner.probe(watch.target);
     // The watch may have been stopped or replaced while the probe ran.
     if (this.#watches.get(id) !== watch) return;
-    const before = this.#verdicts.get(id)?.healthy;
-    this.#count(watch, result);
+    const wasHealthy = this.#verdicts.get(id)?.healthy;
+    this.#recordResult(watch, result);
     const isDecided = watch.target.health.probe.kind === "listen" && this.#verdicts.has(id);
-    if (!isDecided) watch.timer = this.#clock.after(this.#nextDelayMs(watch), () => void this.#look(id));
-    if (this.#verdicts.get(id)?.healthy !== before) this.#onVerdict();
+    if (!isDecided) watch.timer = this.#clock.after(this.#nextDelayMs(watch), () => void this.#runProbe(id));
+    if (this.#verdicts.get(id)?.healthy !== wasHealthy) this.#onVerdict();
   }
 
-  #count(watch: Watch, result: ProbeResult): void {
+  #recordResult(watch: Watch, result: ProbeResult): void {
     const { health, containerId } = watch.target;
     if (result.isSkipped === true) return;
     if (result.ok) {
@@ -110,7 +110,7 @@ export class Prober {
       this.#verdicts.set(containerId, { healthy: true, answer: "" });
       return;
     }
-    if (!watch.hasSucceeded && this.#isExcused(watch, result)) return;
+    if (!watch.hasSucceeded && this.#isFailureIgnored(watch, result)) return;
     watch.failures++;
     watch.failedAtAgeMs = this.#ageMs(watch);
     if (watch.failures >= Math.max(1, health.retries))
@@ -121,43 +121,43 @@ export class Prober {
     return this.#clock.bootMs() - watch.sinceMs;
   }
 
-  #isExcused(watch: Watch, { excusedMs = watch.target.health.startPeriodMs }: ProbeResult): boolean {
+  #isFailureIgnored(watch: Watch, { excusedMs = watch.target.health.startPeriodMs }: ProbeResult): boolean {
     const { health } = watch.target;
     const ageMs = this.#ageMs(watch);
     if (ageMs < excusedMs) return true;
-    return isNetwork(health) ? this.#isEarly(watch) : ageMs - watch.failedAtAgeMs < health.intervalMs;
+    return isNetworkProbe(health) ? this.#isEarly(watch) : ageMs - watch.failedAtAgeMs < health.intervalMs;
   }
 
   #isEarly(watch: Watch): boolean {
-    return this.#ageMs(watch) < 2 * startDistanceMs(watch.target.health);
+    return this.#ageMs(watch) < 2 * startupIntervalMs(watch.target.health);
   }
 
   #nextDelayMs(watch: Watch): number {
     const { health } = watch.target;
     if (watch.hasSucceeded) return health.intervalMs;
-    const distanceMs = startDistanceMs(health);
-    if (!this.#isEarly(watch)) return distanceMs;
-    const { firstMs, share } = earlyOf(watch.target);
-    return Math.min(distanceMs, Math.max(firstMs, Math.round(this.#ageMs(watch) * share)));
+    const intervalMs = startupIntervalMs(health);
+    if (!this.#isEarly(watch)) return intervalMs;
+    const { firstMs, share } = earlyScheduleOf(watch.target);
+    return Math.min(intervalMs, Math.max(firstMs, Math.round(this.#ageMs(watch) * share)));
   }
 }
 
-function earlyOf({ health }: ProbeTarget): (typeof EARLY)[keyof typeof EARLY] {
-  return isNetwork(health) ? EARLY.network : EARLY.process;
+function earlyScheduleOf({ health }: ProbeTarget): (typeof EARLY_PROBE_SCHEDULE)[keyof typeof EARLY_PROBE_SCHEDULE] {
+  return isNetworkProbe(health) ? EARLY_PROBE_SCHEDULE.network : EARLY_PROBE_SCHEDULE.process;
 }
 
-function isNetwork({ probe }: AgentCheck): boolean {
+function isNetworkProbe({ probe }: AgentCheck): boolean {
   return "port" in probe || probe.kind === "listen";
 }
 
 /** A container that was restarted outside davit has a new process, so its listen probe must start over. */
-function isSameProcess({ health: { probe: before } }: ProbeTarget, now: ProbeTarget | undefined): boolean {
-  if (now === undefined) return false;
-  const { probe } = now.health;
-  return before.kind !== "listen" || probe.kind !== "listen" || probe.pid === before.pid;
+function isSameProcess({ health: { probe: previous } }: ProbeTarget, current: ProbeTarget | undefined): boolean {
+  if (current === undefined) return false;
+  const { probe } = current.health;
+  return previous.kind !== "listen" || probe.kind !== "listen" || probe.pid === previous.pid;
 }
 
 /** Returns the interval between probes until the first success. */
-function startDistanceMs(health: AgentCheck): number {
+function startupIntervalMs(health: AgentCheck): number {
   return Math.min(health.startIntervalMs > 0 ? health.startIntervalMs : health.intervalMs, health.intervalMs);
 }

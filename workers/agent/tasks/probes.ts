@@ -7,7 +7,7 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { ProbeKind, ProbeOf } from "../../../src/core/model/service-spec.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
-import { describeEnd, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
+import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
 import type { AgentCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
 import { probeListening } from "./probe-listening.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
@@ -31,12 +31,12 @@ export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeR
   };
 }
 
-type Asking = { readonly target: ProbeTarget; readonly engine: ContainerEngine; readonly clock: Clock };
+type ProbeContext = { readonly target: ProbeTarget; readonly engine: ContainerEngine; readonly clock: Clock };
 
 /** Runs one kind of probe, and describes it for failure messages. */
 type Runner<Probe> = {
   readonly describe: (probe: Probe) => string;
-  readonly run: (asking: Asking, probe: Probe) => Promise<ProbeResult>;
+  readonly run: (context: ProbeContext, probe: Probe) => Promise<ProbeResult>;
 };
 
 const RUNNERS = {
@@ -54,11 +54,11 @@ const RUNNERS = {
   },
   command: {
     describe: ({ argv }) => argv.join(" "),
-    run: (asking, { argv }) => probeCommand(asking, argv),
+    run: (context, { argv }) => probeCommand(context, argv),
   },
   shell: {
     describe: ({ command }) => command,
-    run: (asking, { command }) => probeCommand(asking, ["/bin/sh", "-c", command]),
+    run: (context, { command }) => probeCommand(context, ["/bin/sh", "-c", command]),
   },
   listen: {
     describe: () => "listening sockets",
@@ -76,11 +76,11 @@ function describeProbe({ health }: ProbeTarget): string {
   return runnerOf(health)?.describe(health.probe) ?? health.probe.kind;
 }
 
-async function runProbe(asking: Asking): Promise<ProbeResult> {
-  const { health } = asking.target;
+async function runProbe(context: ProbeContext): Promise<ProbeResult> {
+  const { health } = context.target;
   const runner = runnerOf(health);
   if (runner === undefined) throw new Error("this agent does not know this kind of health check");
-  return runner.run(asking, health.probe);
+  return runner.run(context, health.probe);
 }
 
 async function probeHttp(target: ProbeTarget, port: number, path: string): Promise<ProbeResult> {
@@ -134,7 +134,7 @@ async function probeTcp(target: ProbeTarget, port: number): Promise<ProbeResult>
 /** The values of `HealthCheckResponse.status`, by number. A response without a status means UNKNOWN. */
 const GRPC_STATES = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 /** The protobuf tags of field 1: a string in the request, and an enum in the response. */
-const [REQUEST_FIELD, ANSWER_FIELD] = [0x0a, 0x08];
+const [REQUEST_FIELD, RESPONSE_FIELD] = [0x0a, 0x08];
 
 /**
  * Calls `grpc.health.v1.Health/Check` without TLS. Each message has a five-byte prefix: a compression flag and the
@@ -157,7 +157,7 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
       "content-type": "application/grpc",
       te: "trailers",
     });
-    let answer = Buffer.alloc(0);
+    let responseBody = Buffer.alloc(0);
     let problem = "the answer is not gRPC";
     const readStatus = (headers: IncomingHttpHeaders): void => {
       const { "grpc-status": status, "grpc-message": message } = headers;
@@ -167,14 +167,14 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
     call.on("response", readStatus);
     call.on("trailers", readStatus);
     call.on("data", (chunk: Buffer) => {
-      answer = Buffer.concat([answer, chunk]).subarray(0, MAX_OUTPUT_BYTES);
+      responseBody = Buffer.concat([responseBody, chunk]).subarray(0, MAX_OUTPUT_BYTES);
     });
     call.on("error", reject);
     call.on("end", () => {
-      const state = answer[5] === ANSWER_FIELD ? (answer[6] ?? 0) : 0;
+      const state = responseBody[5] === RESPONSE_FIELD ? (responseBody[6] ?? 0) : 0;
       const ok = problem === "" && state === GRPC_STATES.indexOf("SERVING");
-      const seen = problem === "" ? (GRPC_STATES[state] ?? `state ${state}`) : problem;
-      resolve({ ok, answer: ok ? "" : `${describeProbe(target)}: ${seen}` });
+      const description = problem === "" ? (GRPC_STATES[state] ?? `state ${state}`) : problem;
+      resolve({ ok, answer: ok ? "" : `${describeProbe(target)}: ${description}` });
     });
     call.end(Buffer.concat([Buffer.from([0, 0, 0, field.length >> 8, field.length & 255]), field]));
     return await promise;
@@ -184,10 +184,10 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
   }
 }
 
-async function probeCommand({ engine, clock, target }: Asking, argv: readonly string[]): Promise<ProbeResult> {
+async function probeCommand({ engine, clock, target }: ProbeContext, argv: readonly string[]): Promise<ProbeResult> {
   const { timeoutMs } = target.health;
-  const end = await runCommand(engine, clock, target.containerId, { argv }, timeoutMs);
-  return end.exitCode === 0
+  const result = await runCommand(engine, clock, target.containerId, { argv }, timeoutMs);
+  return result.exitCode === 0
     ? { ok: true, answer: "" }
-    : { ok: false, answer: describeEnd(describeProbe(target), end, timeoutMs) };
+    : { ok: false, answer: describeCommandFailure(describeProbe(target), result, timeoutMs) };
 }

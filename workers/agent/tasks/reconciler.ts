@@ -5,20 +5,20 @@
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskWork } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/work.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
-import type { ConnectionCounter, NetworkState, Wiring } from "../../../src/ports/node-network.ts";
+import type { ConnectionCounter, NetworkState, ContainerNetwork } from "../../../src/ports/node-network.ts";
 import type { ConfigStore } from "../held/config-store.ts";
-import type { HeldWork } from "../held/held-work.ts";
+import type { AssignmentStore } from "../held/held-work.ts";
 import type { SecretStore } from "../held/secret-store.ts";
 import type { RunStore } from "../held/run-store.ts";
-import { imageAfterFailure, runAfter } from "../plan/outcome.ts";
+import { imageAfterFailure, applyOutcome } from "../plan/outcome.ts";
 import { planAgent } from "../plan/plan-agent.ts";
-import { heldByLease } from "../plan/plan-lease.ts";
+import { leaseWaitReason } from "../plan/plan-lease.ts";
 import { planOutage } from "../plan/plan-outage.ts";
-import { isItsTurn } from "../plan/turn.ts";
+import { mayStartNow } from "../plan/turn.ts";
 import {
   type AgentPlan,
   describeOperation,
@@ -32,7 +32,7 @@ import {
 import type { EngineView } from "./engine-view.ts";
 import { execute, type ExecuteContext } from "./execute.ts";
 import type { Prober } from "./prober.ts";
-import { Recorder } from "./recorder.ts";
+import { StatusRecorder } from "./recorder.ts";
 
 export type PoolLimits = Readonly<Record<Pool, number>>;
 
@@ -45,7 +45,7 @@ export type ReconcilerContext = {
   readonly bootId: string;
   readonly engine: ContainerEngine;
   readonly view: EngineView;
-  readonly held: HeldWork;
+  readonly assignments: AssignmentStore;
   readonly runs: RunStore;
   readonly prober: Prober;
   readonly configs: ConfigStore;
@@ -61,19 +61,19 @@ export type ReconcilerContext = {
   readonly connections: ConnectionCounter | undefined;
   /** Returns the remaining time of a task lease of this length, in milliseconds. */
   readonly leaseLeftMs: (leaseMs: number) => number;
-  readonly wiring: Wiring;
+  readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
   /** Called when Docker stops responding. No operation is started until `resume`. */
   readonly onEngineLost: (reason: string) => void;
-  readonly onStatuses: (changed: readonly TaskStatus[], gone: readonly TaskId[]) => void;
+  readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
   readonly onPlanned: (plan: AgentPlan) => void;
 };
 
 export class Reconciler {
   readonly #context: ReconcilerContext;
-  readonly #recorder: Recorder;
+  readonly #recorder: StatusRecorder;
   readonly #busy = new Map<string, Operation>();
-  readonly #inPool: Record<Pool, number> = { look: 0, make: 0, pull: 0, start: 0, hook: 0, stop: 0 };
+  readonly #runningByPool: Record<Pool, number> = { look: 0, make: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
   readonly #connections = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
   #isRunning = false;
@@ -82,14 +82,14 @@ export class Reconciler {
 
   constructor(context: ReconcilerContext) {
     this.#context = context;
-    this.#recorder = new Recorder({
+    this.#recorder = new StatusRecorder({
       ...context,
-      serviceOf: (taskId) => context.held.tasks.get(taskId)?.serviceName,
+      serviceOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
     });
   }
 
   /** Descriptions of the operations in progress. */
-  get underWay(): readonly string[] {
+  get activeOperations(): readonly string[] {
     return [...this.#busy.values()].map(describeOperation);
   }
 
@@ -110,54 +110,56 @@ export class Reconciler {
     this.#isScheduled = true;
     queueMicrotask(() => {
       this.#isScheduled = false;
-      if (this.#isRunning) this.#pass();
+      if (this.#isRunning) this.#reconcile();
     });
   }
 
   /** Updates task statuses while Docker does not respond. */
   checkWithoutEngine(liveContainers: ReadonlySet<string>): void {
-    const { held, runs, prober } = this.#context;
-    const plan = planOutage({ tasks: held.tasks, runs: runs.all, verdicts: prober.verdicts, liveContainers });
+    const { assignments, runs, prober } = this.#context;
+    const plan = planOutage({ tasks: assignments.tasks, runs: runs.all, verdicts: prober.verdicts, liveContainers });
     this.#record(plan.runs, []);
     prober.sync(plan.probes);
   }
 
-  #pass(): void {
+  #reconcile(): void {
     const { prober } = this.#context;
-    const input = this.#input();
+    const input = this.#buildPlanInput();
     const plan = planAgent(input);
-    this.#record(plan.runs, plan.forget);
+    this.#record(plan.runs, plan.removedTaskIds);
     prober.sync(plan.probes);
-    const waiting = this.#startWhatFits(plan.operations);
+    const waiting = this.#startWithinLimits(plan.operations);
     this.#wakeAt(plan.wakeAtMs, input.nowMs);
     this.#context.onPlanned({ ...plan, operations: waiting });
   }
 
-  #input(): PlanInput {
-    const { clusterId, nodeId, bootId, held, runs, view, prober, configSource, network, clock, portOwners } =
+  #buildPlanInput(): PlanInput {
+    const { clusterId, nodeId, bootId, assignments, runs, view, prober, configSource, network, clock, portOwners } =
       this.#context;
     let owners: PortOwner | undefined;
     return {
       clusterId,
       nodeId,
       bootId,
-      node: held.node,
-      tasks: held.tasks,
+      node: assignments.node,
+      tasks: assignments.tasks,
       runs: runs.all,
-      knownOf: (taskId) => held.knownOf(taskId),
+      knownStatusOf: (taskId) => assignments.knownStatusOf(taskId),
       containers: view.containers,
       images: view.images,
       volumes: view.volumes,
       bridge: view.bridge,
       network: network(),
-      heldConfigs: this.#heldFiles(),
+      storedConfigs: this.#storedFileIds(),
       configs: view.configs,
       isConnected: configSource() !== undefined,
-      drains: this.#context.connections !== undefined,
+      canCountConnections: this.#context.connections !== undefined,
       connections: this.#connections,
       verdicts: prober.verdicts,
       busy: new Set(this.#busy.keys()),
-      stopping: new Set([...this.#busy.values()].flatMap((one) => (one.kind === "stop" ? [one.containerId] : []))),
+      stopping: new Set(
+        [...this.#busy.values()].flatMap((operation) => (operation.kind === "stop" ? [operation.containerId] : [])),
+      ),
       leaseLeftMs: this.#context.leaseLeftMs,
       portOwner: (port, hostIp) => (owners ??= portOwners())(port, hostIp),
       nowMs: clock.nowMs(),
@@ -165,20 +167,20 @@ export class Reconciler {
   }
 
   /** Returns the IDs of the stored configs and secret values. Both are digests, so they cannot collide. */
-  #heldFiles(): ReadonlySet<string> {
+  #storedFileIds(): ReadonlySet<string> {
     const { configs, secrets } = this.#context;
-    return secrets.held.size === 0 ? configs.held : configs.held.union(secrets.held);
+    return secrets.storedIds.size === 0 ? configs.storedIds : configs.storedIds.union(secrets.storedIds);
   }
 
-  #record(changed: readonly TaskRun[], gone: readonly TaskId[]): void {
-    for (const taskId of gone) this.#connections.delete(taskId);
-    this.#recorder.record(changed, gone);
+  #record(changed: readonly TaskRun[], removed: readonly TaskId[]): void {
+    for (const taskId of removed) this.#connections.delete(taskId);
+    this.#recorder.record(changed, removed);
   }
 
-  #startWhatFits(operations: readonly Operation[]): readonly Operation[] {
+  #startWithinLimits(operations: readonly Operation[]): readonly Operation[] {
     const waiting: Operation[] = [];
     for (const operation of operations) {
-      if (this.#inPool[operation.pool] >= this.#context.limits[operation.pool]) waiting.push(operation);
+      if (this.#runningByPool[operation.pool] >= this.#context.limits[operation.pool]) waiting.push(operation);
       else void this.#run(operation);
     }
     return waiting;
@@ -187,46 +189,46 @@ export class Reconciler {
   async #run(operation: Operation): Promise<void> {
     const { log, onEngineLost } = this.#context;
     this.#busy.set(operation.subject, operation);
-    this.#inPool[operation.pool]++;
+    this.#runningByPool[operation.pool]++;
     log.debug(describeOperation(operation));
     const outcome = await execute(
       {
         engine: this.#context.engine,
         view: this.#context.view,
         clock: this.#context.clock,
-        logins: () => this.#context.held.logins,
+        logins: () => this.#context.assignments.logins,
         configs: this.#context.configs,
         secrets: this.#context.secrets,
         connections: this.#context.connections,
-        wiring: this.#context.wiring,
+        containerNetwork: this.#context.containerNetwork,
         fetchImage: this.#context.fetchImage,
         fetchConfig: (config) => this.#fetchConfig(config),
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),
         flush: () => this.#context.runs.flush(),
-        onProgress: (pulled, text) => log.debug(`${describeOperation(pulled)}: ${text}`),
-        note: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
+        onProgress: (pullOperation, text) => log.debug(`${describeOperation(pullOperation)}: ${text}`),
+        warn: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
       },
       operation,
     );
-    this.#inPool[operation.pool]--;
+    this.#runningByPool[operation.pool]--;
     this.#busy.delete(operation.subject);
-    this.#take(operation, outcome);
+    this.#applyOutcome(operation, outcome);
     if (!outcome.ok && outcome.fault === "unreachable") onEngineLost(outcome.reason);
     this.wake();
   }
 
   async #restoreSecrets(taskId: TaskId): Promise<void> {
-    const { held, secrets } = this.#context;
-    const work = held.tasks.get(taskId);
-    if (work !== undefined) await secrets.restore(work.container);
+    const { assignments, secrets } = this.#context;
+    const assignment = assignments.tasks.get(taskId);
+    if (assignment !== undefined) await secrets.restore(assignment.container);
   }
 
   #mayStart(taskId: TaskId): boolean {
-    const { held, view } = this.#context;
-    const work = held.tasks.get(taskId);
-    if (work?.desired !== "running" || heldByLease(this.#context, work) !== undefined) return false;
-    return isItsTurn({ tasks: held.tasks, containers: view.containers }, work);
+    const { assignments, view } = this.#context;
+    const assignment = assignments.tasks.get(taskId);
+    if (assignment?.desired !== "running" || leaseWaitReason(this.#context, assignment) !== undefined) return false;
+    return mayStartNow({ tasks: assignments.tasks, containers: view.containers }, assignment);
   }
 
   #fetchConfig(config: string): Promise<Uint8Array> {
@@ -237,32 +239,32 @@ export class Reconciler {
     );
   }
 
-  #take(operation: Operation, outcome: Outcome): void {
-    const { view, held, runs, clock, log, portOwners } = this.#context;
+  #applyOutcome(operation: Operation, outcome: Outcome): void {
+    const { view, assignments, runs, clock, log, portOwners } = this.#context;
     const nowMs = clock.nowMs();
-    const nodeName = held.node?.nodeName ?? "this node";
+    const nodeName = assignments.node?.nodeName ?? "this node";
     if (!outcome.ok)
       log.warn(`${describeOperation(operation)} failed`, { fault: outcome.fault, reason: outcome.reason });
-    this.#takeFacts(operation, outcome, nodeName, nowMs);
+    this.#updateFacts(operation, outcome, nodeName, nowMs);
     const run = operation.taskId === undefined ? undefined : runs.all.get(operation.taskId);
-    const work = operation.taskId === undefined ? undefined : held.tasks.get(operation.taskId);
-    if (run === undefined || work === undefined) return;
-    if (operation.kind === "stop" && outcome.ok) this.#forgetConnections(work);
+    const assignment = operation.taskId === undefined ? undefined : assignments.tasks.get(operation.taskId);
+    if (run === undefined || assignment === undefined) return;
+    if (operation.kind === "stop" && outcome.ok) this.#dropConnections(assignment);
     if (operation.kind === "create" && !outcome.ok && outcome.fault === "image_not_found")
-      view.images.set(work.container.image, { kind: "missing" });
-    const after = runAfter(run, work, operation, outcome, {
+      view.images.set(assignment.container.image, { kind: "missing" });
+    const updated = applyOutcome(run, assignment, operation, outcome, {
       nodeName,
       nowMs,
       portOwner: (port, hostIp) => portOwners()(port, hostIp),
     });
-    if (after !== run) this.#record([after], []);
+    if (updated !== run) this.#record([updated], []);
   }
 
   /**
    * Deletes the conntrack entries of a stopped container, so that its clients are routed to another task with their
    * next packet.
    */
-  #forgetConnections({ taskId, address }: TaskWork): void {
+  #dropConnections({ taskId, address }: TaskAssignment): void {
     const { connections, log } = this.#context;
     this.#connections.delete(taskId);
     connections
@@ -270,7 +272,7 @@ export class Reconciler {
       .catch((error: unknown) => log.warn("connections left", { address, reason: reasonOf(error) }));
   }
 
-  #takeFacts(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
+  #updateFacts(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
     const { view } = this.#context;
     const failed = outcome.ok ? undefined : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);
     switch (operation.kind) {

@@ -8,41 +8,41 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { RunStore } from "../held/run-store.ts";
 import type { TaskRun } from "../plan/types.ts";
 
-export const WRITE_AGAIN_MS = 1_000;
+export const WRITE_RETRY_MS = 1_000;
 
-export type RecorderContext = {
+export type StatusRecorderContext = {
   readonly runs: RunStore;
   readonly clock: Clock;
   readonly log: Log;
   readonly serviceOf: (taskId: TaskId) => string | undefined;
-  readonly onStatuses: (changed: readonly TaskStatus[], gone: readonly TaskId[]) => void;
+  readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
 };
 
-export class Recorder {
-  readonly #context: RecorderContext;
+export class StatusRecorder {
+  readonly #context: StatusRecorderContext;
   /** The tasks whose final status is not on disk yet. */
-  readonly #untold = new Set<TaskId>();
-  #again: Timer | undefined;
+  readonly #unsavedFinalStatuses = new Set<TaskId>();
+  #retryTimer: Timer | undefined;
 
-  constructor(context: RecorderContext) {
+  constructor(context: StatusRecorderContext) {
     this.#context = context;
   }
 
-  record(changed: readonly TaskRun[], gone: readonly TaskId[]): void {
-    if (changed.length === 0 && gone.length === 0) return;
+  record(changed: readonly TaskRun[], removed: readonly TaskId[]): void {
+    if (changed.length === 0 && removed.length === 0) return;
     const { runs, onStatuses } = this.#context;
     for (const run of changed) {
       this.#logReason(run);
       runs.put(run);
-      if (!runs.isKept(run)) this.#untold.add(run.status.id);
+      if (!runs.isFinalStatusSaved(run)) this.#unsavedFinalStatuses.add(run.status.id);
     }
-    for (const taskId of gone) {
+    for (const taskId of removed) {
       runs.forget(taskId);
-      this.#untold.delete(taskId);
+      this.#unsavedFinalStatuses.delete(taskId);
     }
     onStatuses(
-      changed.flatMap((run) => runs.told(run) ?? []),
-      gone,
+      changed.flatMap((run) => runs.reportableStatus(run) ?? []),
+      removed,
     );
     this.#write();
   }
@@ -57,26 +57,26 @@ export class Recorder {
   #write(): void {
     const { runs, clock, log } = this.#context;
     runs.flush().then(
-      () => this.#tellRest(),
+      () => this.#reportFinalStatuses(),
       (error: unknown) => {
-        this.#tellRest();
-        if (this.#again !== undefined) return;
+        this.#reportFinalStatuses();
+        if (this.#retryTimer !== undefined) return;
         log.error("cannot keep attempts", { reason: reasonOf(error) });
-        this.#again = clock.after(WRITE_AGAIN_MS, () => {
-          this.#again = undefined;
+        this.#retryTimer = clock.after(WRITE_RETRY_MS, () => {
+          this.#retryTimer = undefined;
           this.#write();
         });
       },
     );
   }
 
-  #tellRest(): void {
-    if (this.#untold.size === 0) return;
+  #reportFinalStatuses(): void {
+    if (this.#unsavedFinalStatuses.size === 0) return;
     const { runs, onStatuses } = this.#context;
-    const rest = [...this.#untold].flatMap((taskId) => runs.all.get(taskId) ?? []);
-    for (const run of rest) if (runs.isKept(run)) this.#untold.delete(run.status.id);
+    const pendingRuns = [...this.#unsavedFinalStatuses].flatMap((taskId) => runs.all.get(taskId) ?? []);
+    for (const run of pendingRuns) if (runs.isFinalStatusSaved(run)) this.#unsavedFinalStatuses.delete(run.status.id);
     onStatuses(
-      rest.flatMap((run) => runs.told(run) ?? []),
+      pendingRuns.flatMap((run) => runs.reportableStatus(run) ?? []),
       [],
     );
   }

@@ -2,31 +2,31 @@
 // new run starts only in a later pass that sees their result. Pure.
 
 import { invariant } from "../../model/invariant.ts";
-import type { JobSpec, JobState, NextTick } from "../../model/job.ts";
+import type { JobSpec, JobState, NextRunTime } from "../../model/job.ts";
 import { pruneTask, pruneOrphans } from "../prune.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
-import { endRun, type JobContext, planRun } from "./run.ts";
+import { stopRunTasks, type JobContext, planRun } from "./run.ts";
 import { planStarts } from "./starts.ts";
 
 /** Plans the next steps of a job. */
-export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextTick: NextTick): void {
+export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTime: NextRunTime): void {
   const { service, version, tasks } = snapshot;
   const spec = version.spec.job;
   invariant(spec !== undefined, `job ${service.name} has no job in its specification`);
-  const { job = firstState(builder, snapshot, spec), runs } = builder.view.jobOf(service);
-  const context: JobContext = { builder, snapshot, spec, runs, job, nextTick };
-  const before = builder.steps.length;
-  for (const task of tasks) builder.finishWithdrawal(task);
+  const { job = initialJobState(builder, snapshot, spec), runs } = builder.view.jobOf(service);
+  const context: JobContext = { builder, snapshot, spec, runs, job, nextRunTime };
+  const stepCountBefore = builder.steps.length;
+  for (const task of tasks) builder.finishDeregistration(task);
   pruneOrphans(builder, tasks);
   for (const run of runs.filter(({ state }) => state === "running")) planRun(context, run);
-  if (builder.steps.length > before) return;
+  if (builder.steps.length > stepCountBefore) return;
   planStarts(context);
   planRunHistory(context);
 }
 
 /** Returns the initial state of a new job. Earlier successes of the jobs in its `after` list do not start it. */
-function firstState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
+function initialJobState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
   const followed = view.successesOf(spec.after);
   return { id: service.id, runs: 0, succeeded: 0, requested: 0, made: "", scheduleKey: "", followed };
 }
@@ -36,14 +36,14 @@ function planRunHistory(context: JobContext): void {
   const { builder, runs, spec, snapshot } = context;
   const ended = runs.filter(({ state }) => state !== "running");
   const skipped = ended.filter(({ state }) => state === "skipped");
-  const judged = ended.filter(({ state }) => state !== "skipped");
+  const executed = ended.filter(({ state }) => state !== "skipped");
   // Skipped runs have a separate limit, so that they do not push executed runs out of the history.
-  const excess = [skipped, judged].flatMap((list) => list.slice(0, Math.max(0, list.length - spec.keptRuns)));
+  const excess = [skipped, executed].flatMap((list) => list.slice(0, Math.max(0, list.length - spec.keptRuns)));
   for (const run of excess) {
-    const left = snapshot.tasks.filter(({ record }) => record.run === run.number);
-    for (const task of left) if (task.hasEnded) pruneTask(builder, task);
-    if (left.length === 0) builder.steps.push({ kind: "forgetRun", run });
+    const runTasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
+    for (const task of runTasks) if (task.hasEnded) pruneTask(builder, task);
+    if (runTasks.length === 0) builder.steps.push({ kind: "forgetRun", run });
   }
   // A task may have been created just before its run ended.
-  for (const run of ended) endRun(context, run, "its run is over");
+  for (const run of ended) stopRunTasks(context, run, "its run is over");
 }

@@ -2,11 +2,11 @@
 // attempts fails the run. A task on a lost node is replaced. Pure.
 
 import type { NodeId } from "../../model/ids.ts";
-import { type JobRun, type JobSpec, type JobState, type NextTick, runKey, type RunState } from "../../model/job.ts";
+import { type JobRun, type JobSpec, type JobState, type NextRunTime, runKey, type RunState } from "../../model/job.ts";
 import type { ServiceVersion } from "../../model/records.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import { pruneHistory } from "../prune.ts";
-import { drainUntilMs, isDrainOver } from "../moves.ts";
+import { drainUntilMs, isDrainDeadlinePassed } from "../moves.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../service-snapshot.ts";
 
@@ -17,11 +17,11 @@ export type JobContext = {
   /** The stored runs, oldest first. */
   readonly runs: readonly JobRun[];
   readonly job: JobState;
-  readonly nextTick: NextTick;
+  readonly nextRunTime: NextRunTime;
 };
 
 /** Creates a run and updates the job's stored state. `changes` are further updates to that state. */
-export function makeRun(
+export function createRun(
   { builder, snapshot: { service }, job }: JobContext,
   run: Pick<JobRun, "cause" | "state" | "message"> & Partial<JobRun>,
   changes: Partial<JobState>,
@@ -36,7 +36,7 @@ export function makeRun(
     ...run,
   };
   const next: JobState = { ...job, ...changes, runs: number };
-  builder.steps.push({ kind: "run", run: record, why: run.message === "" ? run.cause : run.message });
+  builder.steps.push({ kind: "run", run: record, reason: run.message === "" ? run.cause : run.message });
   builder.steps.push({ kind: "job", job: next });
   return next;
 }
@@ -55,43 +55,45 @@ export function planRun(context: JobContext, run: JobRun): void {
   const { builder, snapshot, spec } = context;
   const { view } = builder;
   const version = snapshot.versionOf(run.specVersion);
-  if (version === undefined) return finish(context, run, "failed", `version ${run.specVersion} is no longer kept`);
+  if (version === undefined) return finishRun(context, run, "failed", `version ${run.specVersion} is no longer kept`);
   // The timeout of the run's own version applies, even if the service has changed since.
   const { timeoutMs } = version.spec.job ?? spec;
   if (timeoutMs > 0 && view.isDue(run.createdAtMs + timeoutMs))
-    return finish(context, run, "failed", `it took longer than ${timeoutMs / 1_000} s`);
+    return finishRun(context, run, "failed", `it took longer than ${timeoutMs / 1_000} s`);
   const tasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
-  for (const task of tasks) leaveNode(builder, task);
+  for (const task of tasks) stopIfNodeUnavailable(builder, task);
   const slots = slotsOf(view, run, version, tasks);
   const failed = slots.find(({ state }) => state.kind === "failed");
-  if (failed?.state.kind === "failed") return finish(context, run, "failed", failureOf(view, failed.state.task));
-  if (slots.every(({ state }) => state.kind === "done")) return finish(context, run, "succeeded", "");
-  if (isTooLate(context, run, tasks)) return;
+  if (failed?.state.kind === "failed")
+    return finishRun(context, run, "failed", describeFailure(view, failed.state.task));
+  if (slots.every(({ state }) => state.kind === "done")) return finishRun(context, run, "succeeded", "");
+  if (failIfStartDeadlineMissed(context, run, tasks)) return;
   for (const task of tasks)
     if (task.record.desired === "running" && task.record.nodeId === undefined)
-      builder.placeWaiting(snapshot, task, avoided(tasks));
-  openSlots(context, run, version, slots);
+      builder.placeWaiting(snapshot, task, nodesToAvoid(tasks));
+  fillOpenSlots(context, run, version, slots);
   pruneHistory(
     builder,
-    tasks.filter((task) => task.hasEnded && !isDone(task)),
+    tasks.filter((task) => task.hasEnded && !hasSucceeded(task)),
   );
 }
 
 /** Stops all tasks of a run. */
-export function endRun({ builder, snapshot }: JobContext, run: JobRun, why: string): void {
-  for (const task of snapshot.tasks) if (task.record.run === run.number && task.isActive) builder.end(task, why);
+export function stopRunTasks({ builder, snapshot }: JobContext, run: JobRun, reason: string): void {
+  for (const task of snapshot.tasks)
+    if (task.record.run === run.number && task.isActive) builder.stopGracefully(task, reason);
 }
 
-export function finish(context: JobContext, run: JobRun, state: RunState, message: string): void {
+export function finishRun(context: JobContext, run: JobRun, state: RunState, message: string): void {
   const { builder, job, snapshot } = context;
   const { service, version } = snapshot;
-  builder.steps.push({ kind: "run", run: { ...run, state, message, endedAtMs: builder.view.nowMs }, why: message });
+  builder.steps.push({ kind: "run", run: { ...run, state, message, endedAtMs: builder.view.nowMs }, reason: message });
   if (state === "succeeded") {
     builder.steps.push({ kind: "job", job: { ...job, succeeded: Math.max(job.succeeded, run.number) } });
     if (run.specVersion === version.version && !version.stable)
       builder.steps.push({ kind: "stable", service, version: version.version });
   }
-  endRun(
+  stopRunTasks(
     context,
     run,
     state === "succeeded" ? "it is done" : `its run ${state}${message === "" ? "" : `: ${message}`}`,
@@ -106,9 +108,9 @@ function slotsOf(
 ): readonly RunSlot[] {
   if (mode.kind === "replicated-job") {
     const bySlot = Map.groupBy(tasks, ({ record }) => record.slot);
-    return Array.from({ length: mode.completions }, (_, at) => ({
-      slot: at + 1,
-      state: stateOf(bySlot.get(at + 1) ?? []),
+    return Array.from({ length: mode.completions }, (_, index) => ({
+      slot: index + 1,
+      state: slotStateOf(bySlot.get(index + 1) ?? []),
     }));
   }
   const byNode = Map.groupBy(tasks, ({ record }) => record.onlyNode);
@@ -116,17 +118,17 @@ function slotsOf(
     const node = view.node(id);
     return node !== undefined && node.confirmedDeadAtMs === undefined;
   });
-  return nodes.map((id) => ({ slot: 0, onlyNode: id, state: stateOf(byNode.get(id) ?? []) }));
+  return nodes.map((id) => ({ slot: 0, onlyNode: id, state: slotStateOf(byNode.get(id) ?? []) }));
 }
 
-function stateOf(tasks: readonly EvaluatedTask[]): SlotState {
-  if (tasks.some(isDone)) return { kind: "done" };
+function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
+  if (tasks.some(hasSucceeded)) return { kind: "done" };
   if (tasks.some(({ isTerminating }) => isTerminating)) return { kind: "active" };
   const current = tasks.find(({ record }) => record.desired === "running");
   const last = current ?? tasks.at(-1);
   if (last === undefined) return { kind: "open" };
   if (current === undefined) return { kind: "open", replaces: last };
-  if (hasFailedForGood(current)) return { kind: "failed", task: current };
+  if (hasFailedPermanently(current)) return { kind: "failed", task: current };
   // a task for one node waits for that node
   // a stranded task is replaced after `leaveNode` has ended it
   return current.isOnLostNode && !current.isStranded && current.record.onlyNode === undefined
@@ -134,7 +136,7 @@ function stateOf(tasks: readonly EvaluatedTask[]): SlotState {
     : { kind: "active" };
 }
 
-function isDone({ status }: EvaluatedTask): boolean {
+function hasSucceeded({ status }: EvaluatedTask): boolean {
   return status?.state === "complete";
 }
 
@@ -142,43 +144,44 @@ function isDone({ status }: EvaluatedTask): boolean {
  * Whether the task has failed and has no attempts left. A task on a dead node does not count, because the job is not at
  * fault.
  */
-function hasFailedForGood({ status, isOnDeadNode }: EvaluatedTask): boolean {
+function hasFailedPermanently({ status, isOnDeadNode }: EvaluatedTask): boolean {
   return status?.exhausted === true && status.state !== "complete" && !isOnDeadNode;
 }
 
-function failureOf(view: ClusterView, { record, status }: EvaluatedTask): string {
+function describeFailure(view: ClusterView, { record, status }: EvaluatedTask): string {
   const reason = status?.reason === undefined || status.reason === "" ? "it has no attempts left" : status.reason;
   return `${view.taskName(record)} on ${view.nodeName(record.nodeId)}: ${reason}`;
 }
 
 /** Stops a task on a lost or draining node, so that it is replaced. */
-function leaveNode(builder: PlanBuilder, task: EvaluatedTask): void {
+function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void {
   const { view } = builder;
   const { desired, nodeId, onlyNode, withdrawal } = task.record;
   if (desired !== "running" || nodeId === undefined) return;
   // A task that is bound to this node stays until the drain deadline.
-  if (onlyNode !== undefined && (task.isOnLostNode || !isDrainOver(view, task))) return;
+  if (onlyNode !== undefined && (task.isOnLostNode || !isDrainDeadlinePassed(view, task))) return;
   if (task.status?.exhausted === true) return;
   if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
-  if (task.isOnLostNode) builder.end(task, view.whyLost(task));
-  else if (isToLeave(view, task) && withdrawal === undefined) builder.end(task, `${view.nodeName(nodeId)} is draining`);
+  if (task.isOnLostNode) builder.stopGracefully(task, view.whyLost(task));
+  else if (mustLeaveDrainingNode(view, task) && withdrawal === undefined)
+    builder.stopGracefully(task, `${view.nodeName(nodeId)} is draining`);
 }
 
 /**
  * Whether a task must leave its draining node now. Moving a job's task loses its progress, so it may continue until the
  * drain deadline, if there is one.
  */
-function isToLeave(view: ClusterView, task: EvaluatedTask): boolean {
+function mustLeaveDrainingNode(view: ClusterView, task: EvaluatedTask): boolean {
   if (view.node(task.record.nodeId)?.availability !== "drain") return false;
-  return drainUntilMs(view, task) === undefined || isDrainOver(view, task);
+  return drainUntilMs(view, task) === undefined || isDrainDeadlinePassed(view, task);
 }
 
 /** Returns the nodes on which a task of this run has already been stopped. */
-function avoided(tasks: readonly EvaluatedTask[]): ReadonlySet<NodeId> {
+function nodesToAvoid(tasks: readonly EvaluatedTask[]): ReadonlySet<NodeId> {
   return new Set(tasks.flatMap(({ record }) => (record.desired === "running" ? [] : (record.nodeId ?? []))));
 }
 
-function openSlots(
+function fillOpenSlots(
   { builder, snapshot }: JobContext,
   run: JobRun,
   { spec: { mode } }: ServiceVersion,
@@ -194,7 +197,7 @@ function openSlots(
       slot,
       run: run.number,
       version: run.specVersion,
-      why: replaced === undefined ? `run ${run.number}` : `again for run ${run.number}: ${replaced.desiredReason}`,
+      reason: replaced === undefined ? `run ${run.number}` : `again for run ${run.number}: ${replaced.desiredReason}`,
       replaces: replaced?.id,
       onlyNode,
     });
@@ -202,12 +205,12 @@ function openSlots(
 }
 
 /** Fails a scheduled run that no node could start within its starting deadline. Returns true if it did. */
-function isTooLate(context: JobContext, run: JobRun, tasks: readonly EvaluatedTask[]): boolean {
+function failIfStartDeadlineMissed(context: JobContext, run: JobRun, tasks: readonly EvaluatedTask[]): boolean {
   const { builder, spec } = context;
   if (run.tickAtMs === undefined || tasks.length === 0) return false;
   if (tasks.some(({ record }) => record.nodeId !== undefined || record.desired !== "running")) return false;
   if (!builder.view.isDue(run.tickAtMs + spec.startingDeadlineMs)) return false;
-  const why = tasks.find(({ record }) => record.waiting !== undefined)?.record.waiting ?? "no node took it";
-  finish(context, run, "failed", `it could not start within ${spec.startingDeadlineMs / 1_000} s: ${why}`);
+  const reason = tasks.find(({ record }) => record.waiting !== undefined)?.record.waiting ?? "no node took it";
+  finishRun(context, run, "failed", `it could not start within ${spec.startingDeadlineMs / 1_000} s: ${reason}`);
   return true;
 }

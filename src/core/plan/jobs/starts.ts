@@ -1,19 +1,19 @@
 // Starts a job's next run: on request, after a deployment, on schedule, or after other jobs have succeeded. The trigger
 // is marked as handled in the same commit that creates the run, so that no run starts twice. Pure.
 
-import { madeFor } from "../../facts/jobs.ts";
+import { deploymentKey } from "../../facts/jobs.ts";
 import {
   type JobRun,
   type JobSchedule,
   type JobState,
   MAX_MISSED_COUNT,
-  type NextTick,
+  type NextRunTime,
   type RunCause,
 } from "../../model/job.ts";
-import { finish, type JobContext, makeRun } from "./run.ts";
+import { finishRun, type JobContext, createRun } from "./run.ts";
 
 /** Scheduled times are whole seconds. */
-const TICK_MS = 1_000;
+const SCHEDULE_RESOLUTION_MS = 1_000;
 /**
  * The maximum number of active runs of a job whose runs may overlap. Runs that never end would otherwise fill the
  * nodes.
@@ -24,20 +24,20 @@ const MAX_ACTIVE_RUNS = 50;
 export function planStarts(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;
   const { service, version } = snapshot;
-  const asked = service.job ?? { suspended: false, requested: 0 };
-  if (asked.requested > job.requested) return start(context, "requested", { requested: asked.requested });
-  const scheduleKey = keyOf(context, asked.suspended);
+  const control = service.job ?? { suspended: false, requested: 0 };
+  if (control.requested > job.requested) return startRun(context, "requested", { requested: control.requested });
+  const scheduleKey = scheduleKeyOf(context, control.suspended);
   if (scheduleKey !== job.scheduleKey)
-    return void builder.steps.push({ kind: "job", job: rescheduled(context, scheduleKey) });
-  if (asked.suspended) return;
-  if (spec.schedule !== undefined) return planTick(context);
-  if (spec.after.length > 0) return planAfter(context);
-  const made = madeFor(service, version);
+    return void builder.steps.push({ kind: "job", job: rescheduledState(context, scheduleKey) });
+  if (control.suspended) return;
+  if (spec.schedule !== undefined) return planScheduledRun(context);
+  if (spec.after.length > 0) return planRunAfterJobs(context);
+  const made = deploymentKey(service, version);
   if (made === job.made || builder.view.unmetDependency(snapshot) !== undefined) return;
-  start(context, "deployed", { made });
+  startRun(context, "deployed", { made });
 }
 
-function keyOf({ spec }: JobContext, suspended: boolean): string {
+function scheduleKeyOf({ spec }: JobContext, suspended: boolean): string {
   const { schedule } = spec;
   if (suspended) return "suspended";
   return schedule === undefined ? `after ${spec.after.join(" ")}`.trim() : `${schedule.cron} ${schedule.timezone}`;
@@ -47,20 +47,22 @@ function keyOf({ spec }: JobContext, suspended: boolean): string {
  * Runs with a scheduled time up to this far ahead were handled before the clock was set back. For runs further ahead,
  * the clock was wrong at that time.
  */
-const SET_BACK_MS = 86_400_000;
+const MAX_CLOCK_SETBACK_MS = 86_400_000;
 
 /**
  * Returns the job state after its schedule was changed, suspended or resumed. A new or resumed schedule starts now:
  * earlier scheduled times and successes trigger no run.
  */
-function rescheduled(context: JobContext, scheduleKey: string): JobState {
-  const { job, builder, runs, spec, nextTick } = context;
+function rescheduledState(context: JobContext, scheduleKey: string): JobState {
+  const { job, builder, runs, spec, nextRunTime } = context;
   const { nowMs } = builder.view;
   const { nextTickAtMs: _, ...rest } = job;
   if (scheduleKey === "suspended") return { ...rest, scheduleKey };
-  if (spec.schedule === undefined) return { ...rest, scheduleKey, followed: followedFromNow(context) };
-  const answered = runs.map(({ tickAtMs = 0 }) => tickAtMs).filter((tickAtMs) => tickAtMs <= nowMs + SET_BACK_MS);
-  const next = nextTick(spec.schedule, Math.max(nowMs, ...answered));
+  if (spec.schedule === undefined) return { ...rest, scheduleKey, followed: handledSuccesses(context) };
+  const handledTimes = runs
+    .map(({ tickAtMs = 0 }) => tickAtMs)
+    .filter((tickAtMs) => tickAtMs <= nowMs + MAX_CLOCK_SETBACK_MS);
+  const next = nextRunTime(spec.schedule, Math.max(nowMs, ...handledTimes));
   return { ...rest, scheduleKey, ...(next === undefined ? {} : { nextTickAtMs: next }) };
 }
 
@@ -68,115 +70,123 @@ function rescheduled(context: JobContext, scheduleKey: string): JobState {
  * Returns the successes of `after` jobs that count as already handled. Earlier successes of newly listed jobs trigger
  * no run, and after a suspension no earlier success does.
  */
-function followedFromNow({ builder, spec, job }: JobContext): JobState["followed"] {
-  const known = job.scheduleKey === "suspended" ? {} : job.followed;
-  return { ...builder.view.successesOf(spec.after), ...known };
+function handledSuccesses({ builder, spec, job }: JobContext): JobState["followed"] {
+  const seen = job.scheduleKey === "suspended" ? {} : job.followed;
+  return { ...builder.view.successesOf(spec.after), ...seen };
 }
 
-function planTick(context: JobContext): void {
-  const { builder, spec, job, runs, nextTick } = context;
+function planScheduledRun(context: JobContext): void {
+  const { builder, spec, job, runs, nextRunTime } = context;
   const { nowMs } = builder.view;
   const { schedule } = spec;
   if (schedule === undefined || job.nextTickAtMs === undefined || !builder.view.isDue(job.nextTickAtMs)) return;
-  const { tickAtMs, missed } = newestTick(nextTick, schedule, job.nextTickAtMs, nowMs);
-  const next = nextTick(schedule, nowMs);
+  const { tickAtMs, missed } = latestDueTime(nextRunTime, schedule, job.nextTickAtMs, nowMs);
+  const next = nextRunTime(schedule, nowMs);
   const { nextTickAtMs: _, ...rest } = job;
-  const answered: JobContext = { ...context, job: { ...rest, ...(next === undefined ? {} : { nextTickAtMs: next }) } };
-  const tick = { tickAtMs, ...(missed === 0 ? {} : { missed }) };
+  const updatedContext: JobContext = {
+    ...context,
+    job: { ...rest, ...(next === undefined ? {} : { nextTickAtMs: next }) },
+  };
+  const scheduleFields = { tickAtMs, ...(missed === 0 ? {} : { missed }) };
   const lateMs = nowMs - tickAtMs;
   if (lateMs > spec.startingDeadlineMs)
-    return skip(
-      answered,
-      tick,
+    return skipRun(
+      updatedContext,
+      scheduleFields,
       `it was ${Math.round(lateMs / 1_000)} s late, and may be ${spec.startingDeadlineMs / 1_000} s`,
     );
   const active = runs.find(({ state }) => state === "running");
   if (active !== undefined && spec.overlap === "forbid")
-    return skip(answered, tick, `run ${active.number} was still running`);
-  start(answered, "scheduled", {}, tick);
+    return skipRun(updatedContext, scheduleFields, `run ${active.number} was still running`);
+  startRun(updatedContext, "scheduled", {}, scheduleFields);
 }
 
 /** Returns the latest scheduled time that has passed, and how many were missed since `first`. The count is capped. */
-function newestTick(
-  nextTick: NextTick,
+function latestDueTime(
+  nextRunTime: NextRunTime,
   schedule: JobSchedule,
   first: number,
   nowMs: number,
 ): { readonly tickAtMs: number; readonly missed: number } {
   let tickAtMs = first;
   for (let missed = 0; missed < MAX_MISSED_COUNT; missed++) {
-    const next = nextTick(schedule, tickAtMs);
+    const next = nextRunTime(schedule, tickAtMs);
     if (next === undefined || next > nowMs) return { tickAtMs, missed };
     tickAtMs = next;
   }
   // Binary search for the latest scheduled time up to now.
   let [from, to] = [tickAtMs, nowMs];
-  while (to - from > TICK_MS) {
+  while (to - from > SCHEDULE_RESOLUTION_MS) {
     const middle = Math.floor((from + to) / 2);
-    const next = nextTick(schedule, middle);
+    const next = nextRunTime(schedule, middle);
     if (next === undefined || next > nowMs) to = middle;
     else [from, tickAtMs] = [middle, next];
   }
   return { tickAtMs, missed: MAX_MISSED_COUNT };
 }
 
-function skip(context: JobContext, tick: Partial<JobRun>, why: string): void {
-  makeRun(
+function skipRun(context: JobContext, scheduleFields: Partial<JobRun>, reason: string): void {
+  createRun(
     context,
-    { cause: "scheduled", state: "skipped", message: why, endedAtMs: context.builder.view.nowMs, ...tick },
+    { cause: "scheduled", state: "skipped", message: reason, endedAtMs: context.builder.view.nowMs, ...scheduleFields },
     {},
   );
 }
 
 /** Starts a run when all jobs in the `after` list have succeeded again. Removed jobs do not count. */
-function planAfter(context: JobContext): void {
+function planRunAfterJobs(context: JobContext): void {
   const { builder, spec, job, runs } = context;
   const successes = builder.view.successesOf(spec.after);
-  const before = Object.entries(successes);
-  if (before.length === 0 || !before.every(([id, succeeded]) => succeeded > (job.followed[id] ?? 0))) return;
+  const entries = Object.entries(successes);
+  if (entries.length === 0 || !entries.every(([id, succeeded]) => succeeded > (job.followed[id] ?? 0))) return;
   // The successes stay pending while a run is active.
   if (spec.overlap === "forbid" && runs.some(({ state }) => state === "running")) return;
-  start(context, "after", { followed: successes });
+  startRun(context, "after", { followed: successes });
 }
 
-function start(context: JobContext, cause: RunCause, changes: Partial<JobState>, tick: Partial<JobRun> = {}): void {
+function startRun(
+  context: JobContext,
+  cause: RunCause,
+  changes: Partial<JobState>,
+  scheduleFields: Partial<JobRun> = {},
+): void {
   const { spec, runs, job } = context;
   const { service, version } = context.snapshot;
   const { view } = context.builder;
   const number = job.runs + 1;
   const active = runs.filter(({ state }) => state === "running");
   // A deployment cancels older runs, unless runs may overlap.
-  const makesWay = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");
-  if (makesWay) for (const run of active) finish(context, run, "cancelled", `run ${number} replaces it`);
-  if (!makesWay && active.length > 0 && spec.overlap === "forbid") {
+  const cancelsActiveRuns = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");
+  if (cancelsActiveRuns) for (const run of active) finishRun(context, run, "cancelled", `run ${number} replaces it`);
+  if (!cancelsActiveRuns && active.length > 0 && spec.overlap === "forbid") {
     const [first] = active;
-    makeRun(
+    createRun(
       context,
       {
         cause,
         state: "skipped",
         message: `run ${first?.number} was still running`,
         endedAtMs: view.nowMs,
-        ...tick,
+        ...scheduleFields,
       },
       changes,
     );
     return;
   }
-  if (!makesWay && active.length >= MAX_ACTIVE_RUNS) {
+  if (!cancelsActiveRuns && active.length >= MAX_ACTIVE_RUNS) {
     const message = `${active.length} runs are active, which is the limit`;
-    makeRun(context, { cause, state: "skipped", message, endedAtMs: view.nowMs, ...tick }, changes);
+    createRun(context, { cause, state: "skipped", message, endedAtMs: view.nowMs, ...scheduleFields }, changes);
     return;
   }
   const nodeIds = version.spec.mode.kind === "global-job" ? view.eligibleNodes(version, []) : undefined;
   if (nodeIds?.length === 0) {
     const message = `no node that ${service.name} is for can be reached`;
-    makeRun(context, { cause, state: "failed", message, endedAtMs: view.nowMs, ...tick }, changes);
+    createRun(context, { cause, state: "failed", message, endedAtMs: view.nowMs, ...scheduleFields }, changes);
     return;
   }
-  makeRun(
+  createRun(
     context,
-    { cause, state: "running", message: "", ...tick, ...(nodeIds === undefined ? {} : { nodeIds }) },
+    { cause, state: "running", message: "", ...scheduleFields, ...(nodeIds === undefined ? {} : { nodeIds }) },
     changes,
   );
 }

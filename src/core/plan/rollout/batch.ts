@@ -4,7 +4,7 @@
 
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
-import type { Placed } from "../../place/place.ts";
+import type { Allocation } from "../../place/place.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isPrepared, mayBePrepared, mustStop } from "../prepared.ts";
@@ -41,46 +41,47 @@ export function planBatch(
   isDue = true,
 ): boolean {
   const { outdated, preparing, failed } = progress;
-  const all = outdated.length + preparing.length + failed.length;
-  const changes = policy.parallelism === 0 ? all : policy.parallelism - progress.changing.length;
-  const budget = new Budget(isDue ? changes : 0, stoppable(policy, progress));
-  for (const slot of brokenFirst([...preparing, ...failed]))
-    if (slot.active.some(isPrepared) && budget.take(isInService(slot))) stopOlder(builder, snapshot, slot);
-  let preparations = policy.parallelism === 0 ? all : policy.parallelism - preparing.length;
-  for (const slot of brokenFirst(outdated)) {
-    if (budget.isSpent && preparations <= 0) break;
-    const next = nextChange(builder.view, snapshot, slot, policy);
-    if (next.kind === "prepare") {
-      if (preparations <= 0) break;
-      prepare(builder, snapshot, slot, next);
-      preparations -= 1;
-    } else if (!budget.take(next.kind === "stop-first" && isInService(slot))) preparations -= 1;
-    else if (next.kind === "resize") resizeInPlace(builder, snapshot, next.task);
-    else change(builder, snapshot, slot, next.kind);
+  const pendingCount = outdated.length + preparing.length + failed.length;
+  const allowedUpdates = policy.parallelism === 0 ? pendingCount : policy.parallelism - progress.changing.length;
+  const budget = new BatchBudget(isDue ? allowedUpdates : 0, stoppableCount(policy, progress));
+  for (const slot of unhealthyFirst([...preparing, ...failed]))
+    if (slot.active.some(isPrepared) && budget.tryConsume(isInService(slot)))
+      stopOutdatedTasks(builder, snapshot, slot);
+  let remainingPreparations = policy.parallelism === 0 ? pendingCount : policy.parallelism - preparing.length;
+  for (const slot of unhealthyFirst(outdated)) {
+    if (budget.isExhausted && remainingPreparations <= 0) break;
+    const action = nextAction(builder.view, snapshot, slot, policy);
+    if (action.kind === "prepare") {
+      if (remainingPreparations <= 0) break;
+      prepareReplacement(builder, snapshot, slot, action);
+      remainingPreparations -= 1;
+    } else if (!budget.tryConsume(action.kind === "stop-first" && isInService(slot))) remainingPreparations -= 1;
+    else if (action.kind === "resize") resizeInPlace(builder, snapshot, action.task);
+    else replaceTask(builder, snapshot, slot, action.kind);
   }
   return budget.isUsed;
 }
 
 /** Counts how many slots may be updated now, and how many healthy tasks may be stopped for that. */
-class Budget {
-  #changes: number;
-  #stops: number;
+class BatchBudget {
+  #remainingUpdates: number;
+  #remainingStops: number;
   isUsed = false;
 
   constructor(changes: number, stops: number) {
-    this.#changes = changes;
-    this.#stops = stops;
+    this.#remainingUpdates = changes;
+    this.#remainingStops = stops;
   }
 
-  get isSpent(): boolean {
-    return this.#changes <= 0;
+  get isExhausted(): boolean {
+    return this.#remainingUpdates <= 0;
   }
 
   /** Consumes the budget for one slot. Returns false if the slot must wait. */
-  take(stopsHealthy: boolean): boolean {
-    if (this.isSpent || (stopsHealthy && this.#stops <= 0)) return false;
-    this.#changes -= 1;
-    if (stopsHealthy) this.#stops -= 1;
+  tryConsume(stopsHealthy: boolean): boolean {
+    if (this.isExhausted || (stopsHealthy && this.#remainingStops <= 0)) return false;
+    this.#remainingUpdates -= 1;
+    if (stopsHealthy) this.#remainingStops -= 1;
     this.isUsed = true;
     return true;
   }
@@ -97,27 +98,28 @@ export function planHandovers(
   progress: SlotProgress,
 ): boolean {
   const { view } = builder;
-  const before = builder.steps.length;
-  let mayStop = stoppable(policy, progress);
+  const stepCountBefore = builder.steps.length;
+  let remainingStops = stoppableCount(policy, progress);
   for (const slot of progress.changing) {
     const { active, onlyNode } = slot;
-    const next = active.find(({ record, isCurrent }) => record.nodeId === undefined && isCurrent);
+    const replacement = active.find(({ record, isCurrent }) => record.nodeId === undefined && isCurrent);
     const old = active.find(({ record, isOnLostNode }) => record.nodeId !== undefined && !isOnLostNode);
-    if (next === undefined || old === undefined || old.isCurrent) continue;
-    const { specVersion } = next.record;
+    if (replacement === undefined || old === undefined || old.isCurrent) continue;
+    const { specVersion } = replacement.record;
     const placed = view.placeFor(snapshot.service, specVersion, { slot: slot.slot, onlyNode, insteadOf: old });
     if (placed === undefined) continue;
-    if (mayBePrepared(view, next.template, placed, old)) builder.prepareWaiting(snapshot, next, placed, old.record);
-    else if (!isInService({ active }) || mayStop-- > 0)
+    if (mayBePrepared(view, replacement.template, placed, old))
+      builder.prepareWaiting(snapshot, replacement, placed, old.record);
+    else if (!isInService({ active }) || remainingStops-- > 0)
       builder.handOver(snapshot, old, `updated to version ${specVersion}`);
   }
-  return builder.steps.length > before;
+  return builder.steps.length > stepCountBefore;
 }
 
 /**
  * Returns how many healthy tasks may be stopped now. Tolerated failures count as healthy, or the rollout would stall.
  */
-function stoppable(policy: UpdatePolicy, progress: SlotProgress): number {
+function stoppableCount(policy: UpdatePolicy, progress: SlotProgress): number {
   const { done, failed, tolerated, outdated, preparing, changing } = progress;
   const slotCount = done.length + failed.length + outdated.length + preparing.length + changing.length;
   if (policy.parallelism === 0) return slotCount;
@@ -129,49 +131,49 @@ function isInService({ active }: Pick<Slot, "active">): boolean {
   return active.some(({ isHealthy }) => isHealthy);
 }
 
-function brokenFirst(slots: readonly Slot[]): readonly Slot[] {
+function unhealthyFirst(slots: readonly Slot[]): readonly Slot[] {
   return [...slots.filter((slot) => !isInService(slot)), ...slots.filter(isInService)];
 }
 
 /** The next action for a slot with an outdated task. */
-type Change =
+type SlotAction =
   | { readonly kind: "start-first" | "stop-first" | "wait" }
-  | { readonly kind: "prepare"; readonly placed: Placed; readonly old: EvaluatedTask }
+  | { readonly kind: "prepare"; readonly placed: Allocation; readonly old: EvaluatedTask }
   | { readonly kind: "resize"; readonly task: EvaluatedTask };
 
-function nextChange(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, policy: UpdatePolicy): Change {
+function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, policy: UpdatePolicy): SlotAction {
   const { service, version } = snapshot;
   const resizable = resizableTask(view, snapshot, slot);
   if (resizable !== undefined) return { kind: "resize", task: resizable };
-  const old = oldOf(slot);
+  const old = taskToReplace(slot);
   if (old?.record.nodeId === undefined) return { kind: "stop-first" };
   const { template } = version.spec;
-  const spot = { slot: slot.slot, onlyNode: slot.onlyNode };
-  const mayRunBeside = policy.order === "start-first" && !needsStopFirst(template);
-  if (mayRunBeside && view.wouldFit(service, version.version, spot)) return { kind: "start-first" };
-  const placed = view.placeFor(service, version.version, { ...spot, insteadOf: old });
+  const target = { slot: slot.slot, onlyNode: slot.onlyNode };
+  const mayOverlap = policy.order === "start-first" && !needsStopFirst(template);
+  if (mayOverlap && view.wouldFit(service, version.version, target)) return { kind: "start-first" };
+  const placed = view.placeFor(service, version.version, { ...target, insteadOf: old });
   if (placed === undefined) return { kind: "wait" };
   return mayBePrepared(view, template, placed, old) ? { kind: "prepare", placed, old } : { kind: "stop-first" };
 }
 
-function prepare(
+function prepareReplacement(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   { slot, onlyNode }: Slot,
-  { placed, old }: Extract<Change, { kind: "prepare" }>,
+  { placed, old }: Extract<SlotAction, { kind: "prepare" }>,
 ): void {
   const { version } = snapshot.service;
-  const input = { slot, onlyNode, version, why: whyChanged(version, old), replaces: old.record.id };
+  const input = { slot, onlyNode, version, reason: updateReason(version, old), replaces: old.record.id };
   builder.prepare(snapshot, input, placed, old.record);
 }
 
 /** Stops the outdated tasks of a slot whose replacement is prepared. */
-function stopOlder(builder: PlanBuilder, snapshot: ServiceSnapshot, { active }: Slot): void {
+function stopOutdatedTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { active }: Slot): void {
   for (const task of active)
     if (!task.isCurrent) builder.handOver(snapshot, task, `updated to version ${snapshot.service.version}`);
 }
 
-function change(
+function replaceTask(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   slot: Slot,
@@ -179,16 +181,16 @@ function change(
 ): void {
   const { service, version } = snapshot;
   const { view } = builder;
-  const old = oldOf(slot) ?? slot.ended.at(-1);
+  const old = taskToReplace(slot) ?? slot.ended.at(-1);
   if (old === undefined) return;
   builder.create(snapshot, {
     slot: slot.slot,
     version: service.version,
-    why: whyChanged(service.version, old),
+    reason: updateReason(service.version, old),
     replaces: old.record.id,
     onlyNode: slot.onlyNode,
     // An unplaced task does not need to stop, but its predecessor may still be terminating.
-    hold:
+    waitReason:
       order === "stop-first" && mustStop(old)
         ? view.waitForStop(old.record)
         : reasonToWait(view, slot.terminating, version.spec.template),
@@ -202,11 +204,11 @@ function change(
  * Returns the task to replace, preferring one that has a node. A newer, unplaced task may be left over from an earlier
  * update.
  */
-function oldOf({ active }: Slot): EvaluatedTask | undefined {
+function taskToReplace({ active }: Slot): EvaluatedTask | undefined {
   return active.findLast(({ record }) => record.nodeId !== undefined) ?? active.at(-1);
 }
 
-function whyChanged(version: number, { record, status, isResizeRefused }: EvaluatedTask): string {
+function updateReason(version: number, { record, status, isResizeRefused }: EvaluatedTask): string {
   if (isResizeRefused) return `updates from version ${record.resize?.fromVersion}: ${status?.reason}`;
   return record.specVersion === version ? "restarted by force" : `updates from version ${record.specVersion}`;
 }
@@ -220,19 +222,19 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
   const changing: Slot[] = [];
   for (const slot of slots) {
     const current = slot.active.filter(({ isCurrent }) => isCurrent);
-    const isSettled = current.some((task) => (task.isHealthy && !task.isResizing) || task.isCompleted);
-    const stopsOlder = slot.terminating.some(({ isCurrent }) => !isCurrent);
+    const hasWorkingTask = current.some((task) => (task.isHealthy && !task.isResizing) || task.isCompleted);
+    const isStoppingOutdated = slot.terminating.some(({ isCurrent }) => !isCurrent);
     // The slot's last task has an older template, and there is no new task yet.
-    const isOlder = lastTasks(slot).at(-1)?.isCurrent === false;
-    if (isSettled && current.length === slot.active.length) done.push(slot);
-    else if (current.length === 0 && !stopsOlder && isOlder) outdated.push(slot);
-    else if (lastTasks(slot).some(hasFailedIn)) failed.push(slot);
+    const isLastOutdated = lastTasks(slot).at(-1)?.isCurrent === false;
+    if (hasWorkingTask && current.length === slot.active.length) done.push(slot);
+    else if (current.length === 0 && !isStoppingOutdated && isLastOutdated) outdated.push(slot);
+    else if (lastTasks(slot).some(isFailedCurrentTask)) failed.push(slot);
     else if (isBeingPrepared(slot)) preparing.push(slot);
     else changing.push(slot);
   }
-  const isOfIt = (slot: Slot): boolean =>
+  const failedInThisRollout = (slot: Slot): boolean =>
     lastTasks(slot).some(({ record }) => rollout.failedTaskIds.includes(record.id));
-  return { done, failed, tolerated: failed.filter(isOfIt).length, outdated, preparing, changing };
+  return { done, failed, tolerated: failed.filter(failedInThisRollout).length, outdated, preparing, changing };
 }
 
 /**
@@ -244,7 +246,7 @@ function isBeingPrepared({ active }: Slot): boolean {
 }
 
 /** Whether the task has the current template and has failed. */
-function hasFailedIn({ isCurrent, isResizing, hasFailed }: EvaluatedTask): boolean {
+function isFailedCurrentTask({ isCurrent, isResizing, hasFailed }: EvaluatedTask): boolean {
   return isCurrent && !isResizing && hasFailed;
 }
 

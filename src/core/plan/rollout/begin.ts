@@ -2,16 +2,16 @@
 // which new tasks run alongside the old ones; rollbacks and forced restarts skip it. The service record holds the
 // user's requests, and the rollout record holds which of them were handled. Pure.
 
-import { isBeside, isPaused, phaseOf } from "../../facts/rollouts.ts";
+import { runsBothVersions, isPaused, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
 import { isCarriedOver, isCurrentRollout } from "./task-sets.ts";
 
 /** Creates the record of a new rollout to the current version. */
-export function begin(snapshot: ServiceSnapshot, nowMs: number): Rollout {
+export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout {
   const { service, rollout } = snapshot;
-  if (isBeside(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
+  if (runsBothVersions(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
     // A trial restarts its timers, because the new change may configure other durations.
     const { answered: _answered, healthySinceMs: _since, ...rest } = rollout;
     const progress = { done: 0, of: 0, ...rollout.progress, atMs: nowMs };
@@ -22,7 +22,7 @@ export function begin(snapshot: ServiceSnapshot, nowMs: number): Rollout {
     id: service.id,
     toVersion: service.version,
     force: service.force,
-    state: stateOf(snapshot, fromVersion),
+    state: initialStateOf(snapshot, fromVersion),
     startedAtMs: nowMs,
     message: service.changeReason,
     failedTaskIds: [],
@@ -34,18 +34,18 @@ function previousVersionOf({ service, rollout }: ServiceSnapshot): number | unde
   // A forced restart keeps the version.
   if (rollout?.toVersion === service.version) return service.version;
   // A version that never got past its trial does not count as the previous version.
-  const wasTried = rollout !== undefined && phaseOf(rollout) === "trial" && !service.isRollback;
-  return wasTried ? rollout.fromVersion : service.previousVersion;
+  const wasInTrial = rollout !== undefined && phaseOf(rollout) === "trial" && !service.isRollback;
+  return wasInTrial ? rollout.fromVersion : service.previousVersion;
 }
 
-function stateOf(snapshot: ServiceSnapshot, fromVersion: number | undefined): RolloutState {
+function initialStateOf(snapshot: ServiceSnapshot, fromVersion: number | undefined): RolloutState {
   const { service, version, versionOf, tasks } = snapshot;
   if (service.isRollback) return "rolling_back";
-  const from = fromVersion === undefined ? undefined : versionOf(fromVersion);
-  const isTried = version.spec.update.strategy !== undefined && from !== undefined;
-  if (!isTried || from.templateHash === version.templateHash) return "updating";
-  const runsAlready = tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
-  return runsAlready && !wasOnTrial(snapshot) ? "updating" : "trial";
+  const previous = fromVersion === undefined ? undefined : versionOf(fromVersion);
+  const hasTrial = version.spec.update.strategy !== undefined && previous !== undefined;
+  if (!hasTrial || previous.templateHash === version.templateHash) return "updating";
+  const isAlreadyRunning = tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
+  return isAlreadyRunning && !wasOnTrial(snapshot) ? "updating" : "trial";
 }
 
 /** Whether tasks of this version run only because of an earlier trial. */
@@ -55,14 +55,14 @@ function wasOnTrial({ version, versionOf, rollout }: ServiceSnapshot): boolean {
 }
 
 /** The states in which a rollout still starts slot updates. */
-const PAUSABLE: ReadonlySet<RolloutState> = new Set(["trial", "switched", "updating", "rolling_back"]);
+const PAUSABLE_STATES: ReadonlySet<RolloutState> = new Set(["trial", "switched", "updating", "rolling_back"]);
 
 /**
  * Whether a user can pause the rollout. A first deployment cannot be paused, because it has already started all its
  * tasks.
  */
 export function isPausable({ state, fromVersion }: Rollout): boolean {
-  return PAUSABLE.has(state) && fromVersion !== undefined;
+  return PAUSABLE_STATES.has(state) && fromVersion !== undefined;
 }
 
 /**
@@ -76,28 +76,28 @@ export function applyRequests(builder: PlanBuilder, { service }: ServiceSnapshot
     pause(builder, rollout);
     return true;
   }
-  const isWanted =
+  const shouldResume =
     rollout.paused?.byHand === true
       ? asked?.paused !== true
       : asked?.paused !== true && (asked?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
-  if (isWanted) resume(builder, rollout, asked?.resumes ?? 0);
-  return isWanted;
+  if (shouldResume) resume(builder, rollout, asked?.resumes ?? 0);
+  return shouldResume;
 }
 
 function pause(builder: PlanBuilder, rollout: Rollout): void {
-  const why = `paused by a user while it was ${WORDS[rollout.state] ?? rollout.state}`;
-  builder.noteRollout(
+  const reason = `paused by a user while it was ${STATE_LABELS[rollout.state] ?? rollout.state}`;
+  builder.saveRollout(
     {
       ...rollout,
       state: rollout.state === "rolling_back" ? "rollback_paused" : "paused",
       paused: { from: rollout.state, atMs: builder.view.nowMs, byHand: true },
-      message: why,
+      message: reason,
     },
-    why,
+    reason,
   );
 }
 
-const WORDS: Partial<Readonly<Record<RolloutState, string>>> = {
+const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
   trial: "on trial",
   rolling_back: "rolling back",
 };
@@ -109,20 +109,22 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   const { nowMs } = builder.view;
   const { paused, healthySinceMs: _since, progress, ...rest } = rollout;
   const pausedMs = nowMs - (paused?.atMs ?? nowMs);
-  const isByHand = paused?.byHand === true;
+  const isManualPause = paused?.byHand === true;
   // A rollout that exceeded its progress deadline gets the full time again.
   const countedSinceMs = progress?.atMs ?? rest.promotedAtMs ?? rest.startedAtMs;
-  const atMs = isByHand ? countedSinceMs + pausedMs : nowMs;
-  const kept =
-    rest.promotedAtMs === undefined || paused?.from !== "switched" ? {} : keptOn(rest.promotedAtMs, pausedMs);
+  const atMs = isManualPause ? countedSinceMs + pausedMs : nowMs;
+  const promotionTime =
+    rest.promotedAtMs === undefined || paused?.from !== "switched"
+      ? {}
+      : shiftPromotionTime(rest.promotedAtMs, pausedMs);
   const message = "resumed by a user";
-  builder.noteRollout(
+  builder.saveRollout(
     {
       ...rest,
-      ...kept,
+      ...promotionTime,
       state: phaseOf(rollout),
       progress: { done: 0, of: 0, ...progress, atMs },
-      ...(isByHand ? {} : { forgiven: rollout.failedTaskIds.length }),
+      ...(isManualPause ? {} : { forgiven: rollout.failedTaskIds.length }),
       answered: { promotions: rollout.answered?.promotions ?? 0, resumes },
       message,
     },
@@ -131,6 +133,6 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
 }
 
 /** Shifts the promotion time, so that a pause does not shorten how long the old tasks are kept. */
-function keptOn(promotedAtMs: number, pausedMs: number): { readonly promotedAtMs: number } {
+function shiftPromotionTime(promotedAtMs: number, pausedMs: number): { readonly promotedAtMs: number } {
   return { promotedAtMs: promotedAtMs + pausedMs };
 }

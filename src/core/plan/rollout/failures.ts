@@ -2,8 +2,8 @@
 // version gets no new tasks, and a rollback is never rolled back. Pauses and the delay between batches do not count
 // towards the progress deadline. Pure.
 
-import { lastGoodVersion, progressDeadlineMs, spanOf } from "../../facts/rollouts.ts";
-import { hasFailedSince } from "../../facts/tasks.ts";
+import { lastGoodVersion, progressDeadlineMs, formatSpan } from "../../facts/rollouts.ts";
+import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import type { TaskId } from "../../model/ids.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
@@ -12,7 +12,13 @@ import type { PlanBuilder } from "../plan-builder.ts";
 import { isPrepared } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 
-const CAN_FAIL: ReadonlySet<RolloutState> = new Set(["trial", "switched", "updating", "rolling_back", "watching"]);
+const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
+  "trial",
+  "switched",
+  "updating",
+  "rolling_back",
+  "watching",
+]);
 
 /** Records new task failures, and fails the rollout if there are too many. Returns true if it added a step. */
 export function planFailures(
@@ -22,23 +28,23 @@ export function planFailures(
   policy: UpdatePolicy,
   slotCount: number,
 ): boolean {
-  if (!CAN_FAIL.has(rollout.state)) return false;
+  if (!FAILABLE_STATES.has(rollout.state)) return false;
   // A first deployment has no version to return to. It keeps trying and reports why it fails.
-  const canAct = rollout.fromVersion !== undefined && policy.failureAction !== "continue";
-  const isKept = (id: TaskId): boolean => snapshot.tasks.some(({ record }) => record.id === id);
-  const counted = canAct ? rollout.failedTaskIds : rollout.failedTaskIds.filter(isKept);
+  const hasFailureAction = rollout.fromVersion !== undefined && policy.failureAction !== "continue";
+  const taskExists = (id: TaskId): boolean => snapshot.tasks.some(({ record }) => record.id === id);
+  const knownFailureIds = hasFailureAction ? rollout.failedTaskIds : rollout.failedTaskIds.filter(taskExists);
   const failed = failedTasks(builder.view, snapshot, rollout);
-  const added = failed.filter(({ record }) => !counted.includes(record.id));
-  const failedTaskIds: readonly TaskId[] = [...counted, ...added.map(({ record }) => record.id)];
-  const counting = failedTaskIds.length - (rollout.forgiven ?? 0);
-  if (canAct && counting > 0 && counting > policy.maxFailureRatio * slotCount) {
-    const why = failureReason(builder.view, failed.at(-1));
-    endRollout(builder, snapshot, { ...rollout, failedTaskIds }, policy, why);
+  const newFailures = failed.filter(({ record }) => !knownFailureIds.includes(record.id));
+  const failedTaskIds: readonly TaskId[] = [...knownFailureIds, ...newFailures.map(({ record }) => record.id)];
+  const failureCount = failedTaskIds.length - (rollout.forgiven ?? 0);
+  if (hasFailureAction && failureCount > 0 && failureCount > policy.maxFailureRatio * slotCount) {
+    const reason = failureReason(builder.view, failed.at(-1));
+    failRollout(builder, snapshot, { ...rollout, failedTaskIds }, policy, reason);
     return true;
   }
-  if (added.length === 0) return false;
-  const why = `${failedTaskIds.length} of its tasks failed so far: ${failureReason(builder.view, added.at(-1))}`;
-  builder.noteRollout({ ...rollout, failedTaskIds }, why);
+  if (newFailures.length === 0) return false;
+  const reason = `${failedTaskIds.length} of its tasks failed so far: ${failureReason(builder.view, newFailures.at(-1))}`;
+  builder.saveRollout({ ...rollout, failedTaskIds }, reason);
   return true;
 }
 
@@ -50,13 +56,13 @@ function failedTasks(view: ClusterView, { tasks }: ServiceSnapshot, rollout: Rol
       !task.isOnLostNode &&
       // A drain also stops tasks, which is not the version's fault.
       view.node(task.record.nodeId)?.availability !== "drain" &&
-      hasFailedIn(rollout, task),
+      hasFailedDuring(rollout, task),
   );
 }
 
-function hasFailedIn(rollout: Rollout, { record, status, hasFailed }: EvaluatedTask): boolean {
+function hasFailedDuring(rollout: Rollout, { record, status, hasFailed }: EvaluatedTask): boolean {
   if (record.createdAtMs >= rollout.startedAtMs) return hasFailed;
-  return (record.resize?.atMs ?? 0) >= rollout.startedAtMs && hasFailedSince(record, status);
+  return (record.resize?.atMs ?? 0) >= rollout.startedAtMs && hasFailedSinceResize(record, status);
 }
 
 function failureReason(view: ClusterView, task: EvaluatedTask | undefined): string {
@@ -70,36 +76,36 @@ function failureReason(view: ClusterView, task: EvaluatedTask | undefined): stri
 /**
  * Handles a failed rollout: the service returns to the last good version, or the rollout pauses until a user decides.
  */
-function endRollout(
+function failRollout(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,
   policy: UpdatePolicy,
-  why: string,
+  reason: string,
 ): void {
   const { service, versionOf } = snapshot;
   const { nowMs } = builder.view;
-  const goesBack = policy.failureAction === "rollback" && !service.isRollback;
-  const target = goesBack ? lastGoodVersion(versionOf, rollout) : undefined;
+  const shouldRollBack = policy.failureAction === "rollback" && !service.isRollback;
+  const target = shouldRollBack ? lastGoodVersion(versionOf, rollout) : undefined;
   if (target === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
     const paused = { from: rollout.state, atMs: nowMs, byHand: false };
     // Earlier resume requests do not apply to this pause.
     const answered = { promotions: rollout.answered?.promotions ?? 0, resumes: service.asked?.resumes ?? 0 };
-    builder.noteRollout({ ...rollout, state, paused, answered, message: `paused: ${why}` }, why);
+    builder.saveRollout({ ...rollout, state, paused, answered, message: `paused: ${reason}` }, reason);
   } else {
-    const because = `version ${rollout.toVersion} failed: ${why}`;
-    builder.steps.push({ kind: "rollback", service, toVersion: target.version, atMs: nowMs, why: because });
+    const rollbackReason = `version ${rollout.toVersion} failed: ${reason}`;
+    builder.steps.push({ kind: "rollback", service, toVersion: target.version, atMs: nowMs, reason: rollbackReason });
   }
-  if (!service.isRollback) endUnplaced(builder, snapshot, rollout);
+  if (!service.isRollback) removeUnplacedTasks(builder, snapshot, rollout);
 }
 
 /** Removes tasks of the failed version that still wait for a node. */
-function endUnplaced(builder: PlanBuilder, { tasks }: ServiceSnapshot, { toVersion }: Rollout): void {
+function removeUnplacedTasks(builder: PlanBuilder, { tasks }: ServiceSnapshot, { toVersion }: Rollout): void {
   for (const task of tasks) {
     const { specVersion, nodeId, desired } = task.record;
     if (specVersion !== toVersion || nodeId !== undefined || desired !== "running") continue;
-    builder.end(task, `version ${toVersion} failed`);
+    builder.stopGracefully(task, `version ${toVersion} failed`);
   }
 }
 
@@ -128,9 +134,9 @@ export function failOnProgressDeadline(
   policy: UpdatePolicy,
   slots: readonly Slot[],
 ): void {
-  const span = spanOf(progressDeadlineMs(policy));
-  const why = `no progress for ${span}: it waited for ${describeWait(builder.view, slots)}`;
-  endRollout(builder, snapshot, rollout, policy, why);
+  const deadline = formatSpan(progressDeadlineMs(policy));
+  const reason = `no progress for ${deadline}: it waited for ${describeWait(builder.view, slots)}`;
+  failRollout(builder, snapshot, rollout, policy, reason);
 }
 
 /** Describes what a rollout is waiting for in these slots. */
@@ -138,15 +144,15 @@ function describeWait(view: ClusterView, slots: readonly Slot[]): string {
   const [task] = slots
     .flatMap((slot) => [...slot.active, ...slot.terminating])
     // A prepared task is only waiting for its turn.
-    .filter((one) => !one.isHealthy && !isPrepared(one))
+    .filter((candidate) => !candidate.isHealthy && !isPrepared(candidate))
     .sort(({ record: a }, { record: b }) => b.createdAtMs - a.createdAtMs || (a.id < b.id ? -1 : 1));
   if (task === undefined) return slots.length === 1 ? "one slot" : `${slots.length} slots`;
   const { record, status, isActive } = task;
   const name = view.taskName(record);
   if (record.nodeId === undefined)
     return `a node for ${name}${record.waiting === undefined ? "" : ` (${record.waiting})`}`;
-  const where = `${name} on ${view.nodeName(record.nodeId)}`;
-  if (!isActive) return `${where} to stop`;
+  const taskLabel = `${name} on ${view.nodeName(record.nodeId)}`;
+  if (!isActive) return `${taskLabel} to stop`;
   const reason = status === undefined || status.reason === "" ? "" : `: ${status.reason}`;
-  return `${where} to become healthy; it is ${status?.state ?? "assigned"}${reason}`;
+  return `${taskLabel} to become healthy; it is ${status?.state ?? "assigned"}${reason}`;
 }

@@ -4,7 +4,7 @@
 import { failedAttempts } from "../../facts/tasks.ts";
 import { canonicalJson } from "../../model/canonical.ts";
 import type { ResourceAmounts, TaskTemplate } from "../../model/service-spec.ts";
-import { lacking } from "../../place/node-usage.ts";
+import { describeMissingResources } from "../../place/node-usage.ts";
 import { reasonToMove } from "../moves.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
@@ -18,13 +18,13 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
   if (canonicalJson({ ...before, resources: {} }) !== canonicalJson({ ...after, resources: {} })) return false;
   const [from, to] = [before.resources, after.resources];
   const { cpuPeriodUs, cpuQuotaUs } = after.container.runtime;
-  const isCpuFree = cpuPeriodUs === undefined && cpuQuotaUs === undefined;
-  const stays = (was: number, is: number): boolean => was === 0 || is > 0;
+  const hasNoCpuQuota = cpuPeriodUs === undefined && cpuQuotaUs === undefined;
+  const isNotRemoved = (oldValue: number, newValue: number): boolean => oldValue === 0 || newValue > 0;
   return (
-    (isCpuFree || from.limits.cpus === to.limits.cpus) &&
-    stays(from.limits.cpus, to.limits.cpus) &&
-    stays(from.limits.memoryBytes, to.limits.memoryBytes) &&
-    stays(from.reservations.memoryBytes, to.reservations.memoryBytes) &&
+    (hasNoCpuQuota || from.limits.cpus === to.limits.cpus) &&
+    isNotRemoved(from.limits.cpus, to.limits.cpus) &&
+    isNotRemoved(from.limits.memoryBytes, to.limits.memoryBytes) &&
+    isNotRemoved(from.reservations.memoryBytes, to.reservations.memoryBytes) &&
     canonicalJson(from.reservations.generic) === canonicalJson(to.reservations.generic)
   );
 }
@@ -44,7 +44,8 @@ export function resizableTask(
   const usage = view.usage.usageOf(task.record.nodeId);
   if (usage === undefined || !task.isHealthy || status?.unresizedTo === version.version) return undefined;
   if (!view.isReady(task.record.nodeId) || reasonToMove(view, task) !== undefined) return undefined;
-  const hasRoom = view.usage.without(record, () => lacking(usage, after.resources.reservations)) === "";
+  const hasRoom =
+    view.usage.without(record, () => describeMissingResources(usage, after.resources.reservations)) === "";
   return hasRoom ? task : undefined;
 }
 
@@ -54,7 +55,10 @@ export function resizeInPlace(builder: PlanBuilder, { version }: ServiceSnapshot
   const { record, status, template: before } = task;
   const usage = record.nodeId === undefined ? undefined : view.usage.usageOf(record.nodeId);
   if (before !== undefined && usage !== undefined)
-    view.usage.reserve(usage, growth(before.resources.reservations, version.spec.template.resources.reservations));
+    view.usage.reserve(
+      usage,
+      reservationIncrease(before.resources.reservations, version.spec.template.resources.reservations),
+    );
   builder.steps.push({
     kind: "resize",
     taskId: record.id,
@@ -64,7 +68,7 @@ export function resizeInPlace(builder: PlanBuilder, { version }: ServiceSnapshot
 }
 
 /** Returns the increase in reservations. Resources freed by a decrease become available only after the resize. */
-function growth(before: ResourceAmounts, after: ResourceAmounts): ResourceAmounts {
+function reservationIncrease(before: ResourceAmounts, after: ResourceAmounts): ResourceAmounts {
   return {
     cpus: Math.max(0, after.cpus - before.cpus),
     memoryBytes: Math.max(0, after.memoryBytes - before.memoryBytes),

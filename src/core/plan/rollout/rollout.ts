@@ -1,13 +1,13 @@
 // Plans a service's rollout from one version to another: the canary or blue-green trial, the batches and the monitor
 // period. One record holds its state, so it continues after a coordinator restart. Pure.
 
-import { policyFor } from "../../facts/rollouts.ts";
+import { resolvedPolicyOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isWorking, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planBatch, planHandovers, type SlotProgress, slotProgress } from "./batch.ts";
-import { applyRequests, begin } from "./begin.ts";
+import { applyRequests, startRollout } from "./begin.ts";
 import { isProgressDeadlineExceeded, planFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planSwitched, planTrial } from "./trial.ts";
@@ -21,33 +21,34 @@ export function planRollout(
 ): void {
   const { rollout, service, version } = snapshot;
   if (rollout === undefined || !isCurrentRollout(snapshot)) {
-    builder.noteRollout(begin(snapshot, builder.view.nowMs), service.changeReason);
+    builder.saveRollout(startRollout(snapshot, builder.view.nowMs), service.changeReason);
     return;
   }
   if (applyRequests(builder, snapshot, rollout)) return;
-  const usual = policyFor(version.spec, rollout, slots.length);
-  const counted = rollout.state === "trial" && taskSets !== undefined ? taskSets.fresh.length : slots.length;
-  if (planFailures(builder, snapshot, rollout, usual, counted)) return;
+  const configuredPolicy = resolvedPolicyOf(version.spec, rollout, slots.length);
+  const slotCount = rollout.state === "trial" && taskSets !== undefined ? taskSets.newSlots.length : slots.length;
+  if (planFailures(builder, snapshot, rollout, configuredPolicy, slotCount)) return;
   if (taskSets !== undefined) {
-    if (rollout.state === "trial" && isHeldBack(builder, snapshot, rollout)) return;
-    if (rollout.state === "trial") planTrial(builder, snapshot, rollout, usual, taskSets);
-    else if (rollout.state === "switched") planSwitched(builder, snapshot, rollout, usual);
+    if (rollout.state === "trial" && waitsForDependency(builder, snapshot, rollout)) return;
+    if (rollout.state === "trial") planTrial(builder, snapshot, rollout, configuredPolicy, taskSets);
+    else if (rollout.state === "switched") planSwitched(builder, snapshot, rollout, configuredPolicy);
     return;
   }
   const progress = slotProgress(rollout, slots);
-  const policy = hasNothingToLose(snapshot, progress) ? { ...usual, parallelism: 0 } : usual;
+  const policy = areAllOldTasksBroken(snapshot, progress) ? { ...configuredPolicy, parallelism: 0 } : configuredPolicy;
   switch (rollout.state) {
     case "updating":
     case "rolling_back":
-      if (isHeldBack(builder, snapshot, rollout)) return;
+      if (waitsForDependency(builder, snapshot, rollout)) return;
       advance(builder, snapshot, rollout, policy, progress);
       return;
     case "watching":
-      if (!catchUp(builder, snapshot, policy, progress)) finishWatching(builder, snapshot, rollout, policy);
+      if (!updateRemainingSlots(builder, snapshot, policy, progress))
+        finishMonitoring(builder, snapshot, rollout, policy);
       return;
     case "completed":
     case "rolled_back":
-      catchUp(builder, snapshot, policy, progress);
+      updateRemainingSlots(builder, snapshot, policy, progress);
       return;
     default:
       return;
@@ -58,7 +59,7 @@ export function planRollout(
  * Whether the rollout waits for a dependency. The reason is saved as the rollout's message, and its timers stop in the
  * meantime.
  */
-function isHeldBack(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
+function waitsForDependency(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
   const reason = builder.view.unmetDependency(snapshot);
   const message = reason ?? snapshot.service.changeReason;
   if (rollout.message !== message && (reason !== undefined || rollout.isHeld === true)) {
@@ -66,7 +67,7 @@ function isHeldBack(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Ro
     const progress = { done: 0, of: 0, ...rollout.progress, atMs: builder.view.nowMs };
     const record: Rollout =
       reason === undefined ? { ...rest, message, progress } : { ...rollout, message, isHeld: true };
-    builder.noteRollout(record, message);
+    builder.saveRollout(record, message);
     // The next planner pass continues with the new record.
     return true;
   }
@@ -77,15 +78,15 @@ function isHeldBack(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Ro
  * Updates slots that were unreachable during the rollout, because a node that comes back still has an old task. Returns
  * true if it added a step.
  */
-function catchUp(
+function updateRemainingSlots(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   policy: UpdatePolicy,
   progress: SlotProgress,
 ): boolean {
-  const before = builder.steps.length;
+  const stepCountBefore = builder.steps.length;
   if (!planHandovers(builder, snapshot, policy, progress)) planBatch(builder, snapshot, policy, progress);
-  return builder.steps.length > before;
+  return builder.steps.length > stepCountBefore;
 }
 
 function advance(
@@ -96,30 +97,30 @@ function advance(
   progress: SlotProgress,
 ): void {
   const { done, failed, outdated, preparing, changing } = progress;
-  const left = [...changing, ...preparing, ...outdated];
-  if (left.length === 0) {
+  const remaining = [...changing, ...preparing, ...outdated];
+  if (remaining.length === 0) {
     // A first deployment finishes only when all tasks are healthy, however long that takes.
     if (failed.length === 0 || rollout.fromVersion !== undefined)
       converge(builder, snapshot, rollout, policy, progress);
     return;
   }
-  const total = done.length + failed.length + left.length;
+  const total = done.length + failed.length + remaining.length;
   if (rollout.fromVersion !== undefined && recordProgress(builder, rollout, done.length + failed.length, total)) return;
   if (planHandovers(builder, snapshot, policy, progress)) return;
-  const before = builder.steps.length;
+  const stepCountBefore = builder.steps.length;
   if (outdated.length + preparing.length > 0) {
     const isDue = isBatchDue(builder, rollout, policy, progress);
     if (planBatch(builder, snapshot, policy, progress, isDue) && rollout.batchDoneAtMs !== undefined) {
-      const { batchDoneAtMs: _over, ...next } = rollout;
-      builder.noteRollout(next, "the next batch starts");
+      const { batchDoneAtMs: _batchDoneAtMs, ...next } = rollout;
+      builder.saveRollout(next, "the next batch starts");
     }
   }
-  if (builder.steps.length === before && isProgressDeadlineExceeded(builder.view, rollout, policy))
-    failOnProgressDeadline(builder, snapshot, rollout, policy, left);
+  if (builder.steps.length === stepCountBefore && isProgressDeadlineExceeded(builder.view, rollout, policy))
+    failOnProgressDeadline(builder, snapshot, rollout, policy, remaining);
 }
 
 /** Whether no old task works and none has a stable version. All tasks are then replaced at once. */
-function hasNothingToLose({ versionOf }: ServiceSnapshot, progress: SlotProgress): boolean {
+function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProgress): boolean {
   const slots = [...progress.outdated, ...progress.preparing, ...progress.changing];
   const old = slots.flatMap(({ active }) => active.filter(({ isCurrent }) => !isCurrent));
   return old.length > 0 && old.every((task) => !isWorking(task) && versionOf(task.record.specVersion)?.stable !== true);
@@ -136,7 +137,7 @@ function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy
   if (rollout.batchDoneAtMs !== undefined) return view.isDue(rollout.batchDoneAtMs + policy.delayMs);
   if (progress.done.length + progress.failed.length === 0) return true;
   view.isDue(view.nowMs + policy.delayMs);
-  builder.noteRollout(
+  builder.saveRollout(
     { ...rollout, batchDoneAtMs: view.nowMs },
     `a batch is done; the next starts in ${policy.delayMs / 1_000} s`,
   );
@@ -152,15 +153,15 @@ function converge(
 ): void {
   const { service, version } = snapshot;
   const { nowMs } = builder.view;
-  const failures = failed.length === 0 ? "" : notHealthy(failed.length, failed.length + done.length);
-  const ended = failures === "" ? rollout : { ...rollout, unhealthy: failed.length };
+  const failures = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
+  const finished = failures === "" ? rollout : { ...rollout, unhealthy: failed.length };
   if (rollout.state === "rolling_back") {
     const message = `rolled back to version ${rollout.toVersion}: ${service.changeReason.replace(/^rolled back /, "")}`;
-    complete(builder, snapshot, ended, "rolled_back", failures === "" ? message : `${message}; ${failures}`);
+    complete(builder, snapshot, finished, "rolled_back", failures === "" ? message : `${message}; ${failures}`);
     return;
   }
   if (failures !== "") {
-    complete(builder, snapshot, ended, "completed", failures);
+    complete(builder, snapshot, finished, "completed", failures);
     return;
   }
   if (policy.monitorMs === 0 || version.stable) {
@@ -169,15 +170,20 @@ function converge(
   }
   const message = `every task is healthy; monitoring for ${policy.monitorMs / 1_000} s`;
   builder.view.isDue(nowMs + policy.monitorMs);
-  builder.noteRollout({ ...rollout, state: "watching", convergedAtMs: nowMs, message }, message);
+  builder.saveRollout({ ...rollout, state: "watching", convergedAtMs: nowMs, message }, message);
 }
 
 /** Formats a message such as "1 of 3 tasks is not healthy". */
-export function notHealthy(count: number, of: number): string {
-  return `${count} of ${of} tasks ${count === 1 ? "is" : "are"} not healthy`;
+export function describeUnhealthy(count: number, total: number): string {
+  return `${count} of ${total} tasks ${count === 1 ? "is" : "are"} not healthy`;
 }
 
-function finishWatching(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout, policy: UpdatePolicy): void {
+function finishMonitoring(
+  builder: PlanBuilder,
+  snapshot: ServiceSnapshot,
+  rollout: Rollout,
+  policy: UpdatePolicy,
+): void {
   if (!builder.view.isDue((rollout.convergedAtMs ?? rollout.startedAtMs) + policy.monitorMs)) return;
   complete(builder, snapshot, rollout, "completed", "the new version is stable");
 }
@@ -191,7 +197,7 @@ function complete(
 ): void {
   const { nowMs } = builder.view;
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
-  builder.noteRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
+  builder.saveRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
   const isClean = rollout.failedTaskIds.length <= (rollout.forgiven ?? 0) || rollout.fromVersion === undefined;
   if (isClean && versionOf(rollout.toVersion)?.stable === false)
     builder.steps.push({ kind: "stable", service, version: rollout.toVersion });
@@ -204,14 +210,14 @@ function complete(
 export function updateStatusOf(rollout: Rollout | undefined): UpdateStatus | undefined {
   if (rollout?.fromVersion === undefined) return undefined;
   return {
-    state: STATUS[rollout.state],
+    state: UPDATE_STATUS_BY_STATE[rollout.state],
     startedAtMs: rollout.startedAtMs,
     message: rollout.message,
     ...(rollout.completedAtMs === undefined ? {} : { completedAtMs: rollout.completedAtMs }),
   };
 }
 
-const STATUS: Readonly<Record<RolloutState, UpdateStatus["state"]>> = {
+const UPDATE_STATUS_BY_STATE: Readonly<Record<RolloutState, UpdateStatus["state"]>> = {
   trial: "updating",
   switched: "updating",
   updating: "updating",

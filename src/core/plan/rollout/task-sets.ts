@@ -1,7 +1,7 @@
 // Plans the old and the new task of each slot separately while two versions run side by side (canary or blue-green).
 // Decides the number of new tasks, their load-balancing weights, and what happens when a newer change arrives. Pure.
 
-import { isBeside, isHalted, phaseOf, trialCount } from "../../facts/rollouts.ts";
+import { runsBothVersions, isPausedByFailure, phaseOf, trialCount } from "../../facts/rollouts.ts";
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import { MoveBudget, reasonToMove } from "../moves.ts";
@@ -11,9 +11,9 @@ import { planSlot } from "../slots.ts";
 
 export type TaskSets = {
   /** Every slot, with only its old tasks. */
-  readonly old: readonly Slot[];
+  readonly oldSlots: readonly Slot[];
   /** The slots that should have a new task, with only their new tasks. */
-  readonly fresh: readonly Slot[];
+  readonly newSlots: readonly Slot[];
   /** New tasks in the other slots. They are stopped. */
   readonly surplus: readonly EvaluatedTask[];
 };
@@ -29,33 +29,34 @@ export function isCurrentRollout({ service, rollout }: ServiceSnapshot): boolean
  */
 export function taskSetsOf(
   snapshot: ServiceSnapshot,
-  old: readonly Slot[],
-  counted: readonly Slot[],
+  oldSlots: readonly Slot[],
+  countedSlots: readonly Slot[],
 ): TaskSets | undefined {
   const { rollout, version } = snapshot;
-  if (!isBeside(rollout) || !isCurrentRollout(snapshot)) return undefined;
-  const isFresh = ({ isCurrent }: EvaluatedTask): boolean => isCurrent;
-  const isWithNew = (slot: Slot): boolean => slot.active.some(isFresh);
+  if (!runsBothVersions(rollout) || !isCurrentRollout(snapshot)) return undefined;
+  const isNewTask = ({ isCurrent }: EvaluatedTask): boolean => isCurrent;
+  const hasNewTask = (slot: Slot): boolean => slot.active.some(isNewTask);
   const { strategy } = version.spec.update;
-  const wanted = phaseOf(rollout) === "switched" ? counted.length : trialCount(strategy, counted.length);
+  const newTaskCount =
+    phaseOf(rollout) === "switched" ? countedSlots.length : trialCount(strategy, countedSlots.length);
   // Slots that already have a new task keep it.
   const chosen = new Set(
-    [...counted.filter(isWithNew), ...counted.filter((slot) => !isWithNew(slot))].slice(0, wanted),
+    [...countedSlots.filter(hasNewTask), ...countedSlots.filter((slot) => !hasNewTask(slot))].slice(0, newTaskCount),
   );
   return {
-    old: old.map((slot) => part(slot, (task) => !isFresh(task))),
-    fresh: counted.filter((slot) => chosen.has(slot)).map((slot) => part(slot, isFresh)),
-    surplus: counted.filter((slot) => !chosen.has(slot)).flatMap((slot) => slot.active.filter(isFresh)),
+    oldSlots: oldSlots.map((slot) => filterSlot(slot, (task) => !isNewTask(task))),
+    newSlots: countedSlots.filter((slot) => chosen.has(slot)).map((slot) => filterSlot(slot, isNewTask)),
+    surplus: countedSlots.filter((slot) => !chosen.has(slot)).flatMap((slot) => slot.active.filter(isNewTask)),
   };
 }
 
-function part(slot: Slot, isOfIt: (task: EvaluatedTask) => boolean): Slot {
+function filterSlot(slot: Slot, predicate: (task: EvaluatedTask) => boolean): Slot {
   const { active, terminating, ended } = slot;
   return {
     ...slot,
-    active: active.filter(isOfIt),
-    terminating: terminating.filter(isOfIt),
-    ended: ended.filter(isOfIt),
+    active: active.filter(predicate),
+    terminating: terminating.filter(predicate),
+    ended: ended.filter(predicate),
   };
 }
 
@@ -67,31 +68,31 @@ export function planTaskSets(
   taskSets: TaskSets,
 ): void {
   const isSwitched = phaseOf(rollout) === "switched";
-  const hasFrom = rollout.fromVersion !== undefined && snapshot.versionOf(rollout.fromVersion) !== undefined;
+  const hasPreviousVersion = rollout.fromVersion !== undefined && snapshot.versionOf(rollout.fromVersion) !== undefined;
   const taskSet = { isNew: true, weight: isSwitched ? FULL_WEIGHT : trialWeight(snapshot.version.spec.update) };
   const budgets = {
-    old: new MoveBudget(builder.view, snapshot, taskSets.old),
-    fresh: new MoveBudget(builder.view, snapshot, taskSets.fresh),
+    old: new MoveBudget(builder.view, snapshot, taskSets.oldSlots),
+    fresh: new MoveBudget(builder.view, snapshot, taskSets.newSlots),
   };
-  for (const task of taskSets.surplus) builder.end(task, "the trial needs fewer tasks");
-  for (const slot of taskSets.old) {
+  for (const task of taskSets.surplus) builder.stopGracefully(task, "the trial needs fewer tasks");
+  for (const slot of taskSets.oldSlots) {
     // Old tasks are not replaced if they are kept only for a rollback, or if their version was deleted.
-    if (isSwitched || !hasFrom) endWithoutReplacement(builder, slot);
+    if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);
     else planSlot(builder, { ...snapshot, taskSet: { isNew: false, weight: FULL_WEIGHT } }, slot, budgets.old);
   }
-  for (const slot of taskSets.fresh) {
-    if (isHalted(rollout)) endWithoutReplacement(builder, slot);
+  for (const slot of taskSets.newSlots) {
+    if (isPausedByFailure(rollout)) stopWithoutReplacement(builder, slot);
     else planSlot(builder, { ...snapshot, taskSet }, slot, budgets.fresh);
   }
 }
 
 /** Stops tasks that must leave their node or have no attempts left, without replacing them. */
-function endWithoutReplacement(builder: PlanBuilder, slot: Slot): void {
+function stopWithoutReplacement(builder: PlanBuilder, slot: Slot): void {
   for (const task of slot.active) {
-    const why = reasonToMove(builder.view, task);
-    if (task.isOnDeadNode) builder.end(task, "its node is gone");
-    else if (task.hasExhaustedRetries) builder.end(task, "it has no attempts left");
-    else if (why !== undefined && !task.isOnLostNode) builder.end(task, why);
+    const moveReason = reasonToMove(builder.view, task);
+    if (task.isOnDeadNode) builder.stopGracefully(task, "its node is gone");
+    else if (task.hasExhaustedRetries) builder.stopGracefully(task, "it has no attempts left");
+    else if (moveReason !== undefined && !task.isOnLostNode) builder.stopGracefully(task, moveReason);
   }
 }
 
@@ -102,13 +103,13 @@ export function workingSlots(slots: readonly Slot[]): readonly Slot[] {
 
 /** Corrects the load-balancing weights of tasks. */
 export function planWeights(builder: PlanBuilder, snapshot: ServiceSnapshot): void {
-  const wrong = snapshot.tasks.filter((task) => task.isActive && weightOf(snapshot, task) !== task.record.weight);
-  for (const [weight, tasks] of Map.groupBy(wrong, (task) => weightOf(snapshot, task)))
+  const outdated = snapshot.tasks.filter((task) => task.isActive && weightOf(snapshot, task) !== task.record.weight);
+  for (const [weight, tasks] of Map.groupBy(outdated, (task) => weightOf(snapshot, task)))
     builder.steps.push({ kind: "weigh", taskIds: tasks.map(({ record }) => record.id), weight });
 }
 
 function weightOf({ rollout, version }: ServiceSnapshot, { isCurrent }: EvaluatedTask): number {
-  if (!isBeside(rollout)) return FULL_WEIGHT;
+  if (!runsBothVersions(rollout)) return FULL_WEIGHT;
   if (phaseOf(rollout) === "switched") return isCurrent ? FULL_WEIGHT : 0;
   return isCurrent ? trialWeight(version.spec.update) : FULL_WEIGHT;
 }
@@ -127,25 +128,26 @@ const FULL_WEIGHT = 100;
 export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
   if (isCarriedOver(snapshot, rollout)) return;
   const { tasks, versionOf } = snapshot;
-  const tried = versionOf(rollout.toVersion)?.templateHash;
-  const isFresh = ({ record }: EvaluatedTask): boolean =>
-    record.force >= rollout.force && versionOf(record.specVersion)?.templateHash === tried;
+  const rolloutTemplateHash = versionOf(rollout.toVersion)?.templateHash;
+  const isNewTask = ({ record }: EvaluatedTask): boolean =>
+    record.force >= rollout.force && versionOf(record.specVersion)?.templateHash === rolloutTemplateHash;
   const active = tasks.filter(({ isActive }) => isActive);
   if (phaseOf(rollout) === "trial") {
     for (const task of active)
-      if (isFresh(task) && !task.isCurrent) builder.end(task, `version ${rollout.toVersion} is not on trial any more`);
+      if (isNewTask(task) && !task.isCurrent)
+        builder.stopGracefully(task, `version ${rollout.toVersion} is not on trial any more`);
     return;
   }
   for (const task of active) {
-    if (isFresh(task) || task.isCurrent) continue;
-    builder.end(task, `nothing returns to version ${task.record.specVersion} any more`);
+    if (isNewTask(task) || task.isCurrent) continue;
+    builder.stopGracefully(task, `nothing returns to version ${task.record.specVersion} any more`);
   }
 }
 
 /** Whether the newer change needs the same tasks, so that the rollout continues in its "trial" or "switched" state. */
 export function isCarriedOver({ service, version, versionOf }: ServiceSnapshot, rollout: Rollout): boolean {
-  const isSame = versionOf(rollout.toVersion)?.templateHash === version.templateHash;
-  if (!isSame || service.force !== rollout.force || service.isRollback) return false;
+  const hasSameTemplate = versionOf(rollout.toVersion)?.templateHash === version.templateHash;
+  if (!hasSameTemplate || service.force !== rollout.force || service.isRollback) return false;
   // A failed trial starts again.
-  return phaseOf(rollout) === "switched" || (phaseOf(rollout) === "trial" && !isHalted(rollout));
+  return phaseOf(rollout) === "switched" || (phaseOf(rollout) === "trial" && !isPausedByFailure(rollout));
 }

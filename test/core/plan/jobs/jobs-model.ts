@@ -20,7 +20,7 @@ export class Jobs extends WorldModel {
 
   job(name: string, changes: Partial<JobSpec> = {}, mode: ServiceMode = ONCE, image = "web:v1"): void {
     this.deploy(name, mode, template({ image }), {}, changes);
-    this.rest();
+    this.planUntilIdle();
   }
 
   runs(name: string): readonly JobRun[] {
@@ -36,7 +36,7 @@ export class Jobs extends WorldModel {
     if (task === undefined) return expect.fail("there is no such task");
     const how = isFine ? ({ state: "complete", exitCode: 0 } as const) : ({ state: "failed", exitCode: 3 } as const);
     this.status(task.id, { ...how, exhausted: true, reason: isFine ? "" : "exit code 3", startedAtMs: this.nowMs });
-    this.rest();
+    this.planUntilIdle();
   }
 
   /** Completes every live task of the job successfully. */
@@ -44,22 +44,22 @@ export class Jobs extends WorldModel {
     for (const task of this.live(name)) this.end(task);
   }
 
-  pass(ms: number): void {
+  advance(ms: number): void {
     this.nowMs += ms;
-    this.rest();
+    this.planUntilIdle();
   }
 
-  ask(name: string): void {
+  requestRun(name: string): void {
     const service = this.state.service.get(name);
     if (service?.job === undefined) return expect.fail("no such job");
     this.state.service.set(name, { ...service, job: { ...service.job, requested: service.job.requested + 1 } });
-    this.rest();
+    this.planUntilIdle();
   }
 
   suspend(name: string, suspended: boolean): void {
     const service = this.state.service.get(name);
     if (service?.job === undefined) return expect.fail("no such job");
     this.state.service.set(name, { ...service, job: { ...service.job, suspended } });
-    this.rest();
+    this.planUntilIdle();
   }
 }

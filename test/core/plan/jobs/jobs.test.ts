@@ -11,7 +11,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed")).toMatchObject([{ slot: 1, run: 1 }]);
     jobs.endAll("seed");
     expect(jobs.states("seed")).toEqual(["1 succeeded"]);
-    jobs.pass(MINUTE_MS);
+    jobs.advance(MINUTE_MS);
     jobs.job("seed");
     expect(jobs.states("seed"), "the same template").toEqual(["1 succeeded"]);
     jobs.job("seed", {}, ONCE, "web:v2");
@@ -39,7 +39,7 @@ describe("a job without a schedule", () => {
       { state: "failed", message: expect.stringMatching(/^parts\.run-1\.1 on n\d: exit code 3$/) },
     ]);
     expect(jobs.live("parts")).toEqual([]);
-    jobs.pass(10 * MINUTE_MS);
+    jobs.advance(10 * MINUTE_MS);
     expect(jobs.states("parts"), "nobody asked again").toEqual(["1 failed"]);
   });
 
@@ -48,11 +48,11 @@ describe("a job without a schedule", () => {
     jobs.job("seed");
     const [first] = jobs.live("seed");
     jobs.lose(first?.nodeId ?? ("" as never));
-    jobs.rest();
+    jobs.planUntilIdle();
     const [second] = jobs.live("seed");
     expect(second?.nodeId).not.toBe(first?.nodeId);
     expect(second?.replaces).toBe(first?.id);
-    jobs.comeBack(first?.nodeId ?? ("" as never));
+    jobs.reconnect(first?.nodeId ?? ("" as never));
     jobs.end(first);
     expect(jobs.states("seed")).toEqual(["1 succeeded"]);
     expect(jobs.live("seed")).toEqual([]);
@@ -62,12 +62,12 @@ describe("a job without a schedule", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     const [first] = jobs.live("seed");
-    jobs.agents();
+    jobs.stepAgents();
     jobs.availability(first?.nodeId ?? ("" as never), "drain");
-    jobs.rest();
+    jobs.planUntilIdle();
     expect(jobs.live("seed")).toEqual([]);
-    jobs.agents();
-    jobs.rest();
+    jobs.stepAgents();
+    jobs.planUntilIdle();
     expect(jobs.live("seed").map((task) => task.nodeId === first?.nodeId)).toEqual([false]);
   });
 
@@ -75,24 +75,24 @@ describe("a job without a schedule", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     const [first] = jobs.live("seed");
-    jobs.agents();
+    jobs.stepAgents();
     const node = jobs.state.node.get(first?.nodeId ?? "");
     if (node === undefined) expect.fail("the run has no node");
     jobs.state.node.set(node.id, { ...node, availability: "drain", drainUntilMs: jobs.nowMs + MINUTE_MS });
-    jobs.pass(MINUTE_MS - 1);
+    jobs.advance(MINUTE_MS - 1);
     expect(jobs.live("seed").map(({ id }) => id)).toEqual([first?.id]);
-    jobs.pass(1);
-    jobs.agents();
-    jobs.rest();
+    jobs.advance(1);
+    jobs.stepAgents();
+    jobs.planUntilIdle();
     expect(jobs.live("seed").map((task) => task.nodeId === first?.nodeId)).toEqual([false]);
   });
 
   test("a job run fails when it exceeds its timeout", () => {
     const jobs = new Jobs();
     jobs.job("seed", { timeoutMs: MINUTE_MS });
-    jobs.pass(MINUTE_MS - 1);
+    jobs.advance(MINUTE_MS - 1);
     expect(jobs.states("seed")).toEqual(["1 running"]);
-    jobs.pass(1);
+    jobs.advance(1);
     expect(jobs.runs("seed")).toMatchObject([{ state: "failed", message: "it took longer than 60 s" }]);
     expect(jobs.live("seed")).toEqual([]);
   });
@@ -101,7 +101,7 @@ describe("a job without a schedule", () => {
     const jobs = new Jobs();
     jobs.job("seed", { timeoutMs: MINUTE_MS });
     jobs.job("seed", { timeoutMs: 0 });
-    jobs.pass(MINUTE_MS);
+    jobs.advance(MINUTE_MS);
     expect(jobs.runs("seed")).toMatchObject([{ state: "failed", message: "it took longer than 60 s" }]);
   });
 
@@ -118,7 +118,7 @@ describe("a job without a schedule", () => {
     jobs.job("seed");
     expect(jobs.live("seed")).toMatchObject([{ waiting: expect.stringContaining("there are no nodes") }]);
     jobs.node("late");
-    jobs.rest();
+    jobs.planUntilIdle();
     expect(jobs.live("seed").map((task) => task.nodeId)).toEqual(["late"]);
   });
 });
@@ -129,11 +129,11 @@ describe("a global job", () => {
     jobs.job("tidy", {}, { kind: "global-job" });
     expect(jobs.live("tidy").map((task) => task.onlyNode)).toEqual(["n1", "n2"]);
     jobs.node("n3");
-    jobs.rest();
+    jobs.planUntilIdle();
     expect(jobs.live("tidy")).toHaveLength(2);
     jobs.end(jobs.live("tidy")[0]);
     jobs.state.node.delete("n2");
-    jobs.rest();
+    jobs.planUntilIdle();
     expect(jobs.states("tidy")).toEqual(["1 succeeded"]);
   });
 
@@ -153,14 +153,14 @@ describe("a job that runs after other jobs", () => {
     jobs.job("report", { after: ["a", "b"] });
     jobs.endAll("b");
     expect(jobs.runs("report"), "a succeeded before it was there").toEqual([]);
-    jobs.ask("a");
+    jobs.requestRun("a");
     jobs.endAll("a");
     expect(jobs.runs("report")).toMatchObject([{ number: 1, cause: "after", state: "running" }]);
     jobs.endAll("report");
-    jobs.ask("a");
+    jobs.requestRun("a");
     jobs.endAll("a");
     expect(jobs.states("report"), "b has not run again").toEqual(["1 succeeded"]);
-    jobs.ask("b");
+    jobs.requestRun("b");
     jobs.endAll("b");
     expect(jobs.states("report")).toEqual(["1 succeeded", "2 running"]);
   });
@@ -172,7 +172,7 @@ describe("a job that runs after other jobs", () => {
     jobs.end(jobs.live("a")[0], false);
     expect(jobs.runs("report")).toEqual([]);
     for (let turn = 0; turn < 2; turn++) {
-      jobs.ask("a");
+      jobs.requestRun("a");
       jobs.endAll("a");
     }
     expect(jobs.states("report")).toEqual(["1 running"]);
@@ -189,7 +189,7 @@ describe("a job that runs after other jobs", () => {
     expect(jobs.runs("report")).toEqual([]);
     jobs.suspend("report", false);
     expect(jobs.runs("report"), "what passed meanwhile is not run").toEqual([]);
-    jobs.ask("a");
+    jobs.requestRun("a");
     jobs.endAll("a");
     expect(jobs.states("report")).toEqual(["1 running"]);
   });
@@ -203,7 +203,7 @@ describe("a job that runs after other jobs", () => {
     jobs.job("report", { after: ["a", "b"] });
     jobs.endAll("a");
     expect(jobs.runs("report"), "b succeeded before it was followed").toEqual([]);
-    jobs.ask("b");
+    jobs.requestRun("b");
     jobs.endAll("b");
     expect(jobs.states("report"), "a has succeeded since it was followed").toEqual(["1 running"]);
   });
@@ -215,12 +215,12 @@ describe("job history", () => {
     jobs.job("seed", { keptRuns: 2 });
     for (let turn = 0; turn < 4; turn++) {
       jobs.endAll("seed");
-      jobs.agents();
-      jobs.ask("seed");
+      jobs.stepAgents();
+      jobs.requestRun("seed");
     }
     jobs.endAll("seed");
-    jobs.agents();
-    jobs.rest();
+    jobs.stepAgents();
+    jobs.planUntilIdle();
     expect(jobs.states("seed")).toEqual(["4 succeeded", "5 succeeded"]);
     expect(jobs.tasks("seed").map((task) => task.run)).toEqual([4, 5]);
   });
@@ -230,10 +230,10 @@ describe("job history", () => {
     jobs.job("seed");
     jobs.state.service.delete("seed");
     for (let turn = 0; turn < 4; turn++) {
-      jobs.rest();
-      jobs.agents();
+      jobs.planUntilIdle();
+      jobs.stepAgents();
     }
-    jobs.rest();
+    jobs.planUntilIdle();
     expect([jobs.runs("seed").length, jobs.state.job.size, jobs.tasks("seed").length]).toEqual([0, 0, 0]);
   });
 });

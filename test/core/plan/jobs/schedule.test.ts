@@ -15,17 +15,17 @@ describe("job schedules", () => {
     jobs.job("tick", EACH_MINUTE);
     expect(jobs.runs("tick")).toEqual([]);
     expect(jobs.wakeAtMs).toBe(Date.UTC(2026, 0, 5, 10, 1));
-    jobs.pass(30_000);
+    jobs.advance(30_000);
     expect(jobs.runs("tick")).toMatchObject([{ number: 1, cause: "scheduled", tickAtMs: Date.UTC(2026, 0, 5, 10, 1) }]);
     jobs.endAll("tick");
-    jobs.pass(MINUTE_MS);
+    jobs.advance(MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
   test("after coordinator downtime, a scheduled job runs once and records how many times it missed", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
-    jobs.pass(30 * MINUTE_MS);
+    jobs.advance(30 * MINUTE_MS);
     expect(jobs.runs("tick")).toMatchObject([{ state: "running", missed: 29, tickAtMs: Date.UTC(2026, 0, 5, 10, 30) }]);
   });
 
@@ -48,7 +48,7 @@ describe("job schedules", () => {
   test("a scheduled job that allows overlap has at most 50 active runs", () => {
     const jobs = new Jobs();
     jobs.job("tick", { ...EACH_MINUTE, overlap: "allow" });
-    for (let minute = 0; minute < 51; minute++) jobs.pass(MINUTE_MS);
+    for (let minute = 0; minute < 51; minute++) jobs.advance(MINUTE_MS);
     const states = jobs.runs("tick").map(({ state }) => state);
     expect(states.filter((state) => state === "running")).toHaveLength(50);
     expect(jobs.runs("tick").at(-1)).toMatchObject({
@@ -61,10 +61,10 @@ describe("job schedules", () => {
     const jobs = new Jobs();
     jobs.job("daily", { schedule: { cron: "0 12 * * *", timezone: "UTC" }, startingDeadlineMs: 10 * MINUTE_MS });
     jobs.nowMs = Date.UTC(2026, 0, 5, 12, 11);
-    jobs.rest();
+    jobs.planUntilIdle();
     expect(jobs.runs("daily")).toMatchObject([{ state: "skipped", message: "it was 660 s late, and may be 600 s" }]);
     jobs.nowMs = Date.UTC(2026, 0, 6, 12, 9);
-    jobs.rest();
+    jobs.planUntilIdle();
     expect(jobs.states("daily")).toEqual(["1 skipped", "2 running"]);
   });
 
@@ -77,8 +77,8 @@ describe("job schedules", () => {
     (overlap, states) => {
       const jobs = new Jobs();
       jobs.job("tick", { ...EACH_MINUTE, overlap });
-      jobs.pass(30_000);
-      jobs.pass(MINUTE_MS);
+      jobs.advance(30_000);
+      jobs.advance(MINUTE_MS);
       expect(jobs.states("tick")).toEqual(states);
     },
   );
@@ -87,14 +87,14 @@ describe("job schedules", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.suspend("tick", true);
-    jobs.pass(10 * MINUTE_MS);
+    jobs.advance(10 * MINUTE_MS);
     expect(jobs.runs("tick")).toEqual([]);
-    jobs.ask("tick");
+    jobs.requestRun("tick");
     expect(jobs.runs("tick")).toMatchObject([{ cause: "requested", state: "running" }]);
     jobs.endAll("tick");
     jobs.suspend("tick", false);
     expect(jobs.states("tick"), "what passed meanwhile is not run").toEqual(["1 succeeded"]);
-    jobs.pass(MINUTE_MS);
+    jobs.advance(MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
@@ -102,37 +102,37 @@ describe("job schedules", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.job("tick", { schedule: { cron: "0 * * * *", timezone: "UTC" } });
-    jobs.pass(5 * MINUTE_MS);
+    jobs.advance(5 * MINUTE_MS);
     expect(jobs.runs("tick")).toEqual([]);
-    jobs.pass(55 * MINUTE_MS);
+    jobs.advance(55 * MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 running"]);
   });
 
   test("a scheduled time does not run twice when the clock is set back", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
-    jobs.pass(30_000);
+    jobs.advance(30_000);
     jobs.endAll("tick");
-    jobs.pass(-10 * MINUTE_MS);
+    jobs.advance(-10 * MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded"]);
-    jobs.pass(10 * MINUTE_MS);
+    jobs.advance(10 * MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded"]);
   });
 
   test("a clock set back while a job is suspended repeats no run, and a step back of days does not block the schedule", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
-    jobs.pass(30_000);
+    jobs.advance(30_000);
     jobs.endAll("tick");
     jobs.suspend("tick", true);
-    jobs.pass(-10 * MINUTE_MS);
+    jobs.advance(-10 * MINUTE_MS);
     jobs.suspend("tick", false);
-    jobs.pass(10 * MINUTE_MS);
+    jobs.advance(10 * MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded"]);
     jobs.suspend("tick", true);
-    jobs.pass(-2 * 1_440 * MINUTE_MS);
+    jobs.advance(-2 * 1_440 * MINUTE_MS);
     jobs.suspend("tick", false);
-    jobs.pass(MINUTE_MS);
+    jobs.advance(MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
@@ -148,7 +148,7 @@ describe("job schedules", () => {
           // Each plan is one commit. A coordinator that is killed after any commit continues from the stored state.
           for (let passes = wait % 3; passes > 0; passes--) jobs.plan();
         }
-        jobs.rest();
+        jobs.planUntilIdle();
         const covered = jobs.runs("tick").map((run) => [run.tickAtMs ?? 0, run.missed ?? 0] as const);
         const ticks = covered.map(([tick]) => tick);
         expect(new Set(ticks).size, "a tick twice").toBe(ticks.length);

@@ -5,8 +5,8 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
 import type { Task } from "../../../../src/core/model/records.ts";
 import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";
-import { standingsOf } from "../../../../src/core/routes/standing.ts";
-import { taskWork } from "../../../../src/core/work/work-of.ts";
+import { endpointStatesOf } from "../../../../src/core/routes/standing.ts";
+import { taskAssignment } from "../../../../src/core/work/work-of.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { one, running, three, versions } from "./changing.ts";
 
@@ -32,7 +32,7 @@ describe("stop-first updates", () => {
   test("a stop-first update keeps the old task until the new one is prepared, and starts the new one after the old has stopped", () => {
     const world = oneOnOneNode();
     update(world, one);
-    world.rest();
+    world.planUntilIdle();
     expect([versions(world), prepared(world).length]).toEqual([[1], 1]);
     world.run(20_000, () => expect(world.running("web").length).toBeLessThanOrEqual(1));
     expect(versions(world)).toEqual([2]);
@@ -80,7 +80,7 @@ describe("stop-first updates", () => {
     const world = oneOnOneNode();
     const before = world.running("web").map(({ id }) => id);
     update(world, one);
-    world.rest();
+    world.planUntilIdle();
     world.deploy("web", one, template(), STOP_FIRST);
     world.run(12_000);
     expect(world.live("web").map(({ id }) => id)).toEqual(before);
@@ -90,12 +90,12 @@ describe("stop-first updates", () => {
   test("a paused stop-first update keeps its prepared task, stops nothing, and continues when it is resumed", () => {
     const world = oneOnOneNode();
     update(world, one);
-    world.rest();
-    world.wish("web", "pause");
+    world.planUntilIdle();
+    world.requestRollout("web", "pause");
     world.run(20_000);
     expect([versions(world), prepared(world).length]).toEqual([[1], 1]);
     expect(world.plan()).toEqual([]);
-    world.wish("web", "resume");
+    world.requestRollout("web", "resume");
     world.run(12_000);
     expect(versions(world)).toEqual([2]);
   });
@@ -113,7 +113,7 @@ describe("stop-first updates", () => {
     world.deploy("web", one, from("web:v1"));
     world.run(12_000);
     world.deploy("web", one, from("web:v2"), { order: "start-first" });
-    world.rest();
+    world.planUntilIdle();
     expect(prepared(world).map(({ nodeId }) => nodeId)).toEqual(["n1"]);
     world.deploy("other", one, template({ resources: { limits, reservations: { ...reservations, cpus: 2 } } }));
     world.run(12_000, () => expect(world.running("web").length).toBeLessThanOrEqual(1));
@@ -125,11 +125,11 @@ describe("stop-first updates", () => {
     const world = running(one);
     world.availability(asId("n1"), "pause");
     update(world, one);
-    world.rest();
+    world.planUntilIdle();
     const [first] = prepared(world);
     expect(first?.nodeId).toBe("n2");
     world.lose(asId("n2"));
-    world.rest();
+    world.planUntilIdle();
     expect(prepared(world).map(({ nodeId }) => nodeId)).toEqual(["n3"]);
     world.run(12_000);
     expect(versions(world)).toEqual([2]);
@@ -140,8 +140,8 @@ describe("stop-first updates", () => {
     const [old] = world.running("web");
     world.availability(old?.nodeId ?? asId("n1"), "pause");
     update(world, one);
-    world.rest();
-    world.wish("web", "pause");
+    world.planUntilIdle();
+    world.requestRollout("web", "pause");
     world.run(1_000);
     world.lose(old?.nodeId ?? asId("n1"));
     world.run(5_000);
@@ -152,17 +152,17 @@ describe("stop-first updates", () => {
     const world = oneOnOneNode();
     const [old] = world.running("web");
     update(world, one);
-    world.rest();
-    world.agents();
-    world.rest();
+    world.planUntilIdle();
+    world.stepAgents();
+    world.planUntilIdle();
     const [next] = prepared(world);
     expect(next?.startsAfter).toEqual([old?.id]);
-    expect(taskWork(world.state, next ?? expect.fail("nothing is prepared"))).toMatchObject({
+    expect(taskAssignment(world.state, next ?? expect.fail("nothing is prepared"))).toMatchObject({
       onlyPrepare: true,
       after: [old?.id],
     });
     // The agents continue without further planning by the coordinator.
-    for (let round = 0; round < 3; round += 1) world.agents();
+    for (let round = 0; round < 3; round += 1) world.stepAgents();
     expect(versions(world)).toEqual([2]);
     world.run(12_000);
     const [now] = world.live("web");
@@ -178,14 +178,14 @@ describe("stop-first updates", () => {
     world.run(12_000);
     expect(versions(world).toSorted((a, b) => a - b)).toEqual([1, 1, 2]);
     world.deploy("web", three, template(), STOP_FIRST);
-    world.rest();
-    world.agents();
-    world.rest();
+    world.planUntilIdle();
+    world.stepAgents();
+    world.planUntilIdle();
     expect(prepared(world).filter(({ startsAfter }) => startsAfter !== undefined)).toHaveLength(1);
     // No node accepts the new tasks yet, so they wait while the old ones run.
     world.availability(node, "pause");
     update(world, three);
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("web").filter(({ specVersion }) => specVersion === 4)).toHaveLength(1);
     world.availability(node, "active");
     world.run(30_000);
@@ -205,7 +205,7 @@ describe("stop-first updates", () => {
 
   test("a stop-first update prepares no task on an old agent, which would run both tasks", () => {
     const world = oneOnOneNode();
-    world.hasOldAgent(asId("n1"));
+    world.useOldAgent(asId("n1"));
     update(world, one);
     world.run(12_000, () => {
       expect(prepared(world)).toEqual([]);
@@ -225,17 +225,17 @@ describe("the last serving task", () => {
     const [before] = world.running("web");
     world.routesGeneration = 1;
     update(world, one);
-    world.rest();
-    world.agents();
-    world.rest();
+    world.planUntilIdle();
+    world.stepAgents();
+    world.planUntilIdle();
     return { world, old: world.state.task.get(before?.id ?? "") ?? expect.fail("no old task") };
   }
 
   test("the last serving task stays in the routes until it has stopped, and does not wait for open connections", () => {
     const { world, old } = stopping();
     expect(old).toMatchObject({ desired: "shutdown", isLastServing: true });
-    expect(standingsOf(world.state, [old], false)).toEqual(["in"]);
-    expect(taskWork(world.state, old).drainMs).toBeUndefined();
+    expect(endpointStatesOf(world.state, [old], false)).toEqual(["in"]);
+    expect(taskAssignment(world.state, old).drainMs).toBeUndefined();
     world.run(12_000);
     expect(versions(world)).toEqual([2]);
   });
@@ -243,8 +243,8 @@ describe("the last serving task", () => {
   test("the last serving task leaves the routes and waits for its connections if a drain time is configured", () => {
     const { world, old } = stopping(5_000);
     expect(old.withdrawal).toBeDefined();
-    expect(standingsOf(world.state, [old], false)).toEqual(["out"]);
-    expect(taskWork(world.state, old).drainMs).toBe(5_000);
+    expect(endpointStatesOf(world.state, [old], false)).toEqual(["out"]);
+    expect(taskAssignment(world.state, old).drainMs).toBe(5_000);
   });
 });
 

@@ -3,52 +3,61 @@
 
 import { describe, expect, test } from "vitest";
 import { template } from "../../../fakes/world-model.ts";
-import { CANARY, expectAtRest, four, GREEN, of, rollout, running, trying } from "./trying.ts";
+import {
+  CANARY,
+  expectSteadyState,
+  four,
+  GREEN,
+  tasksOfVersion,
+  rollout,
+  running,
+  withSecondVersion,
+} from "./trying.ts";
 
 describe("manually paused rollouts", () => {
   test("a paused rollout starts no more updates, stops its timers, and continues when it is resumed", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { progressDeadlineMs: 30_000 });
     world.run(2_000);
-    world.wish("web", "pause");
+    world.requestRollout("web", "pause");
     world.run(3_000);
-    const changed = of(world, 2).length;
+    const changed = tasksOfVersion(world, 2).length;
     expect(rollout(world)).toMatchObject({ state: "paused", message: "paused by a user while it was updating" });
     world.run(100_000);
-    expect(of(world, 2).length).toBe(changed);
-    expectAtRest(world);
-    world.wish("web", "resume");
+    expect(tasksOfVersion(world, 2).length).toBe(changed);
+    expectSteadyState(world);
+    world.requestRollout("web", "resume");
     world.run(20_000);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("paused time does not count towards how long a blue-green rollout keeps the old tasks", () => {
-    const world = trying(GREEN);
-    world.wish("web", "pause");
+    const world = withSecondVersion(GREEN);
+    world.requestRollout("web", "pause");
     world.run(200_000);
-    expect([of(world, 1).length, of(world, 2).length]).toEqual([4, 4]);
-    world.wish("web", "resume");
+    expect([tasksOfVersion(world, 1).length, tasksOfVersion(world, 2).length]).toEqual([4, 4]);
+    world.requestRollout("web", "resume");
     world.run(30_000);
     expect(rollout(world).state).toBe("switched");
     world.run(60_000);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("a paused rollout does not promote its canaries, and their hold time restarts when it is resumed", () => {
-    const world = trying({ ...CANARY, holdMs: 20_000 });
+    const world = withSecondVersion({ ...CANARY, holdMs: 20_000 });
     world.run(10_000);
-    world.wish("web", "pause");
+    world.requestRollout("web", "pause");
     world.run(60_000);
     expect(rollout(world).state).toBe("paused");
-    expect(of(world, 1).length).toBe(4);
-    world.wish("web", "resume");
+    expect(tasksOfVersion(world, 1).length).toBe(4);
+    world.requestRollout("web", "resume");
     world.run(15_000);
     expect(rollout(world).state).toBe("trial");
     world.run(40_000);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -57,7 +66,7 @@ describe("progress deadline", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { progressDeadlineMs: 30_000 });
     world.run(1_500);
-    const [first] = of(world, 2);
+    const [first] = tasksOfVersion(world, 2);
     if (first === undefined) expect.fail("no new task");
     world.run(35_000, () => world.status(first.id, { state: "preparing", reason: "pulling web:v2" }));
     expect(rollout(world)).toMatchObject({
@@ -78,8 +87,8 @@ describe("progress deadline", () => {
       world.run(40_000);
       expect(rollout(world)).toMatchObject({ state: "rolled_back" });
       expect(rollout(world).message).toMatch(/no progress for 30 s: it waited for a node for web.\d \(3 nodes lack/);
-      expect(of(world, 1).length).toBe(4);
-      expectAtRest(world);
+      expect(tasksOfVersion(world, 1).length).toBe(4);
+      expectSteadyState(world);
     }
   });
 
@@ -87,11 +96,11 @@ describe("progress deadline", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { progressDeadlineMs: 30_000 });
     world.run(1_500);
-    const [first] = of(world, 2);
+    const [first] = tasksOfVersion(world, 2);
     if (first === undefined) expect.fail("no new task");
     const stuck = (): void => world.status(first.id, { state: "preparing", reason: "" });
     world.run(60_000, stuck);
-    world.wish("web", "resume");
+    world.requestRollout("web", "resume");
     world.run(25_000, stuck);
     expect(rollout(world).state).toBe("updating");
     world.run(10_000, stuck);
@@ -110,7 +119,7 @@ describe("progress deadline", () => {
     expect(rollout(world)).toMatchObject({ state: "trial", isHeld: true });
     world.run(60_000);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("a rollout in its canary phase gets its full progress deadline again when its update policy changes", () => {
@@ -119,12 +128,13 @@ describe("progress deadline", () => {
     world.deploy("web", four, template({ image: "web:v2" }), update);
     world.run(1_500);
     const stuck = (): void => {
-      for (const task of of(world, 2)) world.status(task.id, { state: "preparing", reason: "" });
+      for (const task of tasksOfVersion(world, 2)) world.status(task.id, { state: "preparing", reason: "" });
     };
     world.run(25_000, stuck);
     world.deploy("web", four, template({ image: "web:v2" }), { ...update, delayMs: 1_000 });
     const again = (): void => {
-      for (const task of [...of(world, 2), ...of(world, 3)]) world.status(task.id, { state: "preparing", reason: "" });
+      for (const task of [...tasksOfVersion(world, 2), ...tasksOfVersion(world, 3)])
+        world.status(task.id, { state: "preparing", reason: "" });
     };
     world.run(20_000, again);
     expect(rollout(world).state).toBe("trial");
@@ -133,10 +143,10 @@ describe("progress deadline", () => {
   });
 
   test("the progress deadline does not apply while healthy canaries wait for promotion", () => {
-    const world = trying(CANARY, { progressDeadlineMs: 30_000 });
+    const world = withSecondVersion(CANARY, { progressDeadlineMs: 30_000 });
     world.run(120_000);
     expect(rollout(world).state).toBe("trial");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -154,10 +164,10 @@ describe("parallelism as a percentage", () => {
       world.deploy("web", { kind: "replicated", replicas: 10 }, template({ image: `web:v${version}` }), {
         parallelismPercent,
       });
-      world.rest();
-      expect(of(world, version).length).toBe(atOnce);
+      world.planUntilIdle();
+      expect(tasksOfVersion(world, version).length).toBe(atOnce);
       world.run(60_000);
     }
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 });

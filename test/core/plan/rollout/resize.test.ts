@@ -7,7 +7,7 @@ import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";
 import { canResize } from "../../../../src/core/plan/rollout/resize.ts";
 import { progressView } from "../../../../src/api/progress.ts";
 import { template, type WorldModel } from "../../../fakes/world-model.ts";
-import { expectRest, nodes, replicated } from "../../place/placing.ts";
+import { expectSteadyState, nodes, replicated } from "../../place/placing.ts";
 
 function sized(cpus: number, memoryBytes = 0, reservedCpus = 0, image = "web:v1"): TaskTemplate {
   const resources: ResourceSpec = {
@@ -36,7 +36,7 @@ describe("in-place changes of resource limits", () => {
     const world = running(sized(0.5, 1_000), 3);
     const before = ids(world);
     world.deploy("web", replicated(3), sized(1, 2_000));
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("web").filter(({ specVersion }) => specVersion === 2)).toHaveLength(1);
     expect(progressView(world.world(), "web", false)).toMatchObject({ done: false, updated: 0, healthy: 3 });
     world.run(20_000);
@@ -44,7 +44,7 @@ describe("in-place changes of resource limits", () => {
     expect(world.live("web").map(({ specVersion }) => specVersion)).toEqual([2, 2, 2]);
     expect(world.state.rollout.get("web")?.state).toBe("completed");
     expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true, updated: 3 });
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a rollback of a change of resource limits is also applied in place", () => {
@@ -59,7 +59,7 @@ describe("in-place changes of resource limits", () => {
     expect(ids(world)).toEqual(before);
     expect(world.live("web").map(({ specVersion }) => specVersion)).toEqual([1, 1]);
     expect(world.state.rollout.get("web")?.state).toBe("rolled_back");
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a task is replaced on another node if its own node has no capacity for a larger reservation", () => {
@@ -75,7 +75,7 @@ describe("in-place changes of resource limits", () => {
     expect(world.running("web").some(({ nodeId }) => nodeId === "n3")).toBe(true);
     const waiting = world.live("web").filter(({ nodeId }) => nodeId === undefined);
     expect(waiting.every(({ waiting: reason }) => reason !== undefined)).toBe(true);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("in-place resizing never overcommits a node, even if several of its tasks grow at once", () => {
@@ -83,14 +83,14 @@ describe("in-place changes of resource limits", () => {
     world.deploy("web", replicated(4), sized(0.5, 0, 0.9), { parallelism: 0 });
     world.run(15_000);
     world.deploy("web", replicated(4), sized(0.5, 0, 1.1), { parallelism: 0 });
-    world.rest();
+    world.planUntilIdle();
     const reserved = world
       .live("web")
       .filter(({ nodeId }) => nodeId !== undefined)
       .reduce((sum, { specVersion }) => sum + (specVersion === 2 ? 1.1 : 0.9), 0);
     expect(reserved).toBeLessThanOrEqual(4);
     world.run(30_000);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a reduced reservation frees capacity only after it has been applied to the container", () => {
@@ -99,13 +99,13 @@ describe("in-place changes of resource limits", () => {
     world.run(15_000);
     world.deploy("web", replicated(1), sized(0.6, 0, 1));
     world.deploy("other", replicated(1), sized(0.5, 0, 2, "other:1"));
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("web").map(({ specVersion }) => specVersion)).toEqual([2]);
     expect(world.live("other").map(({ waiting }) => waiting)).toEqual(["1 node lacks 2 CPUs free"]);
     world.run(5_000);
     expect(world.running("other")).toHaveLength(1);
     world.run(15_000);
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a change of limits that the engine rejects is applied by replacing the task", () => {
@@ -119,7 +119,7 @@ describe("in-place changes of resource limits", () => {
       world.told.some((line) => line.includes("updates from version 1: its limits could not be changed in place")),
     ).toBe(true);
     expect(world.state.rollout.get("web")?.state).toBe("completed");
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a task that fails after its limits changed pauses the update, but earlier failures do not count", () => {
@@ -136,12 +136,12 @@ describe("in-place changes of resource limits", () => {
       attempt: 2,
       exitCode: 137,
     });
-    world.rest();
+    world.planUntilIdle();
     expect(world.state.rollout.get("web")).toMatchObject({
       state: "paused",
       message: expect.stringContaining("out of memory"),
     });
-    expectRest(world);
+    expectSteadyState(world);
   });
 
   test("a task cannot be resized in place if its image changes, a limit is removed, or it has a CPU quota", () => {

@@ -37,7 +37,7 @@ describe("a failed version", () => {
   test("a failed version gets no more tasks, so slots are refilled with the previous version while the rollout is paused", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), { parallelism: 2 });
-    world.rest();
+    world.planUntilIdle();
     world.broken.add("web:v2");
     world.run(5_000);
     expect(stateOf(world)).toBe("paused");
@@ -94,7 +94,7 @@ describe("a failed version", () => {
     const [task] = world.running("web");
     if (task === undefined) expect.fail("no task");
     world.status(task.id, { state: "failed", reason: "the host rebooted", interrupted: 1 });
-    world.rest();
+    world.planUntilIdle();
     world.status(task.id, { state: "running", attempt: 2, reason: "", interrupted: 1, healthy: true });
     world.run(10_000);
     expect(stateOf(world)).toBe("completed");
@@ -174,7 +174,7 @@ describe("availability during a rollout", () => {
     if (sick === undefined) expect.fail("no task");
     world.status(sick.id, { healthy: false });
     world.deploy("web", three, template({ image: "web:v2" }));
-    world.rest();
+    world.planUntilIdle();
     expect(
       world
         .live("web")
@@ -205,7 +205,7 @@ describe("lost nodes during a rollout", () => {
     world.deploy("web", { kind: "global" }, template({ image: "web:v2" }));
     world.run(20_000);
     expect(stateOf(world)).toBe("completed");
-    world.comeBack(asId("n2"));
+    world.reconnect(asId("n2"));
     world.run(10_000);
     expect(versions(world)).toEqual([2, 2, 2]);
     expect(world.plan()).toEqual([]);
@@ -216,7 +216,7 @@ describe("lost nodes during a rollout", () => {
     world.deploy("web", three, template({ image: "web:v2" }), { parallelism: 0 });
     world.lose(asId("n2"));
     world.run(4_000);
-    world.comeBack(asId("n2"));
+    world.reconnect(asId("n2"));
     world.run(4_000);
     expect(versions(world)).toEqual([2, 2, 2]);
     expect(world.plan()).toEqual([]);
@@ -231,7 +231,7 @@ describe("a new task that fails in a start-first update", () => {
       failureAction: "continue",
       parallelism: 1,
     });
-    world.rest();
+    world.planUntilIdle();
     const [first] = world.live("web").filter((task) => task.specVersion === 2);
     world.run(8_000, () => {
       if (first !== undefined) world.status(first.id, { state: "failed", reason: "exit code 1" });

@@ -27,13 +27,13 @@ describe("a stop-first update whose new task fits on no node", () => {
   test("a paused stop-first update starts nothing when an eligible node joins, until it is resumed", () => {
     const world = waiting();
     const old = world.running("queue").map((task) => task.id);
-    world.wish("queue", "pause");
-    world.rest();
+    world.requestRollout("queue", "pause");
+    world.planUntilIdle();
     world.node("n4", { disk: "ssd" });
     world.run(20_000);
     expect(world.running("queue").map((task) => task.id)).toEqual(old);
     expect(world.plan()).toEqual([]);
-    world.wish("queue", "resume");
+    world.requestRollout("queue", "resume");
     world.run(20_000, () => expect(world.running("queue").length).toBeLessThanOrEqual(1));
     expect(world.running("queue").map((task) => task.nodeId)).toEqual(["n4"]);
     expect(world.plan()).toEqual([]);
@@ -67,7 +67,7 @@ describe("updates of a task that writes to a volume", () => {
       world.live("store").flatMap(({ nodeId, waiting: reason }) => (nodeId === undefined ? [reason] : []));
     expect(waiting()).toEqual(["volume data: its data is on n1, which is paused"]);
     world.presence.set(home, "silent");
-    world.rest();
+    world.planUntilIdle();
     expect(waiting()).toEqual(["volume data: its data is on n1, which is silent"]);
     world.presence.set(home, "ready");
     world.availability(home, "active");
@@ -77,14 +77,14 @@ describe("updates of a task that writes to a volume", () => {
 
   test("reverting an update while the old task is still stopping starts no second writer on the volume", () => {
     const world = new WorldModel();
-    world.hasOldAgent(world.node("n1"));
+    world.useOldAgent(world.node("n1"));
     world.volume("data");
     world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
     world.run(12_000);
     world.deploy("store", one, template({ image: "store:v2", volume: "data" }));
-    world.rest();
+    world.planUntilIdle();
     world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
-    world.rest();
+    world.planUntilIdle();
     const [next] = world.live("store");
     expect(next).toMatchObject({ specVersion: 3, waiting: "store.1 on n1 stops first", waitsFor: "task" });
     expect(next?.nodeId).toBeUndefined();
@@ -95,34 +95,34 @@ describe("updates of a task that writes to a volume", () => {
 
   test("a task record from an older release gets its missing waitsFor field in the next plan", () => {
     const world = new WorldModel();
-    world.hasOldAgent(world.node("n1"));
+    world.useOldAgent(world.node("n1"));
     world.volume("data");
     world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
     world.run(12_000);
     world.deploy("store", one, template({ image: "store:v2", volume: "data" }));
-    world.rest();
+    world.planUntilIdle();
     const next =
       world.live("store").find(({ specVersion }) => specVersion === 2) ?? expect.fail("there is no new task");
     const { waitsFor, ...older } = next;
     expect(waitsFor).toBe("task");
     world.state.task.set(next.id, older);
-    world.rest();
+    world.planUntilIdle();
     expect(world.state.task.get(next.id)).toEqual(next);
   });
 
   test("an update that supersedes an unplaced one waits for the original volume writer to stop", () => {
     const world = new WorldModel();
-    world.hasOldAgent(world.node("n1"));
+    world.useOldAgent(world.node("n1"));
     world.volume("data");
     world.deploy("store", one, template({ image: "store:v1", volume: "data" }));
-    world.rest();
+    world.planUntilIdle();
     const [first] = world.live("store");
     world.nowMs += 1_000;
     world.deploy("store", one, template({ image: "store:v2", volume: "data", placement: ON_SSD }));
-    world.rest();
+    world.planUntilIdle();
     expect(world.live("store").map(({ nodeId }) => nodeId)).toEqual([first?.nodeId, undefined]);
     world.deploy("store", one, template({ image: "store:v3", volume: "data" }));
-    world.rest();
+    world.planUntilIdle();
     const next = world.live("store").find(({ specVersion }) => specVersion === 3);
     expect(next).toMatchObject({ replaces: first?.id, waiting: "store.1 on n1 stops first" });
     expect(next?.nodeId).toBeUndefined();

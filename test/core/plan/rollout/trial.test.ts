@@ -4,57 +4,68 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
-import { CANARY, expectAtRest, four, GREEN, ids, of, rollout, running, trying, weights } from "./trying.ts";
+import {
+  CANARY,
+  expectSteadyState,
+  four,
+  GREEN,
+  ids,
+  tasksOfVersion,
+  rollout,
+  running,
+  withSecondVersion,
+  weights,
+} from "./trying.ts";
 
 describe("canaries", () => {
   test("canaries run next to the old tasks with the configured weight until a user promotes them", () => {
     const world = running();
     const before = ids(world.live("web"));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: CANARY });
-    world.run(30_000, () => expect(ids(of(world, 1))).toEqual(before));
+    world.run(30_000, () => expect(ids(tasksOfVersion(world, 1))).toEqual(before));
     expect(weights(world, 2)).toEqual([10]);
     expect(weights(world, 1)).toEqual([100, 100, 100, 100]);
     expect(rollout(world)).toMatchObject({
       state: "trial",
       message: "the new task is healthy; it waits to be promoted",
     });
-    expectAtRest(world);
-    world.wish("web", "promote");
+    expectSteadyState(world);
+    world.requestRollout("web", "promote");
     world.run(20_000);
     expect(weights(world, 2)).toEqual([100, 100, 100, 100]);
-    expect(of(world, 1)).toEqual([]);
+    expect(tasksOfVersion(world, 1)).toEqual([]);
     expect(rollout(world)).toMatchObject({ state: "completed", message: "the new version is stable" });
     expect(world.state.serviceVersion.get("web/2")).toMatchObject({ stable: true, outcome: { state: "completed" } });
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("canaries are promoted automatically after they have been healthy for their hold time", () => {
-    const world = trying({ ...CANARY, holdMs: 20_000 });
+    const world = withSecondVersion({ ...CANARY, holdMs: 20_000 });
     const sinceMs = rollout(world).healthySinceMs ?? expect.fail("not healthy");
     world.run(sinceMs + 20_000 - world.nowMs - 500);
     expect(rollout(world).state).toBe("trial");
     world.run(30_000);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("the hold time of canaries restarts when they stop being healthy", () => {
-    const world = trying({ ...CANARY, holdMs: 20_000 });
+    const world = withSecondVersion({ ...CANARY, holdMs: 20_000 });
     world.run(15_000);
-    const [canary] = of(world, 2);
+    const [canary] = tasksOfVersion(world, 2);
     if (canary?.nodeId === undefined) expect.fail("no canary");
     world.lose(canary.nodeId);
     world.run(1_000);
-    const again = of(world, 2).filter((task) => task.id !== canary.id);
+    const again = tasksOfVersion(world, 2).filter((task) => task.id !== canary.id);
     expect(again.length).toBe(1);
     world.run(10_000);
     expect(rollout(world).state).toBe("trial");
     world.run(15_000);
     expect(rollout(world).state).not.toBe("trial");
-    world.comeBack(canary.nodeId);
+    world.reconnect(canary.nodeId);
     world.run(90_000);
     expect(world.running("web").map((task) => task.specVersion)).toEqual([2, 2, 2, 2]);
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("failing canaries trigger an automatic rollback that touches no old task", () => {
@@ -66,7 +77,7 @@ describe("canaries", () => {
     expect(ids(world.live("web"))).toEqual(before);
     expect(rollout(world).state).toBe("rolled_back");
     expect(world.state.serviceVersion.get("web/2")?.outcome?.message).toMatch(/version 2 failed: web.1 on n\d: exit/);
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("with the failure action pause, failing canaries pause the rollout and are not recreated until it is resumed", () => {
@@ -76,81 +87,81 @@ describe("canaries", () => {
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: CANARY });
     world.run(5_000);
     expect(rollout(world).state).toBe("paused");
-    for (const task of of(world, 2)) world.status(task.id, { exhausted: true });
+    for (const task of tasksOfVersion(world, 2)) world.status(task.id, { exhausted: true });
     world.run(20_000);
     expect(ids(world.live("web"))).toEqual(before);
-    expectAtRest(world);
+    expectSteadyState(world);
     world.broken.clear();
-    world.wish("web", "resume");
+    world.requestRollout("web", "resume");
     world.run(5_000);
     expect(rollout(world).state).toBe("trial");
-    expect(of(world, 2).length).toBe(1);
-    expectAtRest(world);
+    expect(tasksOfVersion(world, 2).length).toBe(1);
+    expectSteadyState(world);
   });
 
   test("a manual rollback removes the canaries without creating any task", () => {
-    const world = trying(CANARY);
-    const before = ids(of(world, 1));
+    const world = withSecondVersion(CANARY);
+    const before = ids(tasksOfVersion(world, 1));
     const told = world.told.length;
-    world.goBack("web", 1);
+    world.rollBack("web", 1);
     world.run(20_000);
     expect(ids(world.live("web"))).toEqual(before);
     expect(world.told.slice(told).filter((line) => line.startsWith("create"))).toEqual([]);
     expect(rollout(world).state).toBe("rolled_back");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("a newer update replaces the canaries with its own and keeps the same old tasks", () => {
-    const world = trying(CANARY);
-    const before = ids(of(world, 1));
+    const world = withSecondVersion(CANARY);
+    const before = ids(tasksOfVersion(world, 1));
     world.deploy("web", four, template({ image: "web:v3" }), { strategy: CANARY });
-    world.run(10_000, () => expect(ids(of(world, 1))).toEqual(before));
-    expect(of(world, 2)).toEqual([]);
-    expect(of(world, 3).length).toBe(1);
+    world.run(10_000, () => expect(ids(tasksOfVersion(world, 1))).toEqual(before));
+    expect(tasksOfVersion(world, 2)).toEqual([]);
+    expect(tasksOfVersion(world, 3).length).toBe(1);
     expect(rollout(world)).toMatchObject({ state: "trial", fromVersion: 1, toVersion: 3 });
     expect(world.state.serviceVersion.get("web/2")?.outcome?.state).toBe("superseded");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("canaries are kept when only their weight changes, and the update continues as a rolling update when the strategy is removed", () => {
-    const world = trying(CANARY);
-    const canaries = ids(of(world, 2));
+    const world = withSecondVersion(CANARY);
+    const canaries = ids(tasksOfVersion(world, 2));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: { ...CANARY, weight: 50 } });
     world.run(5_000);
-    expect(ids(of(world, 2))).toEqual(canaries);
+    expect(ids(tasksOfVersion(world, 2))).toEqual(canaries);
     expect(rollout(world)).toMatchObject({ state: "trial", toVersion: 3 });
     expect(weights(world, 2)).toEqual([50]);
-    expectAtRest(world);
+    expectSteadyState(world);
     world.deploy("web", four, template({ image: "web:v2" }));
     world.run(30_000);
-    expect(of(world, 1)).toEqual([]);
+    expect(tasksOfVersion(world, 1)).toEqual([]);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("during the canary phase, added slots and slots of a lost node get the old version", () => {
-    const world = trying(CANARY);
+    const world = withSecondVersion(CANARY);
     world.scale("web", 6);
     world.run(3_000);
-    expect(of(world, 1).length).toBe(6);
-    expect(of(world, 2).length).toBe(1);
-    const lost = of(world, 1).find((task) => task.nodeId !== of(world, 2)[0]?.nodeId)?.nodeId;
+    expect(tasksOfVersion(world, 1).length).toBe(6);
+    expect(tasksOfVersion(world, 2).length).toBe(1);
+    const lost = tasksOfVersion(world, 1).find((task) => task.nodeId !== tasksOfVersion(world, 2)[0]?.nodeId)?.nodeId;
     world.lose(lost ?? asId("n1"));
     world.run(90_000);
     expect(world.running("web").filter((task) => task.specVersion === 1).length).toBe(6);
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("canaries move off a draining node like any other task", () => {
-    const world = trying(CANARY);
-    const [canary] = of(world, 2);
+    const world = withSecondVersion(CANARY);
+    const [canary] = tasksOfVersion(world, 2);
     if (canary?.nodeId === undefined) expect.fail("no canary");
     world.availability(canary.nodeId, "drain");
     world.run(15_000);
     expect(world.live("web").every((task) => task.nodeId !== canary.nodeId)).toBe(true);
-    expect([of(world, 1).length, of(world, 2).length]).toEqual([4, 1]);
+    expect([tasksOfVersion(world, 1).length, tasksOfVersion(world, 2).length]).toEqual([4, 1]);
     expect(rollout(world).state).toBe("trial");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("canaries of a global service run next to the old task on some of the nodes", () => {
@@ -162,10 +173,10 @@ describe("canaries", () => {
       strategy: { kind: "canary", canaries: { tasks: 2 }, weight: 100, holdMs: 5_000 },
     });
     world.run(3_000);
-    expect([of(world, 1).length, of(world, 2).length]).toEqual([3, 2]);
+    expect([tasksOfVersion(world, 1).length, tasksOfVersion(world, 2).length]).toEqual([3, 2]);
     world.run(30_000);
-    expect([of(world, 1).length, of(world, 2).length]).toEqual([0, 3]);
-    expectAtRest(world);
+    expect([tasksOfVersion(world, 1).length, tasksOfVersion(world, 2).length]).toEqual([0, 3]);
+    expectSteadyState(world);
   });
 
   test("a first deploy and a forced restart skip the canary phase", () => {
@@ -178,7 +189,7 @@ describe("canaries", () => {
     world.state.service.set("web", { ...service, force: 1 });
     world.run(20_000, () => expect(rollout(world).state).not.toBe("trial"));
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 });
 
@@ -194,7 +205,7 @@ describe("blue-green updates", () => {
     expect(rollout(world).state).toBe("switched");
     world.run(50_000);
     // The new task's node is lost just before the old task is removed, and no other node is eligible.
-    const home = of(world, 2)[0]?.nodeId ?? expect.fail("it is on no node");
+    const home = tasksOfVersion(world, 2)[0]?.nodeId ?? expect.fail("it is on no node");
     const others = (["n1", "n2", "n3"] as const).map((name) => asId<"node">(name)).filter((id) => id !== home);
     for (const id of others) world.availability(id, "pause");
     world.lose(home);
@@ -209,7 +220,7 @@ describe("blue-green updates", () => {
     const world = running();
     const before = ids(world.live("web"));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: GREEN });
-    world.rest();
+    world.planUntilIdle();
     expect(weights(world, 2)).toEqual([0, 0, 0, 0]);
     world.run(3_000, () => {
       const serving = world.live("web").filter((task) => task.weight > 0);
@@ -221,11 +232,11 @@ describe("blue-green updates", () => {
       [0, 0, 0, 0],
       [100, 100, 100, 100],
     ]);
-    expect(ids(of(world, 1))).toEqual(before);
+    expect(ids(tasksOfVersion(world, 1))).toEqual(before);
     world.run(70_000);
-    expect(of(world, 1)).toEqual([]);
+    expect(tasksOfVersion(world, 1)).toEqual([]);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("while the old tasks are kept, a manual or automatic blue-green rollback switches back immediately and starts no task", () => {
@@ -236,17 +247,17 @@ describe("blue-green updates", () => {
       world.run(3_000);
       expect(rollout(world).state).toBe("switched");
       const told = world.told.length;
-      const [one] = of(world, 2);
-      if (isByHand) world.goBack("web", 1);
+      const [one] = tasksOfVersion(world, 2);
+      if (isByHand) world.rollBack("web", 1);
       else if (one !== undefined) world.status(one.id, { state: "failed", reason: "exit code 1" });
-      world.rest();
+      world.planUntilIdle();
       expect(weights(world, 1)).toEqual([100, 100, 100, 100]);
-      expect(of(world, 2)).toEqual([]);
+      expect(tasksOfVersion(world, 2)).toEqual([]);
       world.run(10_000);
       expect(ids(world.live("web"))).toEqual(before);
       expect(world.told.slice(told).filter((line) => line.startsWith("create"))).toEqual([]);
       expect(rollout(world).state).toBe("rolled_back");
-      expectAtRest(world);
+      expectSteadyState(world);
     }
   });
 
@@ -263,21 +274,21 @@ describe("blue-green updates", () => {
     const update = { strategy: GREEN, progressDeadlineMs: 60_000 };
     world.deploy("web", four, template({ image: "web:v2", resources }), update);
     world.run(20_000);
-    expect(of(world, 2).filter((task) => task.nodeId === undefined)).toMatchObject([
+    expect(tasksOfVersion(world, 2).filter((task) => task.nodeId === undefined)).toMatchObject([
       { waiting: "3 nodes lack 2 CPUs free" },
       { waiting: "3 nodes lack 2 CPUs free" },
     ]);
     world.run(60_000);
     expect(rollout(world).message).toMatch(/^paused: no progress for 60 s: it waited for a node for web/);
-    expect(ids(of(world, 1))).toEqual(before);
-    expectAtRest(world);
+    expect(ids(tasksOfVersion(world, 1))).toEqual(before);
+    expectSteadyState(world);
   });
 
   test("a blue-green update does not switch while one of the new tasks is not healthy", () => {
     const world = running();
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: GREEN });
-    world.rest();
-    const [one] = of(world, 2);
+    world.planUntilIdle();
+    const [one] = tasksOfVersion(world, 2);
     if (one === undefined) expect.fail("no new task");
     world.run(10_000, () => world.status(one.id, { state: "starting" }));
     expect(rollout(world)).toMatchObject({ state: "trial", progress: { done: 3, of: 4 } });
@@ -288,30 +299,30 @@ describe("blue-green updates", () => {
   });
 
   test("with manual promotion, the first promote switches a blue-green update and the second removes the old tasks", () => {
-    const world = trying({ kind: "blue-green", keepMs: 3_600_000 });
+    const world = withSecondVersion({ kind: "blue-green", keepMs: 3_600_000 });
     world.run(20_000);
     expect(rollout(world).state).toBe("trial");
-    world.wish("web", "promote");
+    world.requestRollout("web", "promote");
     world.run(20_000);
     expect(rollout(world).state).toBe("switched");
-    world.wish("web", "promote");
+    world.requestRollout("web", "promote");
     world.run(20_000);
     expect(rollout(world).state).toBe("completed");
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 
   test("when a blue-green update is superseded after its switch, its tasks keep serving and the oldest tasks are removed", () => {
-    const world = trying(GREEN);
-    const green = ids(of(world, 2));
+    const world = withSecondVersion(GREEN);
+    const green = ids(tasksOfVersion(world, 2));
     world.deploy("web", four, template({ image: "web:v3" }), { strategy: GREEN });
-    world.rest();
-    expect(of(world, 1)).toEqual([]);
-    expect(ids(of(world, 2))).toEqual(green);
+    world.planUntilIdle();
+    expect(tasksOfVersion(world, 1)).toEqual([]);
+    expect(ids(tasksOfVersion(world, 2))).toEqual(green);
     expect(weights(world, 2)).toEqual([100, 100, 100, 100]);
     expect(rollout(world)).toMatchObject({ state: "trial", fromVersion: 2 });
     world.run(80_000);
-    expect(of(world, 3).length).toBe(4);
+    expect(tasksOfVersion(world, 3).length).toBe(4);
     expect(world.live("web").length).toBe(4);
-    expectAtRest(world);
+    expectSteadyState(world);
   });
 });

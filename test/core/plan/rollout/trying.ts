@@ -20,7 +20,7 @@ export function running(): WorldModel {
 }
 
 /** Deploys a second version with the given strategy, and advances time until its tasks are healthy. */
-export function trying(strategy: UpdateStrategy, update: Partial<UpdatePolicy> = {}): WorldModel {
+export function withSecondVersion(strategy: UpdateStrategy, update: Partial<UpdatePolicy> = {}): WorldModel {
   const world = running();
   world.deploy("web", four, template({ image: "web:v2" }), { strategy, ...update });
   world.run(3_000);
@@ -31,7 +31,7 @@ export function rollout(world: WorldModel): Rollout {
   return world.state.rollout.get("web") ?? expect.fail("no rollout");
 }
 
-export function of(world: WorldModel, version: number): readonly Task[] {
+export function tasksOfVersion(world: WorldModel, version: number): readonly Task[] {
   return world.live("web").filter((task) => task.specVersion === version);
 }
 
@@ -41,9 +41,9 @@ export function ids(tasks: readonly Task[]): readonly string[] {
 }
 
 export function weights(world: WorldModel, version: number): readonly number[] {
-  return of(world, version).map((task) => task.weight);
+  return tasksOfVersion(world, version).map((task) => task.weight);
 }
 
-export function expectAtRest(world: WorldModel): void {
+export function expectSteadyState(world: WorldModel): void {
   expect(world.plan()).toEqual([]);
 }

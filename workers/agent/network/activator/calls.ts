@@ -11,9 +11,9 @@ import { Loop } from "../../../../src/ports/loop.ts";
 import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
 import type { Activator } from "./activator.ts";
 
-const LOOK_MS = 3_000;
+const POLL_INTERVAL_MS = 3_000;
 
-export type CallsContext = {
+export type ServiceActivityContext = {
   readonly activator: Activator;
   readonly clock: Clock;
   readonly log: Log;
@@ -21,23 +21,23 @@ export type CallsContext = {
    * Each source (the kernel's firewall rules, the ingress proxy) returns those of the given services for which it has
    * seen traffic.
    */
-  readonly witnesses: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
+  readonly trafficSources: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
 };
 
-export class Calls {
-  readonly #context: CallsContext;
+export class ServiceActivity {
+  readonly #context: ServiceActivityContext;
   #services: readonly ServiceRoutes[] = [];
-  #tell: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void = () => undefined;
+  #report: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void = () => undefined;
   readonly #loop: Loop;
-  #isFollowing = false;
+  #isPolling = false;
 
-  constructor(context: CallsContext) {
+  constructor(context: ServiceActivityContext) {
     this.#context = context;
     this.#loop = new Loop({
       clock: context.clock,
-      run: () => this.#look(),
-      onError: (error) => this.#cannotSee(error),
-      retryMs: LOOK_MS,
+      run: () => this.#poll(),
+      onError: (error) => this.#reportAllActive(error),
+      retryMs: POLL_INTERVAL_MS,
     });
   }
 
@@ -45,16 +45,19 @@ export class Calls {
    * `report` sends to the coordinator, if it is connected. `onListenersChanged` triggers a reconcile of the network
    * controllers.
    */
-  begin(tell: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void, onDoors: () => void): void {
-    this.#tell = tell;
-    this.#context.activator.begin({ onDoors, onWaiting: (waiting) => tell(waiting, []) });
+  start(
+    report: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void,
+    onListenersChanged: () => void,
+  ): void {
+    this.#report = report;
+    this.#context.activator.start({ onListenersChanged, onWaiting: (waiting) => report(waiting, []) });
   }
 
-  follow(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
+  update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
     this.#services = view.services.filter(({ waking }) => waking !== undefined);
-    if (this.#services.length > 0 && !this.#isFollowing) this.#loop.wakeIn(LOOK_MS);
-    this.#isFollowing ||= this.#services.length > 0;
-    return this.#context.activator.follow(view);
+    if (this.#services.length > 0 && !this.#isPolling) this.#loop.wakeIn(POLL_INTERVAL_MS);
+    this.#isPolling ||= this.#services.length > 0;
+    return this.#context.activator.update(view);
   }
 
   stop(): void {
@@ -62,20 +65,20 @@ export class Calls {
     this.#context.activator.stop();
   }
 
-  async #look(): Promise<number | undefined> {
-    const { activator, witnesses } = this.#context;
+  async #poll(): Promise<number | undefined> {
+    const { activator, trafficSources } = this.#context;
     const services = this.#services;
-    this.#isFollowing = services.length > 0;
-    if (!this.#isFollowing) return undefined;
-    const found = await Promise.all(witnesses.map((witness) => witness(services)));
-    const active = new Set([...found.flat(), ...activator.active]);
-    if (active.size > 0) this.#tell([], [...active]);
-    return LOOK_MS;
+    this.#isPolling = services.length > 0;
+    if (!this.#isPolling) return undefined;
+    const activeBySource = await Promise.all(trafficSources.map((source) => source(services)));
+    const active = new Set([...activeBySource.flat(), ...activator.active]);
+    if (active.size > 0) this.#report([], [...active]);
+    return POLL_INTERVAL_MS;
   }
 
-  #cannotSee(error: unknown): void {
+  #reportAllActive(error: unknown): void {
     this.#context.log.warn("cannot see who is called", { reason: reasonOf(error) });
-    this.#tell(
+    this.#report(
       [],
       this.#services.map(({ serviceId }) => serviceId),
     );

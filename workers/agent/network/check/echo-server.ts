@@ -7,7 +7,7 @@ import type { Socket } from "bun";
 export const ECHO_PORT = 7_374;
 const MAX_STREAMS = 4;
 /** Socket timeout. No measurement takes longer. */
-const STREAM_SECONDS = 15;
+const STREAM_TIMEOUT_SECONDS = 15;
 
 type Stream = { bytes: number };
 
@@ -15,7 +15,7 @@ export class EchoServer {
   #address: string | undefined;
   #close: () => void = () => {};
   #peers: ReadonlySet<string> = new Set();
-  #streams = 0;
+  #streamCount = 0;
 
   /**
    * Listens on a mesh address and serves the given peer addresses. If it already listens there, only the peers are
@@ -56,9 +56,9 @@ export class EchoServer {
       socket: {
         open: (socket) => {
           socket.data = { bytes: 0 };
-          this.#streams++;
-          socket.timeout(STREAM_SECONDS);
-          if (this.#streams > MAX_STREAMS || !this.#peers.has(socket.remoteAddress)) socket.terminate();
+          this.#streamCount++;
+          socket.timeout(STREAM_TIMEOUT_SECONDS);
+          if (this.#streamCount > MAX_STREAMS || !this.#peers.has(socket.remoteAddress)) socket.terminate();
         },
         data(socket, bytes) {
           socket.data.bytes += bytes.length;
@@ -66,7 +66,7 @@ export class EchoServer {
         end: (socket: Socket<Stream>) => void socket.end(`${socket.data.bytes}\n`),
         timeout: (socket) => socket.terminate(),
         close: () => {
-          this.#streams--;
+          this.#streamCount--;
         },
       },
     });

@@ -9,15 +9,15 @@ import { parseWireguard } from "../mesh/read-state.ts";
 import type { HostCommand } from "../run-command.ts";
 import { ECHO_PORT } from "./echo-server.ts";
 
-const SMALL_BYTES = 64;
-const SMALL_COUNT = 10;
-const FULL_COUNT = 5;
-const BETWEEN_MS = 20;
+const SMALL_PACKET_BYTES = 64;
+const SMALL_PACKET_COUNT = 10;
+const FULL_PACKET_COUNT = 5;
+const PACKET_INTERVAL_MS = 20;
 /** How long to wait for the last echoes. A first handshake adds one round trip. */
-const PATIENCE_MS = 1_500;
-const STREAM_MS = 1_000;
+const ECHO_TIMEOUT_MS = 1_500;
+const STREAM_DURATION_MS = 1_000;
 /** The throughput measurement fails if it has not finished within this time. */
-const STREAM_PATIENCE_MS = 8_000;
+const STREAM_TIMEOUT_MS = 8_000;
 const CHUNK = new Uint8Array(64 * 1024);
 /** Size of the IPv4 and UDP headers. */
 const HEADER_BYTES = 28;
@@ -28,18 +28,18 @@ export async function measurePeer(
   mesh: MeshRoutes,
   self: MeshNode,
   peer: MeshNode,
-  withStream: boolean,
+  withThroughput: boolean,
 ): Promise<PeerMeasurement> {
   const link = mesh.encryption === "wireguard" ? MESH_LINK : TUNNEL_LINK;
-  const fullBytes = Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
-  const small = await echo(self.meshAddress, peer.meshAddress, SMALL_BYTES, SMALL_COUNT);
+  const mtuBytes = Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
+  const small = await measureRoundTrips(self.meshAddress, peer.meshAddress, SMALL_PACKET_BYTES, SMALL_PACKET_COUNT);
   const full =
     small.times.length === 0
       ? { times: [] }
-      : await echo(self.meshAddress, peer.meshAddress, fullBytes - HEADER_BYTES, FULL_COUNT);
-  const bitsPerSecond = withStream && full.times.length > 0 ? await stream(peer.meshAddress) : undefined;
-  const handshakeAgoS = await handshakeAgo(run, peer);
-  const hostAnswers = small.times.length > 0 ? true : await pings(run, peer.endpoint.host);
+      : await measureRoundTrips(self.meshAddress, peer.meshAddress, mtuBytes - HEADER_BYTES, FULL_PACKET_COUNT);
+  const bitsPerSecond = withThroughput && full.times.length > 0 ? await measureThroughput(peer.meshAddress) : undefined;
+  const handshakeAgoS = await secondsSinceHandshake(run, peer);
+  const hostAnswers = small.times.length > 0 ? true : await respondsToPing(run, peer.endpoint.host);
   const sorted = small.times.toSorted((a, b) => a - b);
   const medianMs = sorted[Math.floor(sorted.length / 2)];
   return {
@@ -50,14 +50,14 @@ export async function measurePeer(
     hasKey: peer.meshKey !== undefined,
     ...(handshakeAgoS === undefined ? {} : { handshakeAgoS }),
     ...(hostAnswers === undefined ? {} : { hostAnswers }),
-    small: { sent: SMALL_COUNT, back: sorted.length, ...(medianMs === undefined ? {} : { medianMs }) },
-    full: { sent: FULL_COUNT, back: full.times.length, bytes: fullBytes },
+    small: { sent: SMALL_PACKET_COUNT, back: sorted.length, ...(medianMs === undefined ? {} : { medianMs }) },
+    full: { sent: FULL_PACKET_COUNT, back: full.times.length, bytes: mtuBytes },
     ...(bitsPerSecond === undefined ? {} : { bitsPerSecond }),
   };
 }
 
 /** Sends UDP packets to the peer's echo server. Returns the round-trip times of the echoed ones, in milliseconds. */
-async function echo(
+async function measureRoundTrips(
   from: string,
   to: string,
   bytes: number,
@@ -65,16 +65,16 @@ async function echo(
 ): Promise<{ readonly times: readonly number[] }> {
   const sentAt = new Map<number, number>();
   const times: number[] = [];
-  const { promise: all, resolve } = Promise.withResolvers<void>();
+  const { promise: allEchoed, resolve } = Promise.withResolvers<void>();
   const socket = await Bun.udpSocket({
     hostname: from,
     socket: {
       data(_, packet, port, address) {
-        const number = packet[0] ?? 0;
-        const at = sentAt.get(number);
-        if (at === undefined || port !== ECHO_PORT || address !== to || packet.length !== bytes) return;
-        sentAt.delete(number);
-        times.push(performance.now() - at);
+        const sequence = packet[0] ?? 0;
+        const timestamp = sentAt.get(sequence);
+        if (timestamp === undefined || port !== ECHO_PORT || address !== to || packet.length !== bytes) return;
+        sentAt.delete(sequence);
+        times.push(performance.now() - timestamp);
         if (times.length === count) resolve();
       },
       // A rejected or oversized packet counts as lost.
@@ -82,14 +82,14 @@ async function echo(
     },
   });
   try {
-    for (let number = 0; number < count; number++) {
+    for (let sequence = 0; sequence < count; sequence++) {
       const packet = new Uint8Array(bytes);
-      packet[0] = number;
-      sentAt.set(number, performance.now());
+      packet[0] = sequence;
+      sentAt.set(sequence, performance.now());
       trySend(() => socket.send(packet, ECHO_PORT, to));
-      await Bun.sleep(BETWEEN_MS);
+      await Bun.sleep(PACKET_INTERVAL_MS);
     }
-    await Promise.race([all, Bun.sleep(PATIENCE_MS)]);
+    await Promise.race([allEchoed, Bun.sleep(ECHO_TIMEOUT_MS)]);
     return { times };
   } finally {
     socket.close();
@@ -108,11 +108,11 @@ function trySend(send: () => unknown): void {
  * Returns the throughput of one TCP connection in bits per second, based on the bytes that the peer received. Returns
  * undefined on failure.
  */
-async function stream(to: string): Promise<number | undefined> {
+async function measureThroughput(to: string): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<number | undefined>();
   const startedMs = performance.now();
-  const untilMs = startedMs + STREAM_MS;
-  let said = "";
+  const untilMs = startedMs + STREAM_DURATION_MS;
+  let reply = "";
   const pump = (socket: { write(bytes: Uint8Array): number; end(): unknown; shutdown(half?: boolean): void }): void => {
     while (performance.now() < untilMs) if (socket.write(CHUNK) < CHUNK.length) return;
     socket.shutdown();
@@ -126,15 +126,15 @@ async function stream(to: string): Promise<number | undefined> {
         open: pump,
         drain: pump,
         data(_, bytes) {
-          said += Buffer.from(bytes).toString("latin1");
-          if (!said.endsWith("\n")) return;
-          resolve((Number(said) * 8) / ((performance.now() - startedMs) / 1_000));
+          reply += Buffer.from(bytes).toString("latin1");
+          if (!reply.endsWith("\n")) return;
+          resolve((Number(reply) * 8) / ((performance.now() - startedMs) / 1_000));
         },
         close: () => resolve(undefined),
         error: () => resolve(undefined),
       },
     });
-    const rate = await Promise.race([promise, Bun.sleep(STREAM_PATIENCE_MS).then(() => undefined)]);
+    const rate = await Promise.race([promise, Bun.sleep(STREAM_TIMEOUT_MS).then(() => undefined)]);
     socket.terminate();
     return rate;
   } catch {
@@ -142,14 +142,14 @@ async function stream(to: string): Promise<number | undefined> {
   }
 }
 
-async function handshakeAgo(run: HostCommand, peer: MeshNode): Promise<number | undefined> {
-  const end = await run(["wg", "show", MESH_LINK, "dump"]);
-  const at = parseWireguard(end.stdout)?.peers.get(peer.meshKey ?? "")?.handshakeAt ?? 0;
-  return at === 0 ? undefined : Math.max(0, Date.now() / 1_000 - at);
+async function secondsSinceHandshake(run: HostCommand, peer: MeshNode): Promise<number | undefined> {
+  const result = await run(["wg", "show", MESH_LINK, "dump"]);
+  const timestamp = parseWireguard(result.stdout)?.peers.get(peer.meshKey ?? "")?.handshakeAt ?? 0;
+  return timestamp === 0 ? undefined : Math.max(0, Date.now() / 1_000 - timestamp);
 }
 
 /** Whether the host responds to ping. Returns undefined if `ping` is not installed. */
-async function pings(run: HostCommand, host: string): Promise<boolean | undefined> {
-  const end = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", host]);
-  return end.exitCode === 127 ? undefined : end.exitCode === 0;
+async function respondsToPing(run: HostCommand, host: string): Promise<boolean | undefined> {
+  const result = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", host]);
+  return result.exitCode === 127 ? undefined : result.exitCode === 0;
 }

@@ -5,8 +5,8 @@
 /**
  * The rules need this sysctl in the container's network namespace. It lets eth0 route packets with loopback addresses.
  */
-export const LOOPBACK_ROUTING = "/proc/sys/net/ipv4/conf/eth0/route_localnet";
-const ENGINE_RESOLVER = "127.0.0.11";
+export const ROUTE_LOCALNET_PATH = "/proc/sys/net/ipv4/conf/eth0/route_localnet";
+const DOCKER_RESOLVER_ADDRESS = "127.0.0.11";
 const TABLE = "ip davit_names";
 
 /**
@@ -23,7 +23,7 @@ table ${TABLE} {
   }
   chain ask_node {
     type nat hook output priority -110; policy accept;
-    ip daddr ${ENGINE_RESOLVER} meta l4proto { tcp, udp } th dport 53 dnat to ${resolver}:53
+    ip daddr ${DOCKER_RESOLVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${resolver}:53
   }
   chain leave {
     type nat hook postrouting priority 90; policy accept;

@@ -5,40 +5,40 @@
 import { randomInt } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { Clock } from "../../../../src/ports/clock.ts";
-import { failureFor } from "./respond.ts";
-import { nameserversIn } from "./resolv-conf.ts";
+import { serverFailureFor } from "./respond.ts";
+import { parseNameservers } from "./resolv-conf.ts";
 
 /** Timeout for one server. After it, the next server is tried. */
-const TRY_MS = 1_500;
+const SERVER_TIMEOUT_MS = 1_500;
 const MAX_SERVERS = 3;
 /**
  * Limits on pending queries, in total and per client. A container that floods the resolver must not block DNS for the
  * others.
  */
-const MAX_UNDER_WAY = 512;
-const MAX_FOR_ONE = 128;
-const RELOOK_MS = 2_000;
+const MAX_PENDING = 512;
+const MAX_PENDING_PER_CLIENT = 128;
+const RELOAD_INTERVAL_MS = 2_000;
 const DNS_PORT = 53;
 
 export class Forwarder {
   readonly #clock: Clock;
   readonly #path: string;
-  readonly #own: () => ReadonlySet<string>;
+  readonly #ownAddresses: () => ReadonlySet<string>;
   readonly #port: number;
-  readonly #underWay = new Map<string, number>();
-  #count = 0;
+  readonly #pendingByClient = new Map<string, number>();
+  #totalPending = 0;
   #servers: readonly string[] = [];
-  #lookedAtMs = -Infinity;
-  #changedMs = -1;
+  #checkedAtMs = -Infinity;
+  #mtimeMs = -1;
 
   /**
    * `path` is the host's resolv.conf. `ownAddresses` returns the addresses of davit's resolvers, which are never used
    * as upstream servers.
    */
-  constructor(clock: Clock, path: string, own: () => ReadonlySet<string>, port = DNS_PORT) {
+  constructor(clock: Clock, path: string, ownAddresses: () => ReadonlySet<string>, port = DNS_PORT) {
     this.#clock = clock;
     this.#path = path;
-    this.#own = own;
+    this.#ownAddresses = ownAddresses;
     this.#port = port;
   }
 
@@ -46,41 +46,41 @@ export class Forwarder {
    * Returns the upstream response, or a SERVFAIL response if there is none. Never rejects. `servers` overrides the
    * host's resolvers.
    */
-  async ask(
+  async forward(
     query: Uint8Array,
-    asker: string,
-    over: "udp" | "tcp",
+    client: string,
+    transport: "udp" | "tcp",
     servers: readonly string[] | undefined,
   ): Promise<Uint8Array> {
-    const underWay = this.#underWay.get(asker) ?? 0;
-    if (this.#count >= MAX_UNDER_WAY || underWay >= MAX_FOR_ONE) return failureFor(query);
-    this.#count++;
-    this.#underWay.set(asker, underWay + 1);
+    const clientPending = this.#pendingByClient.get(client) ?? 0;
+    if (this.#totalPending >= MAX_PENDING || clientPending >= MAX_PENDING_PER_CLIENT) return serverFailureFor(query);
+    this.#totalPending++;
+    this.#pendingByClient.set(client, clientPending + 1);
     try {
-      let refusal: Uint8Array | undefined;
+      let errorResponse: Uint8Array | undefined;
       for (const server of (servers ?? (await this.#hostServers())).slice(0, MAX_SERVERS)) {
-        const answer = await this.#askOne(server, query, over);
-        if (answer !== undefined && !isRefusal(answer)) return answer;
-        refusal ??= answer;
+        const answer = await this.#queryServer(server, query, transport);
+        if (answer !== undefined && !isServerError(answer)) return answer;
+        errorResponse ??= answer;
       }
-      return refusal ?? failureFor(query);
+      return errorResponse ?? serverFailureFor(query);
     } finally {
-      this.#count--;
-      const left = (this.#underWay.get(asker) ?? 1) - 1;
-      if (left === 0) this.#underWay.delete(asker);
-      else this.#underWay.set(asker, left);
+      this.#totalPending--;
+      const remaining = (this.#pendingByClient.get(client) ?? 1) - 1;
+      if (remaining === 0) this.#pendingByClient.delete(client);
+      else this.#pendingByClient.set(client, remaining);
     }
   }
 
   async #hostServers(): Promise<readonly string[]> {
     const nowMs = this.#clock.bootMs();
-    if (nowMs < this.#lookedAtMs + RELOOK_MS) return this.#servers;
-    this.#lookedAtMs = nowMs;
+    if (nowMs < this.#checkedAtMs + RELOAD_INTERVAL_MS) return this.#servers;
+    this.#checkedAtMs = nowMs;
     try {
       const { mtimeMs } = await stat(this.#path);
-      if (mtimeMs !== this.#changedMs) {
-        this.#servers = nameserversIn(await readFile(this.#path, "utf8"), this.#own());
-        this.#changedMs = mtimeMs;
+      if (mtimeMs !== this.#mtimeMs) {
+        this.#servers = parseNameservers(await readFile(this.#path, "utf8"), this.#ownAddresses());
+        this.#mtimeMs = mtimeMs;
       }
     } catch {
       // The file is missing or being replaced. Keep the last known servers.
@@ -88,20 +88,24 @@ export class Forwarder {
     return this.#servers;
   }
 
-  async #askOne(server: string, query: Uint8Array, over: "udp" | "tcp"): Promise<Uint8Array | undefined> {
+  async #queryServer(server: string, query: Uint8Array, transport: "udp" | "tcp"): Promise<Uint8Array | undefined> {
     // Each query gets a random id, so an attacker who cannot see the query cannot forge the response.
-    const sent = Buffer.from(query);
-    sent.writeUInt16BE(randomInt(0x10000), 0);
+    const upstreamQuery = Buffer.from(query);
+    upstreamQuery.writeUInt16BE(randomInt(0x10000), 0);
     const { promise, resolve } = Promise.withResolvers<Uint8Array | undefined>();
-    const take = (bytes: Uint8Array): void => {
-      if (!answers(sent, bytes)) return;
+    const onMessage = (bytes: Uint8Array): void => {
+      if (!isResponseTo(upstreamQuery, bytes)) return;
       const answer = Buffer.from(bytes);
-      query.slice(0, 2).forEach((byte, at) => (answer[at] = byte));
+      query.slice(0, 2).forEach((byte, offset) => (answer[offset] = byte));
       resolve(answer);
     };
-    const timer = this.#clock.after(TRY_MS, () => resolve(undefined));
-    const close = await (over === "udp" ? askByUdp : askByTcp)(server, this.#port, sent, take, () =>
-      resolve(undefined),
+    const timer = this.#clock.after(SERVER_TIMEOUT_MS, () => resolve(undefined));
+    const close = await (transport === "udp" ? queryOverUdp : queryOverTcp)(
+      server,
+      this.#port,
+      upstreamQuery,
+      onMessage,
+      () => resolve(undefined),
     );
     try {
       return await promise;
@@ -112,60 +116,60 @@ export class Forwarder {
   }
 }
 
-type Ask = (
+type SendQuery = (
   server: string,
   port: number,
   query: Uint8Array,
-  take: (bytes: Uint8Array) => void,
-  fail: () => void,
+  onMessage: (bytes: Uint8Array) => void,
+  onFailure: () => void,
 ) => Promise<() => void>;
 
 /**
  * Queries a server whose address has a zone (`fe80::1%eth0`). Bun cannot connect a socket to such an address, so the
  * sender of the response is checked here.
  */
-const askByLink: Ask = async (server, port, query, take, fail) => {
+const queryScopedAddress: SendQuery = async (server, port, query, onMessage, onFailure) => {
   const socket = await Bun.udpSocket({
     hostname: "::",
     socket: {
       data: (_, bytes, fromPort, from) => {
-        if (from === server && fromPort === port) take(bytes);
+        if (from === server && fromPort === port) onMessage(bytes);
       },
-      error: () => fail(),
+      error: () => onFailure(),
     },
   });
   socket.send(query, port, server);
   return () => socket.close();
 };
 
-const askByUdp: Ask = async (server, port, query, take, fail) => {
+const queryOverUdp: SendQuery = async (server, port, query, onMessage, onFailure) => {
   try {
-    if (server.includes("%")) return await askByLink(server, port, query, take, fail);
+    if (server.includes("%")) return await queryScopedAddress(server, port, query, onMessage, onFailure);
     // The socket is connected, so the kernel drops packets from other senders.
     const socket = await Bun.udpSocket({
       connect: { hostname: server, port },
-      socket: { data: (_, bytes) => take(bytes), error: () => fail() },
+      socket: { data: (_, bytes) => onMessage(bytes), error: () => onFailure() },
     });
     socket.send(query);
     return () => socket.close();
   } catch {
-    fail();
+    onFailure();
     return () => {};
   }
 };
 
-const askByTcp: Ask = async (server, port, query, take, fail) => {
+const queryOverTcp: SendQuery = async (server, port, query, onMessage, onFailure) => {
   try {
-    const frames = new TcpFrames(take);
+    const reader = new TcpMessageReader(onMessage);
     const socket = await Bun.connect({
       hostname: server,
       port,
-      socket: { data: (_, bytes) => frames.push(bytes), close: () => fail(), error: () => fail() },
+      socket: { data: (_, bytes) => reader.push(bytes), close: () => onFailure(), error: () => onFailure() },
     });
-    socket.write(framed(query));
+    socket.write(withLengthPrefix(query));
     return () => socket.end();
   } catch {
-    fail();
+    onFailure();
     return () => {};
   }
 };
@@ -174,27 +178,27 @@ const askByTcp: Ask = async (server, port, query, take, fail) => {
  * Whether the response is SERVFAIL, NOTIMP or REFUSED, in which case the next server is tried. As in glibc, NXDOMAIN is
  * a final answer.
  */
-function isRefusal(answer: Uint8Array): boolean {
+function isServerError(answer: Uint8Array): boolean {
   return [2, 4, 5].includes((answer[3] ?? 0) & 0x0f);
 }
 
 /** Whether `bytes` is a response to `query`: it has the same id and, if it includes a question, the same question. */
-function answers(query: Buffer, bytes: Uint8Array): boolean {
+function isResponseTo(query: Buffer, bytes: Uint8Array): boolean {
   if (bytes.length < 12 || bytes[0] !== query[0] || bytes[1] !== query[1]) return false;
   if (((bytes[2] ?? 0) & 0x80) === 0) return false;
   const end = questionEnd(query);
-  const isEcho = Buffer.from(bytes.subarray(12, end)).equals(query.subarray(12, end));
-  return isEcho || bytes[5] === 0;
+  const hasSameQuestion = Buffer.from(bytes.subarray(12, end)).equals(query.subarray(12, end));
+  return hasSameQuestion || bytes[5] === 0;
 }
 
 function questionEnd(query: Uint8Array): number {
-  let at = 12;
-  while (at < query.length && query[at] !== 0) at += (query[at] ?? 0) + 1;
-  return at + 5;
+  let offset = 12;
+  while (offset < query.length && query[offset] !== 0) offset += (query[offset] ?? 0) + 1;
+  return offset + 5;
 }
 
 /** Prefixes a DNS message with its length, as DNS over TCP requires. */
-export function framed(message: Uint8Array): Uint8Array {
+export function withLengthPrefix(message: Uint8Array): Uint8Array {
   const bytes = Buffer.alloc(message.length + 2);
   bytes.writeUInt16BE(message.length, 0);
   bytes.set(message, 2);
@@ -202,22 +206,22 @@ export function framed(message: Uint8Array): Uint8Array {
 }
 
 /** Splits a TCP stream into length-prefixed DNS messages. */
-export class TcpFrames {
-  readonly #take: (message: Uint8Array) => void;
-  #rest: Buffer = Buffer.alloc(0);
+export class TcpMessageReader {
+  readonly #onMessage: (message: Uint8Array) => void;
+  #buffer: Buffer = Buffer.alloc(0);
 
-  constructor(take: (message: Uint8Array) => void) {
-    this.#take = take;
+  constructor(onMessage: (message: Uint8Array) => void) {
+    this.#onMessage = onMessage;
   }
 
   push(bytes: Uint8Array): void {
-    this.#rest = Buffer.concat([this.#rest, bytes]);
-    while (this.#rest.length >= 2) {
-      const end = 2 + this.#rest.readUInt16BE(0);
-      if (this.#rest.length < end) return;
-      const message = this.#rest.subarray(2, end);
-      this.#rest = this.#rest.subarray(end);
-      this.#take(message);
+    this.#buffer = Buffer.concat([this.#buffer, bytes]);
+    while (this.#buffer.length >= 2) {
+      const end = 2 + this.#buffer.readUInt16BE(0);
+      if (this.#buffer.length < end) return;
+      const message = this.#buffer.subarray(2, end);
+      this.#buffer = this.#buffer.subarray(end);
+      this.#onMessage(message);
     }
   }
 }

@@ -3,21 +3,21 @@
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Forwarder } from "./forwarder.ts";
-import { framed, TcpFrames } from "./forwarder.ts";
-import { failureFor, type Responder } from "./respond.ts";
-import type { Asker, Zone } from "./zone.ts";
+import { withLengthPrefix, TcpMessageReader } from "./forwarder.ts";
+import { serverFailureFor, type Responder } from "./respond.ts";
+import type { DnsClient, Zone } from "./zone.ts";
 
 /**
  * Negative answers to a client on another node are delayed. That node's own resolver may have newer data, so its answer
  * must arrive first.
  */
 const NEGATIVE_DELAY_MS = 200;
-const MAX_DELAYED = 1_024;
-const MAX_STREAMS = 256;
+const MAX_DELAYED_ANSWERS = 1_024;
+const MAX_TCP_CONNECTIONS = 256;
 /** A TCP connection is closed after this many seconds without data. */
-const IDLE_SECONDS = 5;
+const IDLE_TIMEOUT_SECONDS = 5;
 
-export type Knowledge = {
+export type ResolverState = {
   readonly zone: Zone;
   readonly responder: Responder;
   /** Returns the custom DNS servers of the task at an address, if it has any. */
@@ -30,24 +30,24 @@ export type NameServer = { readonly close: () => void };
 export async function listen(
   address: string,
   port: number,
-  know: () => Knowledge,
+  getState: () => ResolverState,
   forwarder: Forwarder,
   clock: Clock,
 ): Promise<NameServer> {
-  const desk = new Desk(know, forwarder, clock);
+  const handler = new QueryHandler(getState, forwarder, clock);
   const udp = await Bun.udpSocket({
     hostname: address,
     port,
     socket: {
       data(socket, bytes, fromPort, from) {
-        desk.take(bytes, from, "udp", (answer) => {
+        handler.handle(bytes, from, "udp", (answer) => {
           if (!socket.closed) socket.send(answer, fromPort, from);
         });
       },
     },
   });
   try {
-    const tcp = listenForStreams(address, port, desk);
+    const tcp = listenOnTcp(address, port, handler);
     return {
       close() {
         udp.close();
@@ -60,31 +60,31 @@ export async function listen(
   }
 }
 
-function listenForStreams(address: string, port: number, desk: Desk): { stop(closeAll: boolean): void } {
-  let streams = 0;
-  return Bun.listen<TcpFrames | undefined>({
+function listenOnTcp(address: string, port: number, handler: QueryHandler): { stop(closeAll: boolean): void } {
+  let connectionCount = 0;
+  return Bun.listen<TcpMessageReader | undefined>({
     hostname: address,
     port,
     socket: {
       open(socket) {
-        if (++streams > MAX_STREAMS) {
+        if (++connectionCount > MAX_TCP_CONNECTIONS) {
           socket.end();
           return;
         }
-        socket.timeout(IDLE_SECONDS);
+        socket.timeout(IDLE_TIMEOUT_SECONDS);
         const from = socket.remoteAddress;
-        socket.data = new TcpFrames((query) =>
-          desk.take(query, from, "tcp", (answer) => void socket.write(framed(answer))),
+        socket.data = new TcpMessageReader((query) =>
+          handler.handle(query, from, "tcp", (answer) => void socket.write(withLengthPrefix(answer))),
         );
       },
       data(socket, bytes) {
-        socket.timeout(IDLE_SECONDS);
+        socket.timeout(IDLE_TIMEOUT_SECONDS);
         // A connection over the limit has no reader.
         socket.data?.push(bytes);
       },
       timeout: (socket) => void socket.end(),
       close() {
-        streams--;
+        connectionCount--;
       },
       error: (socket) => void socket.end(),
     },
@@ -92,47 +92,48 @@ function listenForStreams(address: string, port: number, desk: Desk): { stop(clo
 }
 
 /** Decides whether a query is answered locally or forwarded, and whether the answer is delayed. */
-class Desk {
-  readonly #know: () => Knowledge;
+class QueryHandler {
+  readonly #getState: () => ResolverState;
   readonly #forwarder: Forwarder;
   readonly #clock: Clock;
-  #delayed = 0;
+  #delayedCount = 0;
 
-  constructor(know: () => Knowledge, forwarder: Forwarder, clock: Clock) {
-    this.#know = know;
+  constructor(getState: () => ResolverState, forwarder: Forwarder, clock: Clock) {
+    this.#getState = getState;
     this.#forwarder = forwarder;
     this.#clock = clock;
   }
 
-  take(query: Uint8Array, from: string, over: "udp" | "tcp", send: (answer: Uint8Array) => void): void {
-    const { zone, responder, serversOf } = this.#know();
-    const asker = zone.askerAt(from);
-    const response = responder.respond(asker, query, over);
-    if (response.kind === "reply") this.#send(response.bytes, response.isNegative && isForeign(asker), query, send);
+  handle(query: Uint8Array, from: string, transport: "udp" | "tcp", send: (answer: Uint8Array) => void): void {
+    const { zone, responder, serversOf } = this.#getState();
+    const client = zone.clientAt(from);
+    const response = responder.respond(client, query, transport);
+    if (response.kind === "reply")
+      this.#send(response.bytes, response.isNegative && isTaskOnOtherNode(client), query, send);
     else if (response.kind === "forward") {
       // The socket reuses its buffer after this call, so the query is copied.
-      const kept = Uint8Array.from(query);
-      void this.#forwarder.ask(kept, from, over, serversOf(from)).then(send);
+      const queryCopy = Uint8Array.from(query);
+      void this.#forwarder.forward(queryCopy, from, transport, serversOf(from)).then(send);
     }
   }
 
-  #send(bytes: Uint8Array, isLater: boolean, query: Uint8Array, send: (answer: Uint8Array) => void): void {
-    if (!isLater) {
+  #send(bytes: Uint8Array, isDelayed: boolean, query: Uint8Array, send: (answer: Uint8Array) => void): void {
+    if (!isDelayed) {
       send(bytes);
       return;
     }
-    if (this.#delayed >= MAX_DELAYED) {
-      send(failureFor(query));
+    if (this.#delayedCount >= MAX_DELAYED_ANSWERS) {
+      send(serverFailureFor(query));
       return;
     }
-    this.#delayed++;
+    this.#delayedCount++;
     this.#clock.after(NEGATIVE_DELAY_MS, () => {
-      this.#delayed--;
+      this.#delayedCount--;
       send(bytes);
     });
   }
 }
 
-function isForeign(asker: Asker): boolean {
-  return asker.kind === "task" && !asker.isOwn;
+function isTaskOnOtherNode(client: DnsClient): boolean {
+  return client.kind === "task" && !client.isLocal;
 }

@@ -2,7 +2,7 @@
 // names by the client's address, and musl, glibc and busybox apply search lists differently. Pure.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { TaskWork } from "../../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../../src/core/model/work.ts";
 import { RESOLV_CONF } from "../../engine/create-body.ts";
 import { gatewayOf } from "./zone.ts";
 
@@ -10,13 +10,16 @@ import { gatewayOf } from "./zone.ts";
  * Lists this node's resolver, then a peer's as a fallback while this node's agent restarts. A task with its own `dns`
  * setting gets no fallback, because peers do not have its upstream servers.
  */
-export function renderResolvConf(task: TaskWork, mesh: MeshRoutes, nodeId: string): string {
+export function renderResolvConf(task: TaskAssignment, mesh: MeshRoutes, nodeId: string): string {
   const { dns = [], dnsSearch, dnsOptions } = task.container.runtime;
-  const search = onOneLine(dnsSearch);
+  const search = withoutLineBreaks(dnsSearch);
   const nodes = mesh.nodes.toSorted((a, b) => a.number - b.number);
-  const at = nodes.findIndex((node) => node.nodeId === nodeId);
-  const servers = [nodes[at], ...(dns.length > 0 || nodes.length < 2 ? [] : [nodes[(at + 1) % nodes.length]])];
-  const options = ["timeout:1", "attempts:3", ...onOneLine(dnsOptions)];
+  const ownIndex = nodes.findIndex((node) => node.nodeId === nodeId);
+  const servers = [
+    nodes[ownIndex],
+    ...(dns.length > 0 || nodes.length < 2 ? [] : [nodes[(ownIndex + 1) % nodes.length]]),
+  ];
+  const options = ["timeout:1", "attempts:3", ...withoutLineBreaks(dnsOptions)];
   const lines = [
     `# ${task.serviceName}, by davit: written again when it changes`,
     ...servers.flatMap((node) => (node === undefined ? [] : [`nameserver ${gatewayOf(node.subnet)}`])),
@@ -30,21 +33,21 @@ export function renderResolvConf(task: TaskWork, mesh: MeshRoutes, nodeId: strin
  * Drops values that contain a line break, which would inject a line into the file. Earlier releases stored these values
  * without validation.
  */
-function onOneLine(words: readonly string[] = []): readonly string[] {
-  return words.filter((word) => !/[\r\n]/.test(word));
+function withoutLineBreaks(values: readonly string[] = []): readonly string[] {
+  return values.filter((value) => !/[\r\n]/.test(value));
 }
 
 /**
  * Whether davit provides the container's resolv.conf. It does not with host networking, without a network, or if the
  * user mounts that file.
  */
-export function hasOwnResolvConf(task: TaskWork): boolean {
+export function hasManagedResolvConf(task: TaskAssignment): boolean {
   const { networkMode, mounts } = task.container;
   return networkMode === undefined && !mounts.some(({ target }) => target === RESOLV_CONF);
 }
 
 /** Returns the nameservers of a resolv.conf in order, without those in `except`. */
-export function nameserversIn(text: string, except: ReadonlySet<string>): readonly string[] {
+export function parseNameservers(text: string, except: ReadonlySet<string>): readonly string[] {
   const servers = text
     .split("\n")
     .flatMap((line) => /^\s*nameserver\s+([0-9a-fA-F.:]+(?:%[\w.-]+)?)/.exec(line)?.[1] ?? []);

@@ -9,8 +9,8 @@ import type { NetworkView } from "../../../../src/ports/node-network.ts";
  * The sender of a query. Clients with the same `scope` get the same answers. A `stranger` has an address in the
  * cluster's pool that the routes do not list (yet). An `outside` client has an address outside the pool.
  */
-export type Asker =
-  | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isOwn: boolean; readonly scope: string }
+export type DnsClient =
+  | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isLocal: boolean; readonly scope: string }
   | { readonly kind: "host"; readonly scope: string }
   | { readonly kind: "stranger" }
   | { readonly kind: "outside" };
@@ -34,15 +34,15 @@ export type ZoneAnswer =
  * One name of a service. If `network` is set, only members of that network can resolve it. `isExtra` marks an
  * additional name, such as a container name; another service's regular name takes precedence over it.
  */
-type Entry = { readonly service: ServiceRoutes; readonly network?: string; readonly isExtra?: boolean };
+type NameEntry = { readonly service: ServiceRoutes; readonly network?: string; readonly isExtra?: boolean };
 
 const ABSENT: ZoneAnswer = { kind: "absent" };
-const TASKS = "tasks.";
-const REVERSE = ".in-addr.arpa";
+const TASKS_PREFIX = "tasks.";
+const REVERSE_SUFFIX = ".in-addr.arpa";
 
 export class Zone {
-  readonly #entries = new Map<string, Entry[]>();
-  readonly #askers = new Map<string, Asker>();
+  readonly #entries = new Map<string, NameEntry[]>();
+  readonly #clients = new Map<string, DnsClient>();
   readonly #reverse = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
   readonly #pool: { readonly base: number; readonly size: number };
   /** Reorders the addresses of an answer, differently on each call. */
@@ -55,52 +55,52 @@ export class Zone {
     const { base, bits } = parseCidr(view.mesh.addressPool);
     this.#pool = { base, size: 2 ** (32 - bits) };
     this.#shuffle = shuffle;
-    for (const service of view.services) this.#add(service, view.node.nodeId);
-    for (const address of hostAddresses(view.mesh)) this.#askers.set(address, { kind: "host", scope: "host " });
+    for (const service of view.services) this.#addService(service, view.node.nodeId);
+    for (const address of hostAddresses(view.mesh)) this.#clients.set(address, { kind: "host", scope: "host " });
   }
 
-  #add(service: ServiceRoutes, ownNodeId: string): void {
-    this.#name(service.shortName, { service });
-    if (service.name !== service.shortName) this.#name(service.name, { service });
-    if (service.stack !== undefined) this.#name(`${service.shortName}.${service.stack}`, { service });
+  #addService(service: ServiceRoutes, ownNodeId: string): void {
+    this.#addName(service.shortName, { service });
+    if (service.name !== service.shortName) this.#addName(service.name, { service });
+    if (service.stack !== undefined) this.#addName(`${service.shortName}.${service.stack}`, { service });
     for (const { network, aliases } of service.networks) {
-      for (const alias of aliases) this.#name(alias, { service, network });
-      for (const name of service.names ?? []) this.#name(name, { service, network, isExtra: true });
+      for (const alias of aliases) this.#addName(alias, { service, network });
+      for (const name of service.names ?? []) this.#addName(name, { service, network, isExtra: true });
     }
     if (service.address !== undefined) this.#reverse.set(service.address, { service, name: qualifiedName(service) });
     for (const endpoint of service.endpoints) {
-      const isOwn = endpoint.nodeId === ownNodeId;
-      const scope = `${isOwn ? "own" : "foreign"} ${service.serviceId} `;
-      this.#askers.set(endpoint.address, { kind: "task", service, isOwn, scope });
+      const isLocal = endpoint.nodeId === ownNodeId;
+      const scope = `${isLocal ? "own" : "foreign"} ${service.serviceId} `;
+      this.#clients.set(endpoint.address, { kind: "task", service, isLocal, scope });
       if (endpoint.standing !== "out")
         this.#reverse.set(endpoint.address, { service, name: taskName(service, endpoint) });
     }
   }
 
-  #name(name: string, entry: Entry): void {
+  #addName(name: string, entry: NameEntry): void {
     const key = name.toLowerCase();
     const entries = this.#entries.get(key);
     if (entries === undefined) this.#entries.set(key, [entry]);
-    else if (!entries.some((one) => one.service === entry.service && one.network === entry.network))
+    else if (!entries.some((candidate) => candidate.service === entry.service && candidate.network === entry.network))
       entries.push(entry);
   }
 
   /** Identifies the client by the source address of its query. */
-  askerAt(address: string): Asker {
-    return this.#askers.get(address) ?? { kind: this.#isOfPool(address) ? "stranger" : "outside" };
+  clientAt(address: string): DnsClient {
+    return this.#clients.get(address) ?? { kind: this.#isInPool(address) ? "stranger" : "outside" };
   }
 
   /** Resolves a name. `name` is in lower case without a trailing dot. `type` is a record type such as "A" or "SRV". */
-  answer(asker: Asker, name: string, type: string): ZoneAnswer {
-    if (name.endsWith(REVERSE)) return this.#answerReverse(asker, name, type);
-    if (name.startsWith("_")) return this.#answerServiceRecord(asker, name, type);
+  answer(client: DnsClient, name: string, type: string): ZoneAnswer {
+    if (name.endsWith(REVERSE_SUFFIX)) return this.#answerReverse(client, name, type);
+    if (name.startsWith("_")) return this.#answerSrv(client, name, type);
     const { label, wantsTasks, slot } = splitName(name);
-    const services = this.#visible(asker, label);
+    const services = this.#visibleServices(client, label);
     if (services !== undefined && services.length > 0) {
       const targets = services.flatMap((service) => this.#addresses(service, wantsTasks, slot));
       if (slot !== undefined && targets.length === 0) return ABSENT;
-      const isAsked = type === "A" || type === "ANY";
-      return { kind: "found", records: isAsked ? addressRecords(name, targets) : [], additional: [] };
+      const matchesType = type === "A" || type === "ANY";
+      return { kind: "found", records: matchesType ? addressRecords(name, targets) : [], additional: [] };
     }
     // Cluster names are not forwarded, so they do not leak. Single labels are not forwarded because they mean nothing
     // outside the cluster.
@@ -111,17 +111,17 @@ export class Zone {
    * Returns the services that a name refers to for this client: undefined if no service has the name, and an empty list
    * if the client may not see any of them. The client's links take precedence, then the services in its own stack.
    */
-  #visible(asker: Asker, label: string): readonly ServiceRoutes[] | undefined {
-    const entries = this.#entries.get(linkedName(asker, label) ?? label);
+  #visibleServices(client: DnsClient, label: string): readonly ServiceRoutes[] | undefined {
+    const entries = this.#entries.get(linkedName(client, label) ?? label);
     if (entries === undefined) return undefined;
-    const seen = entries.filter((entry) => mayKnow(asker, entry));
+    const visible = entries.filter((entry) => canResolve(client, entry));
     // A container name can also be a public domain name, which other clients must still be able to resolve.
-    if (seen.length === 0 && entries.every(({ isExtra }) => isExtra === true)) return undefined;
-    const stack = asker.kind === "task" ? asker.service.stack : undefined;
-    const near = stack === undefined ? [] : seen.filter(({ service }) => service.stack === stack);
-    const found = near.length > 0 ? near : seen;
-    const own = found.filter(({ isExtra }) => isExtra !== true);
-    return [...new Set((own.length > 0 ? own : found).map(({ service }) => service))];
+    if (visible.length === 0 && entries.every(({ isExtra }) => isExtra === true)) return undefined;
+    const stack = client.kind === "task" ? client.service.stack : undefined;
+    const sameStack = stack === undefined ? [] : visible.filter(({ service }) => service.stack === stack);
+    const preferred = sameStack.length > 0 ? sameStack : visible;
+    const regular = preferred.filter(({ isExtra }) => isExtra !== true);
+    return [...new Set((regular.length > 0 ? regular : preferred).map(({ service }) => service))];
   }
 
   #addresses(service: ServiceRoutes, wantsTasks: boolean, slot: number | undefined): readonly string[] {
@@ -136,18 +136,20 @@ export class Zone {
    * Answers SRV names. `_http._tcp.web` is the named port of the service, and `_http._tcp.tasks.web` is that port on
    * each of its tasks.
    */
-  #answerServiceRecord(asker: Asker, name: string, type: string): ZoneAnswer {
+  #answerSrv(client: DnsClient, name: string, type: string): ZoneAnswer {
     const [, portName = "", protocol = ""] = /^_([^._][^.]*)\._(tcp|udp)\./.exec(name) ?? [];
-    const rest = name.replace(/^(_[^.]*\.)+/, "");
-    const { label, wantsTasks, slot } = splitName(rest);
-    const services = this.#visible(asker, label);
+    const serviceName = name.replace(/^(_[^.]*\.)+/, "");
+    const { label, wantsTasks, slot } = splitName(serviceName);
+    const services = this.#visibleServices(client, label);
     if (services === undefined && label.includes(".")) return { kind: "unknown" };
     const records: ZoneRecord[] = [];
     const additional: ZoneRecord[] = [];
     for (const service of services ?? []) {
-      const port = service.namedPorts.find((one) => one.name.toLowerCase() === portName && one.protocol === protocol);
+      const port = service.namedPorts.find(
+        (candidate) => candidate.name.toLowerCase() === portName && candidate.protocol === protocol,
+      );
       if (port === undefined) continue;
-      for (const { target, address } of this.#targets(service, wantsTasks || service.address === undefined, slot)) {
+      for (const { target, address } of this.#srvTargets(service, wantsTasks || service.address === undefined, slot)) {
         records.push({ type: "SRV", name, target, port: port.port });
         additional.push({ type: "A", name: target, address });
       }
@@ -158,7 +160,7 @@ export class Zone {
       : { kind: "found", records: [], additional: [] };
   }
 
-  #targets(
+  #srvTargets(
     service: ServiceRoutes,
     wantsTasks: boolean,
     slot: number | undefined,
@@ -170,20 +172,20 @@ export class Zone {
       .map((endpoint) => ({ target: taskName(service, endpoint), address: endpoint.address }));
   }
 
-  #answerReverse(asker: Asker, name: string, type: string): ZoneAnswer {
-    const address = name.slice(0, -REVERSE.length).split(".").toReversed().join(".");
-    if (!this.#isOfPool(address)) return { kind: "unknown" };
-    const known = this.#reverse.get(address);
-    if (known === undefined || !mayKnow(asker, { service: known.service })) return ABSENT;
-    const isAsked = type === "PTR" || type === "ANY";
-    return { kind: "found", records: isAsked ? [{ type: "PTR", name, target: known.name }] : [], additional: [] };
+  #answerReverse(client: DnsClient, name: string, type: string): ZoneAnswer {
+    const address = name.slice(0, -REVERSE_SUFFIX.length).split(".").toReversed().join(".");
+    if (!this.#isInPool(address)) return { kind: "unknown" };
+    const entry = this.#reverse.get(address);
+    if (entry === undefined || !canResolve(client, { service: entry.service })) return ABSENT;
+    const matchesType = type === "PTR" || type === "ANY";
+    return { kind: "found", records: matchesType ? [{ type: "PTR", name, target: entry.name }] : [], additional: [] };
   }
 
-  #isOfPool(address: string): boolean {
+  #isInPool(address: string): boolean {
     const parts = address.split(".").map(Number);
     if (parts.length !== 4 || parts.some((part) => !(part >= 0 && part <= 255))) return false;
-    const number = parts.reduce((sum, part) => sum * 256 + part, 0);
-    return number >= this.#pool.base && number < this.#pool.base + this.#pool.size;
+    const numericAddress = parts.reduce((sum, part) => sum * 256 + part, 0);
+    return numericAddress >= this.#pool.base && numericAddress < this.#pool.base + this.#pool.size;
   }
 }
 
@@ -195,24 +197,25 @@ function splitName(name: string): {
   readonly wantsTasks: boolean;
   readonly slot: number | undefined;
 } {
-  if (name.startsWith(TASKS)) return { label: name.slice(TASKS.length), wantsTasks: true, slot: undefined };
+  if (name.startsWith(TASKS_PREFIX))
+    return { label: name.slice(TASKS_PREFIX.length), wantsTasks: true, slot: undefined };
   const numbered = /^(\d{1,6})\.tasks\.(.+)$/.exec(name);
   if (numbered === null) return { label: name, wantsTasks: false, slot: undefined };
   return { label: numbered[2] ?? "", wantsTasks: true, slot: Number(numbered[1]) };
 }
 
 /** Hosts can resolve every name. A task can resolve its own service and the services that share a network with it. */
-function mayKnow(asker: Asker, { service, network }: Entry): boolean {
-  if (asker.kind === "host") return true;
-  if (asker.kind !== "task") return false;
-  const own = new Set(asker.service.networks.map((one) => one.network));
-  if (network !== undefined) return own.has(network);
-  return asker.service === service || service.networks.some((one) => own.has(one.network));
+function canResolve(client: DnsClient, { service, network }: NameEntry): boolean {
+  if (client.kind === "host") return true;
+  if (client.kind !== "task") return false;
+  const clientNetworks = new Set(client.service.networks.map((candidate) => candidate.network));
+  if (network !== undefined) return clientNetworks.has(network);
+  return client.service === service || service.networks.some((candidate) => clientNetworks.has(candidate.network));
 }
 
 /** Returns the full name of the service that the client's `links` map this name to. */
-function linkedName(asker: Asker, label: string): string | undefined {
-  const links = asker.kind === "task" ? (asker.service.links ?? []) : [];
+function linkedName(client: DnsClient, label: string): string | undefined {
+  const links = client.kind === "task" ? (client.service.links ?? []) : [];
   return links.find(({ name }) => name.toLowerCase() === label)?.service.toLowerCase();
 }
 
@@ -226,7 +229,7 @@ function qualifiedName(service: ServiceRoutes): string {
 
 /** Returns a task's DNS name. Tasks of global services have slot 0 and get no number. */
 function taskName(service: ServiceRoutes, endpoint: Endpoint): string {
-  const tasks = `${TASKS}${qualifiedName(service)}`;
+  const tasks = `${TASKS_PREFIX}${qualifiedName(service)}`;
   return endpoint.slot === 0 ? tasks : `${endpoint.slot}.${tasks}`;
 }
 

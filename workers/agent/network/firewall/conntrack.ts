@@ -7,9 +7,9 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { ConnectionCounter, NetworkView } from "../../../../src/ports/node-network.ts";
-import { type CommandEnd, type HostCommand, mustRun } from "../run-command.ts";
-import { chosenFrom } from "./balance.ts";
-import { CALLED_MARK } from "./names.ts";
+import { type CommandResult, type HostCommand, mustRun } from "../run-command.ts";
+import { activeEndpoints } from "./balance.ts";
+import { ACTIVITY_MARK } from "./names.ts";
 
 /**
  * One entry of the table. `to` is the address that the client sent to, and `answeredBy` is the address that replies,
@@ -26,33 +26,41 @@ export type Connection = {
    * The handshake started within the last eight seconds and is not complete. Lost handshake packets are resent after
    * one, three and seven seconds.
    */
-  readonly isBeingMade: boolean;
+  readonly isConnecting: boolean;
   /** Identifies the entry: the addresses and ports of both directions, as listed in the table. */
   readonly key: string;
 };
 
-const ATTEMPTS = ["-p", "tcp", "--state", "SYN_SENT"];
-const MANY_ATTEMPTS = 16;
+const SYN_SENT_FILTER = ["-p", "tcp", "--state", "SYN_SENT"];
+const BULK_DELETE_THRESHOLD = 16;
 
-const LINE = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
+const ENTRY_PATTERN = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
 /**
  * The TCP states in which an entry still forwards packets. TIME_WAIT is left out: there, the client's next connection
  * creates a new entry. `conntrack` deletes by port, so it would delete that new entry in place of the old one.
  */
-const LEADING = new Set(["SYN_SENT", "SYN_RECV", "ESTABLISHED", "FIN_WAIT", "CLOSE_WAIT", "LAST_ACK", "CLOSE"]);
+const FORWARDING_STATES = new Set([
+  "SYN_SENT",
+  "SYN_RECV",
+  "ESTABLISHED",
+  "FIN_WAIT",
+  "CLOSE_WAIT",
+  "LAST_ACK",
+  "CLOSE",
+]);
 
 /**
  * Derives the age of a handshake from its remaining lifetime. The kernel keeps SYN_SENT entries for 120 seconds and
  * SYN_RECV entries for 60.
  */
-function isBeingMade(state: string | undefined, leftS: number): boolean {
-  return (state === "SYN_SENT" && leftS >= 112) || (state === "SYN_RECV" && leftS >= 52);
+function isConnecting(state: string | undefined, remainingSeconds: number): boolean {
+  return (state === "SYN_SENT" && remainingSeconds >= 112) || (state === "SYN_RECV" && remainingSeconds >= 52);
 }
 
 /** Parses the output of `conntrack -L`. Lines in another format are skipped. */
 export function parseConnections(output: string): readonly Connection[] {
   return output.split("\n").flatMap((line) => {
-    const [, protocol, left, state, from, to, answeredBy] = LINE.exec(line) ?? [];
+    const [, protocol, remainingSeconds, state, from, to, answeredBy] = ENTRY_PATTERN.exec(line) ?? [];
     if (protocol === undefined || from === undefined || to === undefined || answeredBy === undefined) return [];
     const key = [...line.matchAll(/\b(?:src|dst|sport|dport)=(\S+)/g)].map(([, value]) => value).join();
     return [
@@ -62,7 +70,7 @@ export function parseConnections(output: string): readonly Connection[] {
         from,
         to,
         answeredBy,
-        isBeingMade: isBeingMade(state, Number(left)),
+        isConnecting: isConnecting(state, Number(remainingSeconds)),
         key,
       },
     ];
@@ -73,34 +81,34 @@ export function parseConnections(output: string): readonly Connection[] {
  * Returns, sorted, the endpoint addresses that still have connections balanced by this node but no longer receive new
  * ones.
  */
-export function strayEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
-  const doors = new Set([
-    ...view.services.flatMap((service) => chosenFrom(service.endpoints).map(({ address }) => address)),
+export function staleEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
+  const activeAddresses = new Set([
+    ...view.services.flatMap((service) => activeEndpoints(service.endpoints).map(({ address }) => address)),
     ...[...(view.activations?.values() ?? [])].map(({ address }) => address),
   ]);
-  const inPool = poolTest(view.mesh.addressPool);
-  const stray = connections
+  const inPool = poolMatcher(view.mesh.addressPool);
+  const stale = connections
     .filter(({ to, answeredBy }) => to !== answeredBy)
     .map(({ answeredBy }) => answeredBy)
-    .filter((address) => inPool(address) && !doors.has(address));
-  return [...new Set(stray)].toSorted();
+    .filter((address) => inPool(address) && !activeAddresses.has(address));
+  return [...new Set(stale)].toSorted();
 }
 
-function poolTest(pool: string): (address: string) => boolean {
+function poolMatcher(pool: string): (address: string) => boolean {
   const [base = "", bits = "32"] = pool.split("/");
   const mask = bits === "0" ? 0 : (0xffffffff << (32 - Number(bits))) >>> 0;
-  const wanted = (numberOf(base) & mask) >>> 0;
-  return (address) => (numberOf(address) & mask) >>> 0 === wanted;
+  const network = (addressToNumber(base) & mask) >>> 0;
+  return (address) => (addressToNumber(address) & mask) >>> 0 === network;
 }
 
-function numberOf(address: string): number {
+function addressToNumber(address: string): number {
   return address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
 }
 
 export class Conntrack implements ConnectionCounter {
   readonly #run: HostCommand;
   /** Keys of the connections to scale-to-zero services at the previous poll. */
-  #called: ReadonlySet<string> = new Set();
+  #previousKeys: ReadonlySet<string> = new Set();
 
   constructor(run: HostCommand) {
     this.#run = run;
@@ -114,7 +122,9 @@ export class Conntrack implements ConnectionCounter {
     // List all states in one call. With two calls, a handshake that completes between them would be missed by both.
     const argv = ["conntrack", "-L", "-p", "tcp", "--reply-src", address];
     const output = await mustRun(this.#run, `count connections to ${address}`, argv);
-    const open = parseConnections(output).filter((each) => each.state === "ESTABLISHED" || each.isBeingMade);
+    const open = parseConnections(output).filter(
+      (connection) => connection.state === "ESTABLISHED" || connection.isConnecting,
+    );
     return open.filter(({ from }) => from !== address).length;
   }
 
@@ -123,44 +133,45 @@ export class Conntrack implements ConnectionCounter {
    * connections, or with entries that are new since the previous poll. Old entries do not count, because closed
    * connections stay in the table for minutes.
    */
-  async called(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
-    const mark = `${CALLED_MARK}/${CALLED_MARK}`;
+  async activeServices(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
+    const mark = `${ACTIVITY_MARK}/${ACTIVITY_MARK}`;
     const output = await mustRun(this.#run, "look who is called", ["conntrack", "-L", "-m", mark]);
     const connections = parseConnections(output);
-    const before = this.#called;
-    this.#called = new Set(connections.map(({ key }) => key));
-    const calling = connections.filter(({ key, state }) => state === "ESTABLISHED" || !before.has(key));
-    const answering = new Set(calling.map(({ answeredBy }) => answeredBy));
-    const isCalled = ({ endpoints }: ServiceRoutes): boolean => endpoints.some(({ address }) => answering.has(address));
+    const previousKeys = this.#previousKeys;
+    this.#previousKeys = new Set(connections.map(({ key }) => key));
+    const activeConnections = connections.filter(({ key, state }) => state === "ESTABLISHED" || !previousKeys.has(key));
+    const activeAddresses = new Set(activeConnections.map(({ answeredBy }) => answeredBy));
+    const hasTraffic = ({ endpoints }: ServiceRoutes): boolean =>
+      endpoints.some(({ address }) => activeAddresses.has(address));
     return services
-      .filter((service) => service.waking !== undefined && isCalled(service))
+      .filter((service) => service.waking !== undefined && hasTraffic(service))
       .map(({ serviceId }) => serviceId);
   }
 
   /** Deletes all entries to and from an address, except those of finished connections. */
   async forget(address: string): Promise<void> {
-    const look = async (side: string): Promise<readonly Connection[]> => {
+    const list = async (side: string): Promise<readonly Connection[]> => {
       const argv = ["conntrack", "-L", side, address];
       return parseConnections(await mustRun(this.#run, `look for connections of ${address}`, argv));
     };
-    await this.#end(address, [...(await look("--reply-src")), ...(await look("--orig-src"))]);
+    await this.#deleteConnections(address, [...(await list("--reply-src")), ...(await list("--orig-src"))]);
   }
 
-  async #end(address: string, connections: readonly Connection[]): Promise<void> {
+  async #deleteConnections(address: string, connections: readonly Connection[]): Promise<void> {
     const sides = {
       "--reply-src": connections.filter(({ answeredBy }) => answeredBy === address),
       "--orig-src": connections.filter(({ from }) => from === address),
     };
-    for (const [side, of] of Object.entries(sides))
-      for (const kind of kindsOf(of)) await this.#delete([...kind, side, address]);
+    for (const [side, group] of Object.entries(sides))
+      for (const filter of stateFilters(group)) await this.#delete([...filter, side, address]);
   }
 
   /** Returns the unanswered connection attempts to endpoints that no longer receive new connections. */
-  async strayAttempts(view: NetworkView): Promise<readonly Connection[]> {
-    const listed = await mustRun(this.#run, "look for unanswered attempts", ["conntrack", "-L", ...ATTEMPTS]);
-    const attempts = parseConnections(listed);
-    const stray = new Set(strayEndpoints(attempts, view));
-    return attempts.filter(({ to, answeredBy }) => to !== answeredBy && stray.has(answeredBy));
+  async staleAttempts(view: NetworkView): Promise<readonly Connection[]> {
+    const output = await mustRun(this.#run, "look for unanswered attempts", ["conntrack", "-L", ...SYN_SENT_FILTER]);
+    const attempts = parseConnections(output);
+    const stale = new Set(staleEndpoints(attempts, view));
+    return attempts.filter(({ to, answeredBy }) => to !== answeredBy && stale.has(answeredBy));
   }
 
   /**
@@ -168,10 +179,10 @@ export class Conntrack implements ConnectionCounter {
    * because another attempt to the same endpoint may be succeeding right now. If an endpoint has many, it is not
    * responding, and they are deleted in one call.
    */
-  async forgetAttempts(attempts: readonly Connection[]): Promise<void> {
-    for (const [address, of] of Map.groupBy(attempts, ({ answeredBy }) => answeredBy)) {
-      if (of.length > MANY_ATTEMPTS) await this.#delete([...ATTEMPTS, "--reply-src", address]);
-      else for (const attempt of of) await this.#delete([...ATTEMPTS, ...tupleOf(attempt)]);
+  async deleteAttempts(attempts: readonly Connection[]): Promise<void> {
+    for (const [address, group] of Map.groupBy(attempts, ({ answeredBy }) => answeredBy)) {
+      if (group.length > BULK_DELETE_THRESHOLD) await this.#delete([...SYN_SENT_FILTER, "--reply-src", address]);
+      else for (const attempt of group) await this.#delete([...SYN_SENT_FILTER, ...tupleOf(attempt)]);
     }
   }
 
@@ -179,45 +190,49 @@ export class Conntrack implements ConnectionCounter {
    * Deletes UDP flows to stale endpoints and all connections of the `removed` addresses. Returns the affected
    * addresses. The table is listed only once, because most removed addresses have no connections left.
    */
-  async sweep(view: NetworkView, gone: ReadonlySet<string>): Promise<readonly string[]> {
-    const argv = ["conntrack", "-L", ...(gone.size === 0 ? ["-p", "udp"] : [])];
+  async sweep(view: NetworkView, removed: ReadonlySet<string>): Promise<readonly string[]> {
+    const argv = ["conntrack", "-L", ...(removed.size === 0 ? ["-p", "udp"] : [])];
     const connections = parseConnections(await mustRun(this.#run, "look for connections to end", argv));
-    const byUdp = connections.filter(({ protocol }) => protocol === "udp");
-    const stray = strayEndpoints(byUdp, view).filter((address) => !gone.has(address));
-    for (const address of stray) await this.#delete(["-p", "udp", "--reply-src", address]);
-    const left = new Set(connections.filter(leads).flatMap(({ from, answeredBy }) => [from, answeredBy]));
-    const over = [...gone].filter((address) => left.has(address));
-    for (const address of over) await this.#end(address, connections);
-    return [...stray, ...over];
+    const udpFlows = connections.filter(({ protocol }) => protocol === "udp");
+    const stale = staleEndpoints(udpFlows, view).filter((address) => !removed.has(address));
+    for (const address of stale) await this.#delete(["-p", "udp", "--reply-src", address]);
+    const withConnections = new Set(
+      connections.filter(isForwarding).flatMap(({ from, answeredBy }) => [from, answeredBy]),
+    );
+    const toDelete = [...removed].filter((address) => withConnections.has(address));
+    for (const address of toDelete) await this.#deleteConnections(address, connections);
+    return [...stale, ...toDelete];
   }
 
   /**
    * Deletes matching entries. Exit code 1 with "0 flow entries" means that nothing matched, which counts as success.
    */
   async #delete(filter: readonly string[]): Promise<void> {
-    const end = await this.#run(["conntrack", "-D", ...filter]);
-    if (end.exitCode === 0 || wasNothing(end)) return;
-    throw new DavitError("unavailable", `end connections (conntrack -D ${filter.join(" ")}): ${end.stderr.trim()}`, {
+    const result = await this.#run(["conntrack", "-D", ...filter]);
+    if (result.exitCode === 0 || matchedNothing(result)) return;
+    throw new DavitError("unavailable", `end connections (conntrack -D ${filter.join(" ")}): ${result.stderr.trim()}`, {
       wayOut:
-        end.exitCode === 127
+        result.exitCode === 127
           ? "install the package conntrack on the host, or run davit upgrade, which does it"
           : "see the agent's log on the host",
     });
   }
 }
 
-function leads({ protocol, state = "" }: Connection): boolean {
-  return protocol === "udp" || (protocol === "tcp" && LEADING.has(state));
+function isForwarding({ protocol, state = "" }: Connection): boolean {
+  return protocol === "udp" || (protocol === "tcp" && FORWARDING_STATES.has(state));
 }
 
 /**
  * Returns one `conntrack` filter for each protocol and state found among the connections that still forward packets.
  */
-function kindsOf(connections: readonly Connection[]): readonly (readonly string[])[] {
-  const kinds = new Set(
-    connections.filter(leads).map(({ protocol, state }) => (protocol === "udp" ? "-p udp" : `-p tcp --state ${state}`)),
+function stateFilters(connections: readonly Connection[]): readonly (readonly string[])[] {
+  const filters = new Set(
+    connections
+      .filter(isForwarding)
+      .map(({ protocol, state }) => (protocol === "udp" ? "-p udp" : `-p tcp --state ${state}`)),
   );
-  return [...kinds].map((kind) => kind.split(" "));
+  return [...filters].map((filter) => filter.split(" "));
 }
 
 /** Returns the `conntrack -D` arguments that select exactly this connection. */
@@ -226,6 +241,6 @@ function tupleOf({ key }: Connection): readonly string[] {
   return ["--orig-src", from, "--orig-dst", to, "--sport", sourcePort, "--dport", port];
 }
 
-function wasNothing(end: CommandEnd): boolean {
-  return /\b0 flow entries/.test(end.stderr);
+function matchedNothing(result: CommandResult): boolean {
+  return /\b0 flow entries/.test(result.stderr);
 }

@@ -7,13 +7,13 @@ import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.
 import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { PUBLISHED_MARK } from "../mesh/names.ts";
-import { type Choice, choices, chosenFrom } from "./balance.ts";
-import { hex, networkSet, objectName } from "./facts.ts";
-import { callerSet } from "./membership.ts";
-import { CALLED_MARK } from "./names.ts";
+import { type BalanceRule, balanceRules, activeEndpoints } from "./balance.ts";
+import { hex, networkSetName, objectName } from "./facts.ts";
+import { callerSetName } from "./membership.ts";
+import { ACTIVITY_MARK } from "./names.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
 
-export type Doors = {
+export type ServiceChains = {
   readonly sets: ReadonlyMap<string, NamedSet>;
   readonly chains: ReadonlyMap<string, Chain>;
 };
@@ -22,36 +22,39 @@ export type Doors = {
  * Rules for both hooks that see a connection before routing: prerouting for incoming connections, and output for those
  * from the host itself.
  */
-export const TO_SERVICE = "ip daddr vmap @service_addresses";
-export const TO_PUBLISHED = [
+export const SERVICE_ADDRESS_RULE = "ip daddr vmap @service_addresses";
+export const PUBLISHED_PORT_RULES = [
   "ip daddr . meta l4proto . th dport vmap @published_at",
   "meta l4proto . th dport vmap @published",
 ] as const;
 
-export function planDoors(view: NetworkView): Doors {
+export function planServiceChains(view: NetworkView): ServiceChains {
   const addresses = new Map<string, string>();
   const published = new Map<string, string>();
   const publishedAt = new Map<string, string>();
   const chains = new Map<string, Chain>();
   for (const service of view.services) {
-    const endpoints = chosenFrom(service.endpoints);
+    const endpoints = activeEndpoints(service.endpoints);
     const activation = endpoints.length === 0 ? view.activations?.get(service.serviceId) : undefined;
     if (endpoints.length === 0 && activation === undefined) continue;
     if (service.address !== undefined) {
       const name = objectName("service", service.name, service.serviceId);
       const rules =
         activation === undefined
-          ? [...noted(service), ...choices(endpoints, service.balance).map((choice) => led(choice, "dnat to"))]
-          : wakingRules(service, activation);
-      chains.set(name, { rules: [...membersOnly(service), ...rules] });
+          ? [
+              ...activityMarkRules(service),
+              ...balanceRules(endpoints, service.balance).map((balanceRule) => renderNatRule(balanceRule, "dnat to")),
+            ]
+          : activatorRules(service, activation);
+      chains.set(name, { rules: [...skipNonMembers(service), ...rules] });
       addresses.set(service.address, `goto ${name}`);
     }
     for (const port of bindablePorts(service.ports)) {
-      const name = portName(port);
-      const at = activation?.ports.get(port.target);
+      const name = portChainName(port);
+      const activatorPort = activation?.ports.get(port.target);
       if (activation === undefined) chains.set(name, { rules: publishedRules(service, port, endpoints) });
-      else if (port.protocol === "tcp" && at !== undefined)
-        chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activation.address}:${at}`] });
+      else if (port.protocol === "tcp" && activatorPort !== undefined)
+        chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activation.address}:${activatorPort}`] });
       else continue;
       const key = `${port.protocol} . ${port.published}`;
       if (isAnyAddress(port.hostIp)) published.set(key, `goto ${name}`);
@@ -70,14 +73,14 @@ export function planDoors(view: NetworkView): Doors {
  * Skips NAT for a container that shares no network with the service, so the connection is rejected at the service
  * address. After NAT it could not be rejected as cleanly.
  */
-function membersOnly(service: ServiceRoutes): readonly string[] {
-  const isNone = service.networks.map(({ network }) => `ip saddr != @${networkSet(network)}`);
-  return [[`iifname "${BRIDGE}"`, ...isNone, "return"].join(" ")];
+function skipNonMembers(service: ServiceRoutes): readonly string[] {
+  const notInAnyNetwork = service.networks.map(({ network }) => `ip saddr != @${networkSetName(network)}`);
+  return [[`iifname "${BRIDGE}"`, ...notInAnyNetwork, "return"].join(" ")];
 }
 
 /** Marks the connections of a scale-to-zero service, so that its traffic can be detected. */
-function noted(service: ServiceRoutes): readonly string[] {
-  return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(CALLED_MARK)}`];
+function activityMarkRules(service: ServiceRoutes): readonly string[] {
+  return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`];
 }
 
 /**
@@ -85,18 +88,18 @@ function noted(service: ServiceRoutes): readonly string[] {
  * activator connects from the node's address, which every service accepts. Other ports and disallowed clients are not
  * redirected.
  */
-function wakingRules({ policy }: ServiceRoutes, activation: Activation): readonly string[] {
-  const to = (ports: readonly number[] | undefined): readonly string[] =>
+function activatorRules({ policy }: ServiceRoutes, activation: Activation): readonly string[] {
+  const redirectRules = (ports: readonly number[] | undefined): readonly string[] =>
     [...activation.ports]
       .filter(([port]) => ports === undefined || ports.includes(port))
-      .map(([port, at]) => `tcp dport ${port} dnat ip to ${activation.address}:${at}`);
-  if (policy === undefined) return to(undefined);
+      .map(([port, activatorPort]) => `tcp dport ${port} dnat ip to ${activation.address}:${activatorPort}`);
+  if (policy === undefined) return redirectRules(undefined);
   const allowed = policy.flatMap(({ from, ports }) =>
-    to(ports.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port)).map(
-      (rule) => `ip saddr @${callerSet(from)} ${rule}`,
+    redirectRules(ports.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port)).map(
+      (rule) => `ip saddr @${callerSetName(from)} ${rule}`,
     ),
   );
-  return [...allowed, ...to(undefined).map((rule) => `iifname != "${BRIDGE}" ${rule}`)];
+  return [...allowed, ...redirectRules(undefined).map((rule) => `iifname != "${BRIDGE}" ${rule}`)];
 }
 
 /** Returns the rules for a published port. They mark the connection as having entered through a published port. */
@@ -106,18 +109,18 @@ function publishedRules(
   endpoints: readonly Endpoint[],
 ): readonly string[] {
   return [
-    `ct mark set ct mark | ${hex(service.waking === undefined ? PUBLISHED_MARK : PUBLISHED_MARK | CALLED_MARK)}`,
-    ...choices(endpoints, service.balance, port.target).map((choice) =>
-      led(choice, `meta l4proto ${port.protocol} dnat ip to`),
+    `ct mark set ct mark | ${hex(service.waking === undefined ? PUBLISHED_MARK : PUBLISHED_MARK | ACTIVITY_MARK)}`,
+    ...balanceRules(endpoints, service.balance, port.target).map((balanceRule) =>
+      renderNatRule(balanceRule, `meta l4proto ${port.protocol} dnat ip to`),
     ),
   ];
 }
 
-function led({ when, target }: Choice, verdict: string): string {
-  return `${when === "" ? "" : `${when} `}${verdict} ${target}`;
+function renderNatRule({ condition, target }: BalanceRule, statement: string): string {
+  return `${condition === "" ? "" : `${condition} `}${statement} ${target}`;
 }
 
-function portName(port: PublishedPort): string {
-  const at = isAnyAddress(port.hostIp) ? [] : [port.hostIp ?? ""];
-  return objectName(port.protocol, String(port.published), ...at);
+function portChainName(port: PublishedPort): string {
+  const addressParts = isAnyAddress(port.hostIp) ? [] : [port.hostIp ?? ""];
+  return objectName(port.protocol, String(port.published), ...addressParts);
 }

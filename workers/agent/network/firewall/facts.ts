@@ -9,7 +9,7 @@ import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
 import { hashOf } from "./balance.ts";
 
 /** The interfaces that may carry addresses from the cluster's pool. */
-export const OUR_LINKS = `{ "lo", "${BRIDGE}", "${MESH_LINK}", "${TUNNEL_LINK}" }`;
+export const CLUSTER_LINKS = `{ "lo", "${BRIDGE}", "${MESH_LINK}", "${TUNNEL_LINK}" }`;
 
 /** Information from the host that the network view does not contain. */
 export type HostFacts = {
@@ -20,7 +20,7 @@ export type HostFacts = {
   readonly endpoints: ReadonlyMap<string, string>;
 };
 
-export type Places = {
+export type NodeAddresses = {
   readonly self: MeshNode;
   /** The first address of the node's subnet. It belongs to the bridge, and the resolver listens on it. */
   readonly gateway: string;
@@ -46,7 +46,7 @@ export function gatewayOf(subnet: string): string {
  * Collects the addresses that the rules need. Throws `unavailable` if the mesh does not list this node yet, because
  * rules built without its addresses would admit the wrong senders.
  */
-export function placesOf(view: NetworkView, facts: HostFacts): Places {
+export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresses {
   const self = view.mesh.nodes.find((node) => node.nodeId === view.node.nodeId);
   if (self === undefined) {
     throw new DavitError(
@@ -76,7 +76,7 @@ export function placesOf(view: NetworkView, facts: HostFacts): Places {
 /**
  * The kernel allows 255 characters. Longer names than this are truncated and get a hash of the full name as a suffix.
  */
-const MAX_NAME = 200;
+const MAX_NAME_LENGTH = 200;
 
 /**
  * Builds the name of an nftables chain or set. Unsupported characters are replaced by their hex code, so different
@@ -87,16 +87,18 @@ export function objectName(kind: string, ...parts: readonly string[]): string {
     part.replaceAll(/[^a-zA-Z0-9_-]/g, (character) => `/${character.charCodeAt(0).toString(16)}/`),
   );
   const name = [kind, ...safe].join(".");
-  return name.length <= MAX_NAME ? name : `${name.slice(0, MAX_NAME)}.${hashOf(name)}.${hashOf(`${name}/`)}`;
+  return name.length <= MAX_NAME_LENGTH
+    ? name
+    : `${name.slice(0, MAX_NAME_LENGTH)}.${hashOf(name)}.${hashOf(`${name}/`)}`;
 }
 
 /** Returns the name of the set that holds a network's members. */
-export function networkSet(network: string): string {
+export function networkSetName(network: string): string {
   return objectName("network", network);
 }
 
 /** Converts keys to the elements of a plain set, which have empty values. */
-export function elementsOf(keys: Iterable<string>): ReadonlyMap<string, string> {
+export function setElements(keys: Iterable<string>): ReadonlyMap<string, string> {
   return new Map([...keys].map((key) => [key, ""]));
 }
 

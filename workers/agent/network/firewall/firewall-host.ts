@@ -1,7 +1,7 @@
 // Defines the host operations that the firewall controller needs. linux-host.ts implements them, and tests use a fake.
 
-import type { EngineFirewall } from "./engine-accept.ts";
-import type { Places } from "./facts.ts";
+import type { DockerFirewall } from "./engine-accept.ts";
+import type { NodeAddresses } from "./facts.ts";
 
 export interface FirewallHost {
   /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
@@ -12,25 +12,25 @@ export interface FirewallHost {
    * Rejects with a clear message if bridged packets cannot be filtered. Containers on one host could then reach each
    * other regardless of their networks.
    */
-  requireBridgedPackets(): Promise<void>;
+  requireBridgeFiltering(): Promise<void>;
   /**
    * Returns the interface index of the containers' bridge, which changes whenever the bridge is recreated. Undefined if
    * there is no bridge.
    */
-  bridge(): Promise<string | undefined>;
+  bridgeIndex(): Promise<string | undefined>;
   /**
    * Applies the interface settings that the rules need, including the bridge's if it exists. Those are lost when the
    * bridge is removed.
    */
-  prepareLinks(places: Places, hasBridge: boolean): Promise<void>;
-  forgetBridge(): Promise<void>;
+  prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
+  removeServiceRoute(): Promise<void>;
   /** Enables hairpin mode on every bridge port. */
   setHairpin(): Promise<void>;
   /** Makes the kernel expire closed connections sooner. Returns the reason if that fails. */
   shortenTimeWait(): Promise<string | undefined>;
-  engineFirewall(): Promise<EngineFirewall>;
+  readDockerFirewall(): Promise<DockerFirewall>;
   /** Runs a command. Rejects with its error output unless it exits with 0. */
-  must(doing: string, argv: readonly string[]): Promise<void>;
+  mustRun(action: string, argv: readonly string[]): Promise<void>;
   /** Calls `onChange` when another program may have removed rules, until the watcher is closed. */
   watchRules(onChange: () => void): { close(): void };
   /** Calls `onChange` when the containers' bridge or one of its ports may have changed, until the watcher is closed. */

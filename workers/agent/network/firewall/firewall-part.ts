@@ -6,136 +6,136 @@ import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkPart, NetworkView } from "../../../../src/ports/node-network.ts";
-import { OneByOne } from "../../../../src/core/model/one-by-one.ts";
+import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { SerialQueue } from "../../../../src/core/model/one-by-one.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { chosenFrom } from "./balance.ts";
+import { activeEndpoints } from "./balance.ts";
 import type { Conntrack } from "./conntrack.ts";
-import { planEngineAccept, planEngineForget } from "./engine-accept.ts";
-import { placesOf } from "./facts.ts";
+import { planDockerAcceptRules, planDockerRuleRemoval } from "./engine-accept.ts";
+import { nodeAddresses } from "./facts.ts";
 import type { FirewallHost } from "./firewall-host.ts";
-import { TABLE } from "./names.ts";
+import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
-import { PORT_TABLE } from "./plan-ports.ts";
-import type { PortGuard } from "./port-guard.ts";
+import { ANTI_SPOOFING_TABLE } from "./plan-ports.ts";
+import type { AntiSpoofing } from "./port-guard.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
 /**
  * The kernel reports when a container joins the bridge, and Docker reports which container it is. Polling after such an
  * event covers late reports. While nothing changes, the interval grows from `first` to `last`.
  */
-const LOOK_AT_BRIDGE_MS = { first: 500, last: 30_000 } as const;
+const BRIDGE_POLL_MS = { first: 500, last: 30_000 } as const;
 /**
  * A change notification this soon after a full reload was probably caused by that reload. The check that it triggers is
  * postponed until this time has passed.
  */
-const OWN_ECHO_MS = 2_000;
+const RELOAD_GRACE_MS = 2_000;
 /** A live endpoint answers a connection attempt within this time, over any link between nodes. */
-const ANSWER_MS = 250;
+const CONNECT_GRACE_MS = 250;
 /**
  * Minimum interval between checks that the rules still exist. Unchanged views are applied periodically for that
  * purpose, but also during rollouts, which must not wait for half a dozen commands.
  */
-const LOOK_AT_RULES_MS = 25_000;
+const RULES_CHECK_INTERVAL_MS = 25_000;
 
 export type FirewallDeps = {
   readonly host: FirewallHost;
   readonly clock: Clock;
   readonly log: Log;
   readonly conntrack: Conntrack;
-  readonly ports: PortGuard;
+  readonly antiSpoofing: AntiSpoofing;
   /** Resolves the IPv4 address from which each node sends outside the mesh, by node id. */
   readonly endpointsOf: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
 };
 
-export class FirewallPart implements NetworkPart {
+export class FirewallController implements NetworkController {
   readonly name = "firewall";
   readonly #deps: FirewallDeps;
-  #watches: readonly { close(): void }[] | undefined;
+  #watchers: readonly { close(): void }[] | undefined;
   #view: NetworkView | undefined;
   /** The last view for which stale connections were cleaned up. */
-  #swept: NetworkView | undefined;
+  #lastSweptView: NetworkView | undefined;
   /** The rules that are loaded in the kernel, or undefined if unknown. */
-  #inForce: Ruleset | undefined;
-  #isEngineTold = false;
+  #appliedRules: Ruleset | undefined;
+  #isDockerFirewallOpen = false;
   /** The times (since boot) of the last full reload and of the last check that the tables exist. */
-  #madeAtMs = Number.NEGATIVE_INFINITY;
-  #seenAtMs = Number.NEGATIVE_INFINITY;
-  #bridge: string | undefined;
+  #reloadedAtMs = Number.NEGATIVE_INFINITY;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  #bridgeIndex: string | undefined;
   #areLinksPrepared = false;
-  #toldFault: string | undefined;
-  readonly #turns = new OneByOne();
+  #loggedTimeWaitError: string | undefined;
+  readonly #queue = new SerialQueue();
   #bridgeTimer: Timer | undefined;
-  #bridgeWaitMs: number = LOOK_AT_BRIDGE_MS.first;
-  #echo: Timer | undefined;
+  #bridgePollMs: number = BRIDGE_POLL_MS.first;
+  #deferredCheck: Timer | undefined;
   #isClosed = false;
 
   constructor(deps: FirewallDeps) {
     this.#deps = deps;
   }
 
-  get trouble(): string | undefined {
-    return this.#deps.ports.trouble;
+  get error(): string | undefined {
+    return this.#deps.antiSpoofing.trouble;
   }
 
   apply(view: NetworkView): Promise<void> {
-    return this.#turns.run(async () => {
-      this.#watches ??= this.#watchHost();
-      await this.#makeTrue(view);
-      const left = this.#leftBy(view);
+    return this.#queue.run(async () => {
+      this.#watchers ??= this.#watchHost();
+      await this.#reconcile(view);
+      const changes = this.#endpointChanges(view);
       // A task that left the rotation may be stopped as soon as this view is acknowledged.
-      if (left.hasLeft) await this.#sweeping(() => this.#turnAttempts(view));
+      if (changes.hasLostEndpoint) await this.#runCleanup(() => this.#deleteUnansweredAttempts(view));
       // The rules are in effect, so the remaining cleanup runs in the background.
-      if (left.hasLeft || left.gone.size > 0) {
-        void this.#turns.run(() => this.#sweeping(() => this.#deps.conntrack.sweep(view, left.gone)));
+      if (changes.hasLostEndpoint || changes.removed.size > 0) {
+        void this.#queue.run(() => this.#runCleanup(() => this.#deps.conntrack.sweep(view, changes.removed)));
       }
     });
   }
 
   #watchHost(): readonly { close(): void }[] {
     const { host } = this.#deps;
-    this.#lookAtBridgeSoon();
+    this.#resetBridgePolling();
     return [
-      host.watchRules(() => void this.#lookAtRules()),
+      host.watchRules(() => void this.#checkRules()),
       host.watchBridge(() => {
-        this.#lookAtBridgeSoon();
-        void this.#lookAtBridge();
+        this.#resetBridgePolling();
+        void this.#checkBridge();
       }),
     ];
   }
 
   remove(): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#queue.run(async () => {
       this.close();
       const { host } = this.#deps;
       this.#view = undefined;
-      this.#inForce = undefined;
-      const tables = [TABLE, PORT_TABLE].map((table) => `table ${table}\ndelete table ${table}\n`);
-      const said = await host.load(tables.join(""));
-      if (said !== undefined) throw new DavitError("unavailable", `cannot remove the packet rules: ${said}`);
-      for (const argv of planEngineForget(await host.engineFirewall())) {
-        await host.must("remove davit's rule from Docker's firewall", argv);
+      this.#appliedRules = undefined;
+      const tables = [FIREWALL_TABLE, ANTI_SPOOFING_TABLE].map((table) => `table ${table}\ndelete table ${table}\n`);
+      const loadError = await host.load(tables.join(""));
+      if (loadError !== undefined) throw new DavitError("unavailable", `cannot remove the packet rules: ${loadError}`);
+      for (const argv of planDockerRuleRemoval(await host.readDockerFirewall())) {
+        await host.mustRun("remove davit's rule from Docker's firewall", argv);
       }
-      await host.forgetBridge();
+      await host.removeServiceRoute();
     });
   }
 
   /** Stops the watchers and timers. The rules stay in place. */
   close(): void {
     this.#isClosed = true;
-    for (const watch of this.#watches ?? []) watch.close();
+    for (const watcher of this.#watchers ?? []) watcher.close();
     this.#bridgeTimer?.cancel();
-    this.#echo?.cancel();
+    this.#deferredCheck?.cancel();
   }
 
-  async #makeTrue(view: NetworkView): Promise<void> {
-    await this.#deps.host.requireBridgedPackets();
+  async #reconcile(view: NetworkView): Promise<void> {
+    await this.#deps.host.requireBridgeFiltering();
     const endpoints = await this.#deps.endpointsOf(view.mesh.nodes);
     this.#view = view;
     const next = planFirewall(view, { endpoints });
-    await this.#putIntoForce(next);
+    await this.#applyRules(next);
     await this.#shortenTimeWait();
-    await this.#tellEngine(view.node.nodeName);
+    await this.#openDockerFirewall(view.node.nodeName);
     await this.#prepareBridge(view);
   }
 
@@ -145,61 +145,63 @@ export class FirewallPart implements NetworkPart {
    */
   async #shortenTimeWait(): Promise<void> {
     const { host, log } = this.#deps;
-    const fault = await host.shortenTimeWait();
-    if (fault !== undefined && fault !== this.#toldFault)
+    const failure = await host.shortenTimeWait();
+    if (failure !== undefined && failure !== this.#loggedTimeWaitError)
       log.warn("closed connections are kept for too long: set net.netfilter.nf_conntrack_tcp_timeout_time_wait to 5", {
-        reason: fault,
+        reason: failure,
       });
-    this.#toldFault = fault;
+    this.#loggedTimeWaitError = failure;
   }
 
   /**
    * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
    * table is reloaded.
    */
-  async #putIntoForce(next: Ruleset): Promise<void> {
+  async #applyRules(next: Ruleset): Promise<void> {
     const { host, log, clock } = this.#deps;
-    const difference = this.#inForce === undefined ? undefined : renderDifference(this.#inForce, next);
-    if (difference === "" && (await this.#isThere())) return;
-    this.#inForce = undefined;
-    const refused = difference === undefined || difference === "" ? "" : await host.load(difference);
-    if (refused !== undefined) {
-      if (refused !== "")
-        log.warn("the packet rules were changed by another program: creating all of them again", { said: refused });
-      const said = await host.load(renderRuleset(next));
-      if (said !== undefined) throw new DavitError("unavailable", `cannot create the packet rules: ${said}`);
-      this.#madeAtMs = clock.bootMs();
+    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, next);
+    if (difference === "" && (await this.#tableExists())) return;
+    this.#appliedRules = undefined;
+    const differenceError = difference === undefined || difference === "" ? "" : await host.load(difference);
+    if (differenceError !== undefined) {
+      if (differenceError !== "")
+        log.warn("the packet rules were changed by another program: creating all of them again", {
+          said: differenceError,
+        });
+      const loadError = await host.load(renderRuleset(next));
+      if (loadError !== undefined) throw new DavitError("unavailable", `cannot create the packet rules: ${loadError}`);
+      this.#reloadedAtMs = clock.bootMs();
     }
-    this.#inForce = next;
+    this.#appliedRules = next;
   }
 
-  async #tellEngine(nodeName: string): Promise<void> {
-    if (this.#isEngineTold) return;
+  async #openDockerFirewall(nodeName: string): Promise<void> {
+    if (this.#isDockerFirewallOpen) return;
     const { host } = this.#deps;
-    const accept = planEngineAccept(await host.engineFirewall());
-    if (accept.kind === "newBridge") {
-      const made = `Docker's firewall drops packets from other nodes, because an older Docker created the network ${BRIDGE}`;
-      throw new DavitError("unavailable", `cannot open Docker's firewall for packets from other nodes: ${made}`, {
+    const plan = planDockerAcceptRules(await host.readDockerFirewall());
+    if (plan.kind === "newBridge") {
+      const reason = `Docker's firewall drops packets from other nodes, because an older Docker created the network ${BRIDGE}`;
+      throw new DavitError("unavailable", `cannot open Docker's firewall for packets from other nodes: ${reason}`, {
         wayOut: `run davit node drain ${nodeName}, then davit node activate ${nodeName}: this creates the network again`,
       });
     }
-    for (const argv of accept.commands) await host.must("let packets through Docker's firewall", argv);
-    this.#isEngineTold = true;
+    for (const argv of plan.commands) await host.mustRun("let packets through Docker's firewall", argv);
+    this.#isDockerFirewallOpen = true;
   }
 
   async #prepareBridge(view: NetworkView): Promise<void> {
     const { host } = this.#deps;
-    const bridge = await host.bridge();
-    if (bridge !== this.#bridge || !this.#areLinksPrepared) {
-      await host.prepareLinks(placesOf(view, { endpoints: new Map() }), bridge !== undefined);
+    const bridgeIndex = await host.bridgeIndex();
+    if (bridgeIndex !== this.#bridgeIndex || !this.#areLinksPrepared) {
+      await host.prepareLinks(nodeAddresses(view, { endpoints: new Map() }), bridgeIndex !== undefined);
       this.#areLinksPrepared = true;
     }
-    if (bridge !== undefined && bridge !== this.#bridge) {
+    if (bridgeIndex !== undefined && bridgeIndex !== this.#bridgeIndex) {
       // Docker creates its chains together with its first network.
-      this.#isEngineTold = false;
-      await this.#tellEngine(view.node.nodeName);
+      this.#isDockerFirewallOpen = false;
+      await this.#openDockerFirewall(view.node.nodeName);
     }
-    this.#bridge = bridge;
+    this.#bridgeIndex = bridgeIndex;
     await host.setHairpin();
   }
 
@@ -207,15 +209,15 @@ export class FirewallPart implements NetworkPart {
    * Returns the addresses that were removed since the last view, and whether any endpoint left the rotation. After an
    * agent start there is no last view, so it assumes that one did.
    */
-  #leftBy(view: NetworkView): { readonly gone: ReadonlySet<string>; readonly hasLeft: boolean } {
-    const before = this.#swept;
-    this.#swept = view;
-    if (before === undefined) return { gone: new Set(), hasLeft: true };
+  #endpointChanges(view: NetworkView): { readonly removed: ReadonlySet<string>; readonly hasLostEndpoint: boolean } {
+    const previous = this.#lastSweptView;
+    this.#lastSweptView = view;
+    if (previous === undefined) return { removed: new Set(), hasLostEndpoint: true };
     const listed = addressesOf(view);
-    const doors = doorsOf(view);
+    const activeAddresses = activeAddressesOf(view);
     return {
-      gone: new Set([...addressesOf(before)].filter((address) => !listed.has(address))),
-      hasLeft: [...doorsOf(before)].some((address) => !doors.has(address)),
+      removed: new Set([...addressesOf(previous)].filter((address) => !listed.has(address))),
+      hasLostEndpoint: [...activeAddressesOf(previous)].some((address) => !activeAddresses.has(address)),
     };
   }
 
@@ -224,21 +226,21 @@ export class FirewallPart implements NetworkPart {
    * the same endpoint, which may have stopped by then. Attempts that get answered during a short wait are kept. Without
    * such attempts, there is no wait.
    */
-  async #turnAttempts(view: NetworkView): Promise<readonly string[]> {
+  async #deleteUnansweredAttempts(view: NetworkView): Promise<readonly string[]> {
     const { conntrack, clock } = this.#deps;
-    const before = new Set((await conntrack.strayAttempts(view)).map(({ key }) => key));
-    if (before.size === 0) return [];
-    await new Promise<void>((resolve) => void clock.after(ANSWER_MS, resolve));
-    const unanswered = (await conntrack.strayAttempts(view)).filter(({ key }) => before.has(key));
-    await conntrack.forgetAttempts(unanswered);
+    const previous = new Set((await conntrack.staleAttempts(view)).map(({ key }) => key));
+    if (previous.size === 0) return [];
+    await new Promise<void>((resolve) => void clock.after(CONNECT_GRACE_MS, resolve));
+    const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => previous.has(key));
+    await conntrack.deleteAttempts(unanswered);
     return [...new Set(unanswered.map(({ answeredBy }) => answeredBy))];
   }
 
   /** Runs a connection cleanup. A failure is logged and not retried, because the rules are in effect anyway. */
-  async #sweeping(sweep: () => Promise<readonly string[]>): Promise<void> {
+  async #runCleanup(cleanup: () => Promise<readonly string[]>): Promise<void> {
     const { log } = this.#deps;
     try {
-      const ended = await sweep();
+      const ended = await cleanup();
       if (ended.length > 0) log.info("ended connections", { endpoints: ended.join(", ") });
     } catch (error) {
       log.warn("cannot close connections to tasks that are gone", { reason: reasonOf(error) });
@@ -248,17 +250,17 @@ export class FirewallPart implements NetworkPart {
   /**
    * Checks that the table still exists when no rule needs to change. The kernel is queried at most once per interval.
    */
-  async #isThere(): Promise<boolean> {
+  async #tableExists(): Promise<boolean> {
     const { host, log, clock } = this.#deps;
-    if (clock.bootMs() - this.#seenAtMs < LOOK_AT_RULES_MS) return true;
-    this.#seenAtMs = clock.bootMs();
-    this.#isEngineTold = false;
+    if (clock.bootMs() - this.#checkedAtMs < RULES_CHECK_INTERVAL_MS) return true;
+    this.#checkedAtMs = clock.bootMs();
+    this.#isDockerFirewallOpen = false;
     const tables = await host.tables();
-    if (!tables.has(PORT_TABLE)) {
-      this.#deps.ports.lost();
-      this.#lookAtBridgeSoon();
+    if (!tables.has(ANTI_SPOOFING_TABLE)) {
+      this.#deps.antiSpoofing.invalidate();
+      this.#resetBridgePolling();
     }
-    if (tables.has(TABLE)) return true;
+    if (tables.has(FIREWALL_TABLE)) return true;
     log.warn("the packet rules were removed by another program: creating them again");
     return false;
   }
@@ -267,50 +269,50 @@ export class FirewallPart implements NetworkPart {
    * Reconciles after a change to the host's rules, which may have removed davit's table or its rule in Docker's
    * firewall.
    */
-  async #lookAtRules(): Promise<void> {
+  async #checkRules(): Promise<void> {
     const { clock } = this.#deps;
-    const sinceMs = clock.bootMs() - this.#madeAtMs;
-    if (sinceMs < OWN_ECHO_MS) {
-      this.#echo ??= clock.after(OWN_ECHO_MS - sinceMs, () => {
-        this.#echo = undefined;
-        void this.#lookAtRules();
+    const sinceMs = clock.bootMs() - this.#reloadedAtMs;
+    if (sinceMs < RELOAD_GRACE_MS) {
+      this.#deferredCheck ??= clock.after(RELOAD_GRACE_MS - sinceMs, () => {
+        this.#deferredCheck = undefined;
+        void this.#checkRules();
       });
       return;
     }
-    await this.#byItself((view) => {
-      this.#seenAtMs = Number.NEGATIVE_INFINITY;
-      return this.#makeTrue(view);
+    await this.#runInBackground((view) => {
+      this.#checkedAtMs = Number.NEGATIVE_INFINITY;
+      return this.#reconcile(view);
     });
   }
 
-  async #lookAtBridge(): Promise<void> {
-    await this.#byItself((view) => this.#prepareBridge(view));
+  async #checkBridge(): Promise<void> {
+    await this.#runInBackground((view) => this.#prepareBridge(view));
     // Not awaited, because Docker can be slow to report which container joined.
-    void this.#deps.ports.look();
+    void this.#deps.antiSpoofing.reconcile();
   }
 
-  #lookAtBridgeSoon(): void {
-    this.#bridgeWaitMs = LOOK_AT_BRIDGE_MS.first;
-    this.#lookAtBridgeLater();
+  #resetBridgePolling(): void {
+    this.#bridgePollMs = BRIDGE_POLL_MS.first;
+    this.#scheduleBridgeCheck();
   }
 
-  #lookAtBridgeLater(): void {
+  #scheduleBridgeCheck(): void {
     this.#bridgeTimer?.cancel();
     if (this.#isClosed) return;
-    this.#bridgeTimer = this.#deps.clock.after(this.#bridgeWaitMs, () => {
-      this.#bridgeWaitMs = this.#deps.ports.isSettled
-        ? Math.min(2 * this.#bridgeWaitMs, LOOK_AT_BRIDGE_MS.last)
-        : LOOK_AT_BRIDGE_MS.first;
-      this.#lookAtBridgeLater();
-      void this.#lookAtBridge();
+    this.#bridgeTimer = this.#deps.clock.after(this.#bridgePollMs, () => {
+      this.#bridgePollMs = this.#deps.antiSpoofing.isSettled
+        ? Math.min(2 * this.#bridgePollMs, BRIDGE_POLL_MS.last)
+        : BRIDGE_POLL_MS.first;
+      this.#scheduleBridgeCheck();
+      void this.#checkBridge();
     });
   }
 
-  async #byItself(look: (view: NetworkView) => Promise<void>): Promise<void> {
-    await this.#turns.run(async () => {
+  async #runInBackground(action: (view: NetworkView) => Promise<void>): Promise<void> {
+    await this.#queue.run(async () => {
       if (this.#view === undefined || this.#isClosed) return;
       try {
-        await look(this.#view);
+        await action(this.#view);
       } catch (error) {
         this.#deps.log.warn("cannot check the packet rules", { reason: reasonOf(error) });
       }
@@ -322,6 +324,6 @@ function addressesOf(view: NetworkView): ReadonlySet<string> {
   return new Set(view.services.flatMap((service) => service.endpoints.map(({ address }) => address)));
 }
 
-function doorsOf(view: NetworkView): ReadonlySet<string> {
-  return new Set(view.services.flatMap((service) => chosenFrom(service.endpoints).map(({ address }) => address)));
+function activeAddressesOf(view: NetworkView): ReadonlySet<string> {
+  return new Set(view.services.flatMap((service) => activeEndpoints(service.endpoints).map(({ address }) => address)));
 }

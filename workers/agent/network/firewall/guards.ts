@@ -4,23 +4,23 @@
 
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { OTHER_PORT } from "../dns/resolver-part.ts";
+import { DNS_FALLBACK_PORT } from "../dns/resolver-part.ts";
 import { PEER_MARK } from "../mesh/names.ts";
-import { hex, OUR_LINKS, type Places } from "./facts.ts";
-import { CAME_BY_PORT } from "./membership.ts";
+import { hex, CLUSTER_LINKS, type NodeAddresses } from "./facts.ts";
+import { MATCH_PUBLISHED_PORT } from "./membership.ts";
 import { PASSED_MARK } from "./names.ts";
 import type { Chain } from "./ruleset.ts";
 
-const REPLIES = "ct state established,related";
+const MATCH_REPLIES = "ct state established,related";
 /** Matches DNS traffic: port 53, and the fallback port that the resolver uses if another program has bound 53. */
-const FOR_NAMES = `meta l4proto { tcp, udp } th dport { 53, ${OTHER_PORT} }`;
+const MATCH_DNS = `meta l4proto { tcp, udp } th dport { 53, ${DNS_FALLBACK_PORT} }`;
 
 /**
  * Returns the chains that give the final verdict. Denied connections are rejected, not dropped, so clients do not wait
  * for a timeout. The rejection is a TCP reset. After NAT, a reset would have the wrong source address, so ICMP is used,
  * which clients also treat as "connection refused".
  */
-export function ends(places: Places): readonly (readonly [string, Chain])[] {
+export function finalChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   return [
     ["passed", { rules: [`meta mark set meta mark | ${hex(PASSED_MARK)}`, "accept"] }],
     [
@@ -36,8 +36,8 @@ export function ends(places: Places): readonly (readonly [string, Chain])[] {
       "outward",
       {
         rules: [
-          `${CAME_BY_PORT}${places.servicePool} goto passed`,
-          `ip daddr ${places.pool} goto refused`,
+          `${MATCH_PUBLISHED_PORT}${addresses.servicePool} goto passed`,
+          `ip daddr ${addresses.pool} goto refused`,
           "goto passed",
         ],
       },
@@ -46,8 +46,11 @@ export function ends(places: Places): readonly (readonly [string, Chain])[] {
 }
 
 /** Returns the filter chains: first for source addresses, then for forwarded traffic, then for the host itself. */
-export function guards(places: Places, activations: NetworkView["activations"]): readonly (readonly [string, Chain])[] {
-  const { pool, subnet, gateway, servicePool } = places;
+export function isolationChains(
+  addresses: NodeAddresses,
+  activations: NetworkView["activations"],
+): readonly (readonly [string, Chain])[] {
+  const { pool, subnet, gateway, servicePool } = addresses;
   return [
     [
       "check_source",
@@ -58,7 +61,7 @@ export function guards(places: Places, activations: NetworkView["activations"]):
           `iifname "${BRIDGE}" ip saddr != ${subnet} drop`,
           `iifname "${BRIDGE}" ip saddr ${gateway} drop`,
           `iifname != { "lo", "${BRIDGE}" } ip saddr ${subnet} drop`,
-          ...(places.isEncrypted ? [`iifname != ${OUR_LINKS} ip saddr ${pool} drop`] : []),
+          ...(addresses.isEncrypted ? [`iifname != ${CLUSTER_LINKS} ip saddr ${pool} drop`] : []),
         ],
       },
     ],
@@ -73,13 +76,13 @@ export function guards(places: Places, activations: NetworkView["activations"]):
       "judge",
       {
         rules: [
-          `${REPLIES} goto passed`,
+          `${MATCH_REPLIES} goto passed`,
           `ct mark & ${hex(PEER_MARK)} != 0 goto passed`,
           "ip saddr @nodes goto passed",
           `ip daddr ${servicePool} goto refused`,
           `ip saddr != ${pool} ct status dnat goto passed`,
           `ip saddr != ${pool} drop`,
-          `ip daddr @gateways ${FOR_NAMES} goto passed`,
+          `ip daddr @gateways ${MATCH_DNS} goto passed`,
           "ip daddr vmap @narrowed",
           "ip saddr vmap @senders",
           "drop",
@@ -93,7 +96,7 @@ export function guards(places: Places, activations: NetworkView["activations"]):
         rules: [`ip saddr ${pool} ip saddr != @nodes goto host_door`],
       },
     ],
-    ["host_door", { rules: hostRules(places, activations) }],
+    ["host_door", { rules: hostRules(addresses, activations) }],
     [
       "guard_own",
       {
@@ -108,12 +111,16 @@ export function guards(places: Places, activations: NetworkView["activations"]):
  * Allows containers to reach only these services on the host: DNS, the activator for sleeping services, host ports
  * published through Docker, and the ingress.
  */
-function hostRules({ gateway, pool }: Places, activations: NetworkView["activations"]): readonly string[] {
-  const held = [...(activations?.values() ?? [])].flatMap(({ ports }) => [...ports.values()]).toSorted((a, b) => a - b);
+function hostRules({ gateway, pool }: NodeAddresses, activations: NetworkView["activations"]): readonly string[] {
+  const activatorPorts = [...(activations?.values() ?? [])]
+    .flatMap(({ ports }) => [...ports.values()])
+    .toSorted((a, b) => a - b);
   return [
-    `${REPLIES} accept`,
-    ...(held.length === 0 ? [] : [`ct status dnat ip daddr ${gateway} tcp dport { ${held.join(", ")} } accept`]),
-    `ip daddr ${gateway} ${FOR_NAMES} accept`,
+    `${MATCH_REPLIES} accept`,
+    ...(activatorPorts.length === 0
+      ? []
+      : [`ct status dnat ip daddr ${gateway} tcp dport { ${activatorPorts.join(", ")} } accept`]),
+    `ip daddr ${gateway} ${MATCH_DNS} accept`,
     `ip daddr ${gateway} icmp type echo-request accept`,
     `ip daddr ${pool} goto refused`,
     "tcp dport { 80, 443 } accept",

@@ -5,34 +5,37 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { TABLE } from "./names.ts";
+import { FIREWALL_TABLE } from "./names.ts";
 
 /** Events arrive in bursts. The callback runs after the last one, or after the maximum delay if they continue. */
-const QUIET_MS = 100;
-const LATEST_MS = 500;
+const DEBOUNCE_MS = 100;
+const MAX_DELAY_MS = 500;
 /** Delay before restarting a monitor that exited, for example because a burst of events overflowed its buffer. */
-const RESTART_MS = 1_000;
+const RESTART_DELAY_MS = 1_000;
 
 /** A command that prints one line per change, and a filter for the relevant lines. */
 export type Monitor = {
   readonly argv: readonly [string, ...string[]];
-  readonly isWorthALook: (line: string) => boolean;
+  readonly isRelevant: (line: string) => boolean;
 };
 
-const RULES = new RegExp(
-  `^delete table ${TABLE}\\b|^(add|delete) (table|chain|rule) \\S+ filter\\b.*DOCKER|^delete table|docker-bridges`,
+const RULE_CHANGE_PATTERN = new RegExp(
+  `^delete table ${FIREWALL_TABLE}\\b|^(add|delete) (table|chain|rule) \\S+ filter\\b.*DOCKER|^delete table|docker-bridges`,
 );
 
 /** Matches changes that may have removed davit's rules. */
-export const RULE_CHANGES: Monitor = { argv: ["nft", "monitor"], isWorthALook: (line) => RULES.test(line) };
+export const RULE_CHANGES: Monitor = { argv: ["nft", "monitor"], isRelevant: (line) => RULE_CHANGE_PATTERN.test(line) };
 
-const LINKS = new RegExp(`^\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
+const BRIDGE_CHANGE_PATTERN = new RegExp(`^\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
 
 /**
  * Matches when the containers' bridge or one of its ports is added or changed. Removals need no action, because an
  * interface's settings are removed with it.
  */
-export const BRIDGE_CHANGES: Monitor = { argv: ["ip", "monitor", "link"], isWorthALook: (line) => LINKS.test(line) };
+export const BRIDGE_CHANGES: Monitor = {
+  argv: ["ip", "monitor", "link"],
+  isRelevant: (line) => BRIDGE_CHANGE_PATTERN.test(line),
+};
 
 export class KernelWatch {
   readonly #monitor: Monitor;
@@ -41,7 +44,7 @@ export class KernelWatch {
   #process: ChildProcess | undefined;
   #timer: Timer | undefined;
   /** Time (since boot) of the first change that has not been reported yet. */
-  #sinceMs: number | undefined;
+  #pendingSinceMs: number | undefined;
   #isClosed = false;
 
   constructor(monitor: Monitor, clock: Clock, onChange: () => void) {
@@ -52,19 +55,19 @@ export class KernelWatch {
 
   start(): void {
     if (this.#process !== undefined || this.#isClosed) return;
-    const [program, ...words] = this.#monitor.argv;
-    const process = spawn(program, words, { stdio: ["ignore", "pipe", "ignore"] });
+    const [program, ...args] = this.#monitor.argv;
+    const process = spawn(program, args, { stdio: ["ignore", "pipe", "ignore"] });
     this.#process = process;
-    let rest = "";
+    let partialLine = "";
     process.stdout.setEncoding("utf8").on("data", (text: string) => {
-      const lines = (rest + text).split("\n");
-      rest = lines.pop() ?? "";
-      if (lines.some(this.#monitor.isWorthALook)) this.#lookSoon();
+      const lines = (partialLine + text).split("\n");
+      partialLine = lines.pop() ?? "";
+      if (lines.some(this.#monitor.isRelevant)) this.#debounce();
     });
     process.on("error", () => undefined);
     process.on("close", () => {
       this.#process = undefined;
-      if (!this.#isClosed) this.#lookIn(RESTART_MS);
+      if (!this.#isClosed) this.#notifyAfter(RESTART_DELAY_MS);
     });
   }
 
@@ -74,16 +77,16 @@ export class KernelWatch {
     this.#process?.kill("SIGKILL");
   }
 
-  #lookSoon(): void {
+  #debounce(): void {
     const nowMs = this.#clock.bootMs();
-    this.#sinceMs ??= nowMs;
-    this.#lookIn(Math.min(QUIET_MS, Math.max(0, this.#sinceMs + LATEST_MS - nowMs)));
+    this.#pendingSinceMs ??= nowMs;
+    this.#notifyAfter(Math.min(DEBOUNCE_MS, Math.max(0, this.#pendingSinceMs + MAX_DELAY_MS - nowMs)));
   }
 
-  #lookIn(delayMs: number): void {
+  #notifyAfter(delayMs: number): void {
     this.#timer?.cancel();
     this.#timer = this.#clock.after(delayMs, () => {
-      this.#sinceMs = undefined;
+      this.#pendingSinceMs = undefined;
       this.start();
       this.#onChange();
     });

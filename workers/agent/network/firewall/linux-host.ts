@@ -6,25 +6,25 @@ import type { Clock } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
 import { type HostCommand, mustRun } from "../run-command.ts";
-import { type EngineFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./engine-accept.ts";
-import type { Places } from "./facts.ts";
+import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./engine-accept.ts";
+import type { NodeAddresses } from "./facts.ts";
 import type { FirewallHost } from "./firewall-host.ts";
 import { SERVICE_ROUTE_PROTOCOL } from "./names.ts";
 import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kernel-watch.ts";
 
-const BRIDGED_PACKETS = "/proc/sys/net/bridge/bridge-nf-call-iptables";
-const TIME_WAIT = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
+const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
+const TIME_WAIT_PATH = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
 /**
  * Shorter than the time until a client reuses a source port: with 28,000 ports and 3,000 connections per second, that
  * takes nine seconds.
  */
 const TIME_WAIT_SECONDS = 5;
-const PORTS = `/sys/class/net/${BRIDGE}/brif`;
+const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 /**
  * Lists the iptables-legacy tables in use. Only those are queried, because a query would create the table, which then
  * stays next to the nftables ones.
  */
-const LEGACY_TABLES = "/proc/net/ip_tables_names";
+const LEGACY_TABLES_PATH = "/proc/net/ip_tables_names";
 /** Long enough to load a table with thousands of services on a busy machine. */
 const LOAD_TIMEOUT_MS = 30_000;
 
@@ -46,20 +46,20 @@ export class LinuxHost implements FirewallHost {
     return new Set(tables.split("\n").map((line) => line.replace("table ", "")));
   }
 
-  async requireBridgedPackets(): Promise<void> {
-    if ((await read(BRIDGED_PACKETS)) === "1") return;
+  async requireBridgeFiltering(): Promise<void> {
+    if ((await readKernelFile(BRIDGE_FILTERING_PATH)) === "1") return;
     await this.#run(["modprobe", "br_netfilter"]);
-    const fault = await write(BRIDGED_PACKETS, "1");
-    if ((await read(BRIDGED_PACKETS)) === "1") return;
+    const writeError = await writeKernelFile(BRIDGE_FILTERING_PATH, "1");
+    if ((await readKernelFile(BRIDGE_FILTERING_PATH)) === "1") return;
     throw new DavitError(
       "unavailable",
-      `cannot isolate the containers of this host from each other: net.bridge.bridge-nf-call-iptables is not 1${fault === undefined ? "" : `: ${fault}`}`,
+      `cannot isolate the containers of this host from each other: net.bridge.bridge-nf-call-iptables is not 1${writeError === undefined ? "" : `: ${writeError}`}`,
       { wayOut: "load the kernel's module br_netfilter on the host: modprobe br_netfilter" },
     );
   }
 
-  bridge(): Promise<string | undefined> {
-    return read(`/sys/class/net/${BRIDGE}/ifindex`);
+  bridgeIndex(): Promise<string | undefined> {
+    return readKernelFile(`/sys/class/net/${BRIDGE}/ifindex`);
   }
 
   /**
@@ -68,15 +68,15 @@ export class LinuxHost implements FirewallHost {
    * the bridge, or the kernel would send ICMP redirects to containers. A host without containers has no bridge and uses
    * its mesh address as the source.
    */
-  async prepareLinks(places: Places, hasBridge: boolean): Promise<void> {
+  async prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void> {
     const links = [BRIDGE, MESH_LINK, TUNNEL_LINK];
-    await Promise.all(links.map((link) => write(`/proc/sys/net/ipv4/conf/${link}/route_localnet`, "1")));
-    const own = hasBridge ? places.gateway : places.self.meshAddress;
-    const route = [places.servicePool, "dev", "lo", "src", own, "proto", String(SERVICE_ROUTE_PROTOCOL)];
-    await this.must("route service addresses on the host", ["ip", "-4", "route", "replace", ...route]);
+    await Promise.all(links.map((link) => writeKernelFile(`/proc/sys/net/ipv4/conf/${link}/route_localnet`, "1")));
+    const sourceAddress = hasBridge ? addresses.gateway : addresses.self.meshAddress;
+    const route = [addresses.servicePool, "dev", "lo", "src", sourceAddress, "proto", String(SERVICE_ROUTE_PROTOCOL)];
+    await this.mustRun("route service addresses on the host", ["ip", "-4", "route", "replace", ...route]);
   }
 
-  async forgetBridge(): Promise<void> {
+  async removeServiceRoute(): Promise<void> {
     await this.#run(["ip", "-4", "route", "flush", "proto", String(SERVICE_ROUTE_PROTOCOL)]);
   }
 
@@ -88,10 +88,10 @@ export class LinuxHost implements FirewallHost {
     const ports = await portsWithoutHairpin();
     if (ports.length === 0) return;
     const batch = ports.map((port) => `link set dev ${port} hairpin on\n`).join("");
-    const end = await this.#run(["bridge", "-force", "-batch", "-"], { stdin: batch });
+    const result = await this.#run(["bridge", "-force", "-batch", "-"], { stdin: batch });
     // The command fails if a container exited meanwhile and its port is gone. The other ports are still set.
-    if (end.exitCode === 0 || (await portsWithoutHairpin()).length === 0) return;
-    throw new DavitError("unavailable", `cannot let containers connect to themselves: ${end.stderr.trim()}`);
+    if (result.exitCode === 0 || (await portsWithoutHairpin()).length === 0) return;
+    throw new DavitError("unavailable", `cannot let containers connect to themselves: ${result.stderr.trim()}`);
   }
 
   /**
@@ -100,29 +100,31 @@ export class LinuxHost implements FirewallHost {
    * its connection. Short-lived TIME_WAIT entries make that unlikely.
    */
   async shortenTimeWait(): Promise<string | undefined> {
-    return Number(await read(TIME_WAIT)) <= TIME_WAIT_SECONDS ? undefined : write(TIME_WAIT, String(TIME_WAIT_SECONDS));
+    return Number(await readKernelFile(TIME_WAIT_PATH)) <= TIME_WAIT_SECONDS
+      ? undefined
+      : writeKernelFile(TIME_WAIT_PATH, String(TIME_WAIT_SECONDS));
   }
 
-  async engineFirewall(): Promise<EngineFirewall> {
-    const legacyTables = (await read(LEGACY_TABLES))?.split("\n") ?? [];
-    const listed = async (table: string, chain: string): Promise<Partial<Record<IptablesProgram, string>>> => {
-      const isAsked = (program: string): boolean => program !== "iptables-legacy" || legacyTables.includes(table);
-      const ends = IPTABLES_PROGRAMS.filter(isAsked).map(async (program) => {
-        const end = await this.#run([program, "-w", "5", "-t", table, "-S", chain]);
-        return end.exitCode === 0 ? [[program, end.stdout]] : [];
+  async readDockerFirewall(): Promise<DockerFirewall> {
+    const legacyTables = (await readKernelFile(LEGACY_TABLES_PATH))?.split("\n") ?? [];
+    const listChain = async (table: string, chain: string): Promise<Partial<Record<IptablesProgram, string>>> => {
+      const shouldQuery = (program: string): boolean => program !== "iptables-legacy" || legacyTables.includes(table);
+      const outputs = IPTABLES_PROGRAMS.filter(shouldQuery).map(async (program) => {
+        const result = await this.#run([program, "-w", "5", "-t", table, "-S", chain]);
+        return result.exitCode === 0 ? [[program, result.stdout]] : [];
       });
-      return Object.fromEntries((await Promise.all(ends)).flat()) as Partial<Record<IptablesProgram, string>>;
+      return Object.fromEntries((await Promise.all(outputs)).flat()) as Partial<Record<IptablesProgram, string>>;
     };
     const [dockerUser, prerouting, bridge] = await Promise.all([
-      listed("filter", "DOCKER-USER"),
-      listed("raw", "PREROUTING"),
+      listChain("filter", "DOCKER-USER"),
+      listChain("raw", "PREROUTING"),
       this.#run(["nft", "list", "chain", "ip", "docker-bridges", `filter-forward-in__${BRIDGE}`]),
     ]);
     return { dockerUser, prerouting, ...(bridge.exitCode === 0 ? { bridgeChain: bridge.stdout } : {}) };
   }
 
-  async must(doing: string, argv: readonly string[]): Promise<void> {
-    await mustRun(this.#run, doing, argv);
+  async mustRun(action: string, argv: readonly string[]): Promise<void> {
+    await mustRun(this.#run, action, argv);
   }
 
   watchRules(onChange: () => void): KernelWatch {
@@ -142,23 +144,23 @@ export class LinuxHost implements FirewallHost {
 
 /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
 export async function loadRules(run: HostCommand, rules: string): Promise<string | undefined> {
-  const end = await run(["nft", "-f", "-"], { stdin: rules, timeoutMs: LOAD_TIMEOUT_MS });
-  return end.exitCode === 0 ? undefined : end.stderr.trim().slice(0, 1_000) || `exit code ${end.exitCode}`;
+  const result = await run(["nft", "-f", "-"], { stdin: rules, timeoutMs: LOAD_TIMEOUT_MS });
+  return result.exitCode === 0 ? undefined : result.stderr.trim().slice(0, 1_000) || `exit code ${result.exitCode}`;
 }
 
 async function portsWithoutHairpin(): Promise<readonly string[]> {
-  const ports = await readdir(PORTS).catch(() => []);
-  const modes = await Promise.all(ports.map((port) => read(`${PORTS}/${port}/hairpin_mode`)));
-  return ports.filter((_, at) => modes[at] === "0");
+  const ports = await readdir(BRIDGE_PORTS_PATH).catch(() => []);
+  const modes = await Promise.all(ports.map((port) => readKernelFile(`${BRIDGE_PORTS_PATH}/${port}/hairpin_mode`)));
+  return ports.filter((_, index) => modes[index] === "0");
 }
 
-async function read(path: string): Promise<string | undefined> {
+async function readKernelFile(path: string): Promise<string | undefined> {
   return await readFile(path, "utf8").then(
     (text) => text.trim(),
     () => undefined,
   );
 }
 
-async function write(path: string, value: string): Promise<string | undefined> {
+async function writeKernelFile(path: string, value: string): Promise<string | undefined> {
   return await writeFile(path, value).then(() => undefined, reasonOf);
 }

@@ -6,15 +6,15 @@ import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ContainerEngine, NetworkMember } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import type { CommandEnd, HostCommand } from "../run-command.ts";
+import type { CommandResult, HostCommand } from "../run-command.ts";
 import { loadRules } from "./linux-host.ts";
 import { gatewayOf } from "./facts.ts";
-import type { PortHost } from "./port-guard.ts";
-import { LOOPBACK_ROUTING, renderResolverRules } from "../dns/engine-resolver.ts";
+import type { BridgePortHost } from "./port-guard.ts";
+import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver.ts";
 
-const PORTS = `/sys/class/net/${BRIDGE}/brif`;
+const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 
-export class LinuxPorts implements PortHost {
+export class LinuxBridgePorts implements BridgePortHost {
   readonly #run: HostCommand;
   readonly #engine: ContainerEngine;
   readonly #log: Log;
@@ -28,7 +28,7 @@ export class LinuxPorts implements PortHost {
   }
 
   async ports(): Promise<ReadonlyMap<string, number>> {
-    const names = await readdir(PORTS).catch(() => []);
+    const names = await readdir(BRIDGE_PORTS_PATH).catch(() => []);
     const entries = names.map(async (name) => {
       const index = await readFile(`/sys/class/net/${name}/ifindex`, "utf8").catch(() => "");
       return index === "" ? [] : [[name, Number(index)] as const];
@@ -46,17 +46,17 @@ export class LinuxPorts implements PortHost {
    * Enters the namespace through Docker's path, not through a process id. The id may have been reused by another
    * process.
    */
-  async linkOf(containerId: string): Promise<number | undefined> {
-    const end = await this.#runInside(containerId, ["ip", "-o", "link", "show", "dev", "eth0"]);
-    return end?.exitCode === 0 ? readPeer(end.stdout) : undefined;
+  async hostInterfaceIndex(containerId: string): Promise<number | undefined> {
+    const result = await this.#runInNamespace(containerId, ["ip", "-o", "link", "show", "dev", "eth0"]);
+    return result?.exitCode === 0 ? parsePeerIndex(result.stdout) : undefined;
   }
 
   /** Redirects the container's queries for Docker's embedded resolver to the node's resolver. */
-  async seated(containerId: string): Promise<void> {
-    const script = `echo 1 > ${LOOPBACK_ROUTING} && nft -f -`;
+  async onPortIdentified(containerId: string): Promise<void> {
+    const script = `echo 1 > ${ROUTE_LOCALNET_PATH} && nft -f -`;
     try {
-      const end = await this.#runInside(containerId, ["sh", "-c", script], renderResolverRules(this.#gateway));
-      if (end !== undefined && end.exitCode !== 0) throw new Error(end.stderr.trim());
+      const result = await this.#runInNamespace(containerId, ["sh", "-c", script], renderResolverRules(this.#gateway));
+      if (result !== undefined && result.exitCode !== 0) throw new Error(result.stderr.trim());
     } catch (error) {
       const reason = reasonOf(error);
       this.#log.warn("cannot redirect a container's DNS queries from 127.0.0.11 to the node's resolver", {
@@ -66,7 +66,11 @@ export class LinuxPorts implements PortHost {
     }
   }
 
-  async #runInside(containerId: string, argv: readonly string[], stdin?: string): Promise<CommandEnd | undefined> {
+  async #runInNamespace(
+    containerId: string,
+    argv: readonly string[],
+    stdin?: string,
+  ): Promise<CommandResult | undefined> {
     const path = (await this.#engine.inspectContainer(containerId))?.networkPath;
     if (path === undefined) return undefined;
     return this.#run(["nsenter", `--net=${path}`, ...argv], stdin === undefined ? {} : { stdin });
@@ -78,7 +82,7 @@ export class LinuxPorts implements PortHost {
 }
 
 /** Parses a line such as `12: eth0@if13: <BROADCAST,…` and returns the index of the veth peer on the host (13). */
-export function readPeer(line: string): number | undefined {
+export function parsePeerIndex(line: string): number | undefined {
   const [, peer] = /^\d+: eth0@if(\d+): /.exec(line) ?? [];
   return peer === undefined ? undefined : Number(peer);
 }

@@ -4,7 +4,7 @@
 
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
-import { elementsOf, networkSet, objectName } from "./facts.ts";
+import { setElements, networkSetName, objectName } from "./facts.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
 
 export type Membership = {
@@ -16,58 +16,58 @@ export type Membership = {
  * Matches connections that entered through a port published by davit or Docker, not through a service address. The
  * service pool must be appended.
  */
-export const CAME_BY_PORT = "ct status dnat ct original ip daddr != ";
+export const MATCH_PUBLISHED_PORT = "ct status dnat ct original ip daddr != ";
 
 export function planMembership(view: NetworkView, servicePool: string): Membership {
   const internal = new Set(view.networks.filter((network) => network.internal).map((network) => network.name));
   const senders = new Map<string, string>();
-  const narrowed = new Map<string, string>();
+  const policyJumps = new Map<string, string>();
   const members = new Map<string, Set<string>>();
   const chains = new Map<string, Chain>();
   const callers = new Set<string>();
   for (const service of view.services) {
     const networks = [...new Set(service.networks.map(({ network }) => network))].toSorted();
-    const from = objectName("from", ...networks);
-    if (!chains.has(from)) chains.set(from, { rules: sendingRules(networks, internal) });
-    const to = objectName("to", service.name, service.serviceId);
+    const egressChain = objectName("from", ...networks);
+    if (!chains.has(egressChain)) chains.set(egressChain, { rules: egressRules(networks, internal) });
+    const policyChain = objectName("to", service.name, service.serviceId);
     if (service.policy !== undefined) {
-      chains.set(to, { rules: narrowingRules(service.policy, servicePool) });
+      chains.set(policyChain, { rules: policyRules(service.policy, servicePool) });
       for (const rule of service.policy) callers.add(rule.from);
     }
     for (const network of networks) if (!members.has(network)) members.set(network, new Set());
     for (const { address } of service.endpoints) {
-      senders.set(address, `goto ${from}`);
-      if (service.policy !== undefined) narrowed.set(address, `jump ${to}`);
+      senders.set(address, `goto ${egressChain}`);
+      if (service.policy !== undefined) policyJumps.set(address, `jump ${policyChain}`);
       for (const network of networks) members.get(network)?.add(address);
     }
   }
   const sets = new Map<string, NamedSet>([
     ["senders", { type: "ipv4_addr : verdict", elements: senders }],
-    ["narrowed", { type: "ipv4_addr : verdict", elements: narrowed }],
+    ["narrowed", { type: "ipv4_addr : verdict", elements: policyJumps }],
   ]);
-  for (const [network, addresses] of members) sets.set(networkSet(network), addressSet(addresses));
+  for (const [network, addresses] of members) sets.set(networkSetName(network), addressSet(addresses));
   for (const caller of callers) {
     const addresses = view.services.find((service) => service.serviceId === caller)?.endpoints ?? [];
-    sets.set(callerSet(caller), addressSet(addresses.map(({ address }) => address)));
+    sets.set(callerSetName(caller), addressSet(addresses.map(({ address }) => address)));
   }
   return { sets, chains };
 }
 
 /** Returns the name of the address set of a client service that a policy names. */
-export function callerSet(serviceId: string): string {
+export function callerSetName(serviceId: string): string {
   return objectName("caller", serviceId);
 }
 
 function addressSet(addresses: Iterable<string>): NamedSet {
-  return { type: "ipv4_addr", elements: elementsOf(addresses) };
+  return { type: "ipv4_addr", elements: setElements(addresses) };
 }
 
 /** Allows traffic to members of the same networks, and to the outside unless all those networks are internal. */
-function sendingRules(networks: readonly string[], internal: ReadonlySet<string>): readonly string[] {
-  const isClosed = networks.length > 0 && networks.every((network) => internal.has(network));
+function egressRules(networks: readonly string[], internal: ReadonlySet<string>): readonly string[] {
+  const isInternalOnly = networks.length > 0 && networks.every((network) => internal.has(network));
   return [
-    ...networks.map((network) => `ip daddr @${networkSet(network)} goto passed`),
-    isClosed ? "goto refused" : "goto outward",
+    ...networks.map((network) => `ip daddr @${networkSetName(network)} goto passed`),
+    isInternalOnly ? "goto refused" : "goto outward",
   ];
 }
 
@@ -75,15 +75,15 @@ function sendingRules(networks: readonly string[], internal: ReadonlySet<string>
  * Enforces a service's policy. For allowed clients the chain returns, and their networks are then checked as usual. All
  * others are rejected.
  */
-function narrowingRules(policy: NonNullable<ServiceRoutes["policy"]>, servicePool: string): readonly string[] {
+function policyRules(policy: NonNullable<ServiceRoutes["policy"]>, servicePool: string): readonly string[] {
   const allowed = policy.flatMap(({ from, ports }) =>
     (["tcp", "udp"] as const).flatMap((protocol) => {
       const numbers = [...new Set(ports.filter((port) => port.protocol === protocol).map(({ port }) => port))];
       if (numbers.length === 0) return [];
       return [
-        `ip saddr @${callerSet(from)} ${protocol} dport { ${numbers.toSorted((a, b) => a - b).join(", ")} } return`,
+        `ip saddr @${callerSetName(from)} ${protocol} dport { ${numbers.toSorted((a, b) => a - b).join(", ")} } return`,
       ];
     }),
   );
-  return [`${CAME_BY_PORT}${servicePool} return`, ...allowed, "goto refused"];
+  return [`${MATCH_PUBLISHED_PORT}${servicePool} return`, ...allowed, "goto refused"];
 }

@@ -1,10 +1,10 @@
 // Defines the table name, marks and route protocol number that davit's firewall uses in the kernel.
 
-export const TABLE = "ip davit";
+export const FIREWALL_TABLE = "ip davit";
 /** Marks packets that the isolation chains accepted, so that a rule in Docker's firewall can accept them too. */
 export const PASSED_MARK = 0x20000;
 /** Marks connections to scale-to-zero services. This is a connection mark; the other marks are set on packets. */
-export const CALLED_MARK = 0x40000;
+export const ACTIVITY_MARK = 0x40000;
 /**
  * The protocol number that identifies the route to service addresses. It differs from the mesh's number, because the
  * mesh removes unknown routes that have its number.

@@ -3,59 +3,63 @@
 
 import { bindablePorts, isAnyAddress } from "../../../../src/core/model/published-port.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
-import { PEER_MARK, tunnelAddress } from "../mesh/names.ts";
-import { planDoors } from "./doors.ts";
-import { elementsOf, hex, type HostFacts, type Places, placesOf } from "./facts.ts";
-import { ends, guards } from "./guards.ts";
+import { PEER_MARK, tunnelMacAddress } from "../mesh/names.ts";
+import { planServiceChains } from "./doors.ts";
+import { setElements, hex, type HostFacts, type NodeAddresses, nodeAddresses } from "./facts.ts";
+import { finalChains, isolationChains } from "./guards.ts";
 import { planMembership } from "./membership.ts";
-import { TABLE } from "./names.ts";
+import { FIREWALL_TABLE } from "./names.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
-import { translation } from "./translation.ts";
+import { translationChains } from "./translation.ts";
 
 /** Throws `unavailable` if the mesh does not list this node yet. */
 export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
-  const places = placesOf(view, facts);
-  const doors = planDoors(view);
-  const membership = planMembership(view, places.servicePool);
+  const addresses = nodeAddresses(view, facts);
+  const serviceChains = planServiceChains(view);
+  const membership = planMembership(view, addresses.servicePool);
   return {
-    table: TABLE,
-    sets: new Map([...fixedSets(view, places), ...doors.sets, ...membership.sets]),
+    table: FIREWALL_TABLE,
+    sets: new Map([...fixedSets(view, addresses), ...serviceChains.sets, ...membership.sets]),
     chains: new Map([
-      ...ends(places),
-      ...doors.chains,
+      ...finalChains(addresses),
+      ...serviceChains.chains,
       ...membership.chains,
-      ...translation(places),
-      ...guards(places, view.activations),
+      ...translationChains(addresses),
+      ...isolationChains(addresses, view.activations),
     ]),
   };
 }
 
-function fixedSets(view: NetworkView, places: Places): readonly (readonly [string, NamedSet])[] {
-  const entries = places.peers.map((number) => [tunnelAddress(number), hex(PEER_MARK + number)] as const);
-  const own = view.tasks
+function fixedSets(view: NetworkView, addresses: NodeAddresses): readonly (readonly [string, NamedSet])[] {
+  const peerMarks = addresses.peers.map(
+    (nodeNumber) => [tunnelMacAddress(nodeNumber), hex(PEER_MARK + nodeNumber)] as const,
+  );
+  const hairpinPairs = view.tasks
     .filter((task) => task.container.networkMode === undefined)
     .map((task) => `${task.address} . ${task.address}`);
   const hostPorts = bindablePorts(view.tasks.flatMap((task) => task.hostPorts));
-  const everywhere = hostPorts.filter((port) => isAnyAddress(port.hostIp));
-  const atOne = hostPorts.filter((port) => !everywhere.includes(port));
+  const onAllAddresses = hostPorts.filter((port) => isAnyAddress(port.hostIp));
+  const onOneAddress = hostPorts.filter((port) => !onAllAddresses.includes(port));
   return [
-    ["nodes", { type: "ipv4_addr", elements: elementsOf(places.nodes) }],
-    ["gateways", { type: "ipv4_addr", elements: elementsOf(places.gateways) }],
-    ["underlay", { type: "ipv4_addr", elements: elementsOf(places.underlay) }],
-    ["entries", { type: "ether_addr : mark", elements: new Map(entries) }],
-    ["own", { type: "ipv4_addr . ipv4_addr", elements: elementsOf(own.toSorted()) }],
+    ["nodes", { type: "ipv4_addr", elements: setElements(addresses.nodes) }],
+    ["gateways", { type: "ipv4_addr", elements: setElements(addresses.gateways) }],
+    ["underlay", { type: "ipv4_addr", elements: setElements(addresses.underlay) }],
+    ["entries", { type: "ether_addr : mark", elements: new Map(peerMarks) }],
+    ["own", { type: "ipv4_addr . ipv4_addr", elements: setElements(hairpinPairs.toSorted()) }],
     [
       "host_ports",
       {
         type: "inet_proto . inet_service",
-        elements: elementsOf(everywhere.map((port) => `${port.protocol} . ${port.published}`).toSorted()),
+        elements: setElements(onAllAddresses.map((port) => `${port.protocol} . ${port.published}`).toSorted()),
       },
     ],
     [
       "host_ports_at",
       {
         type: "ipv4_addr . inet_proto . inet_service",
-        elements: elementsOf(atOne.map((port) => `${port.hostIp} . ${port.protocol} . ${port.published}`).toSorted()),
+        elements: setElements(
+          onOneAddress.map((port) => `${port.hostIp} . ${port.protocol} . ${port.published}`).toSorted(),
+        ),
       },
     ],
   ];

@@ -7,7 +7,7 @@ import type { Ruleset } from "./ruleset.ts";
 /**
  * The bridge port of one container: the name and index of its host interface, and the addresses that Docker assigned.
  */
-export type Seat = {
+export type BridgePort = {
   readonly containerId: string;
   readonly port: string;
   /** The interface index. Names are reused, but indexes are not. */
@@ -16,16 +16,16 @@ export type Seat = {
   readonly mac: string;
 };
 
-export const PORT_TABLE = "bridge davit";
+export const ANTI_SPOOFING_TABLE = "bridge davit";
 
 /**
  * Plans the table. ARP probes are allowed: their sender address is 0.0.0.0, so they cannot change a neighbour's cache.
  */
-export function planPorts(seats: readonly Seat[]): Ruleset {
-  const elements = (key: (seat: Seat) => string): ReadonlyMap<string, string> =>
-    new Map(seats.map((seat) => [key(seat), ""] as const).toSorted(([a], [b]) => (a < b ? -1 : 1)));
+export function planAntiSpoofing(bridgePorts: readonly BridgePort[]): Ruleset {
+  const elements = (key: (bridgePort: BridgePort) => string): ReadonlyMap<string, string> =>
+    new Map(bridgePorts.map((bridgePort) => [key(bridgePort), ""] as const).toSorted(([a], [b]) => (a < b ? -1 : 1)));
   return {
-    table: PORT_TABLE,
+    table: ANTI_SPOOFING_TABLE,
     sets: new Map([
       ["seats", { type: "ifname", elements: elements(({ port }) => `"${port}"`) }],
       ["links", { type: "ifname . ether_addr", elements: elements(({ port, mac }) => `"${port}" . ${mac}`) }],

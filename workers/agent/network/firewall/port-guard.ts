@@ -5,115 +5,118 @@
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { NetworkMember } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import { planPorts, type Seat } from "./plan-ports.ts";
+import { planAntiSpoofing, type BridgePort } from "./plan-ports.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
-export interface PortHost {
+export interface BridgePortHost {
   /** Returns the ports of the containers' bridge, as a map from interface name to index. */
   ports(): Promise<ReadonlyMap<string, number>>;
   /** Returns the containers that Docker lists on the bridge. */
   members(): Promise<readonly NetworkMember[]>;
   /** Returns the index of the host interface that leads into a container. Undefined if it has none or is exiting. */
-  linkOf(containerId: string): Promise<number | undefined>;
+  hostInterfaceIndex(containerId: string): Promise<number | undefined>;
   /** Optional. Called once per container when its port is identified. Never rejects. */
-  seated?(containerId: string): Promise<void>;
+  onPortIdentified?(containerId: string): Promise<void>;
   /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
   load(rules: string): Promise<string | undefined>;
 }
 
-export class PortGuard {
-  readonly #host: PortHost;
+export class AntiSpoofing {
+  readonly #host: BridgePortHost;
   readonly #log: Log;
-  #seats: readonly Seat[] = [];
+  #bridgePorts: readonly BridgePort[] = [];
   /** The list of ports at the last check that identified all of them. */
-  #settled: string | undefined;
-  #inForce: Ruleset | undefined;
-  #trouble: string | undefined;
-  #isLooking = false;
-  #again = false;
+  #identifiedPortsKey: string | undefined;
+  #appliedRules: Ruleset | undefined;
+  #error: string | undefined;
+  #isRunning = false;
+  #needsRerun = false;
 
-  constructor(host: PortHost, log: Log) {
+  constructor(host: BridgePortHost, log: Log) {
     this.#host = host;
     this.#log = log;
   }
 
   /** Explains why spoofing is currently not prevented. Undefined if the last check succeeded. */
   get trouble(): string | undefined {
-    return this.#trouble;
+    return this.#error;
   }
 
   /** Whether every port has been matched to a container and restricted to its address. */
   get isSettled(): boolean {
-    return this.#settled !== undefined && this.#inForce !== undefined && this.#trouble === undefined;
+    return this.#identifiedPortsKey !== undefined && this.#appliedRules !== undefined && this.#error === undefined;
   }
 
   /**
    * Adds rules for new ports and removes those of removed ports. Never rejects: a failure is exposed as `error`, and
    * the next call retries.
    */
-  async look(): Promise<void> {
+  async reconcile(): Promise<void> {
     // A run that is in progress may have missed this change, so another run follows it.
-    this.#again = true;
-    if (this.#isLooking) return;
-    this.#isLooking = true;
+    this.#needsRerun = true;
+    if (this.#isRunning) return;
+    this.#isRunning = true;
     try {
-      while (this.#again) {
-        this.#again = false;
-        await this.#look();
+      while (this.#needsRerun) {
+        this.#needsRerun = false;
+        await this.#reconcileOnce();
       }
-      this.#trouble = undefined;
+      this.#error = undefined;
     } catch (error) {
-      const trouble = `cannot stop containers from using the addresses of others: ${reasonOf(error)}`;
-      if (this.#trouble !== trouble) this.#log.warn(trouble);
-      this.#trouble = trouble;
+      const message = `cannot stop containers from using the addresses of others: ${reasonOf(error)}`;
+      if (this.#error !== message) this.#log.warn(message);
+      this.#error = message;
     } finally {
-      this.#isLooking = false;
+      this.#isRunning = false;
     }
   }
 
   /** Called when another program has removed the table. The next reconcile recreates it. */
-  lost(): void {
-    this.#inForce = undefined;
+  invalidate(): void {
+    this.#appliedRules = undefined;
   }
 
-  async #look(): Promise<void> {
+  async #reconcileOnce(): Promise<void> {
     const ports = await this.#host.ports();
-    const seen = [...ports].map(([name, index]) => `${name} ${index}`).join();
-    if (seen === this.#settled && this.#inForce !== undefined) return;
-    const kept = this.#seats.filter(({ port, index }) => ports.get(port) === index);
-    const found = kept.length === ports.size ? [] : await this.#find(ports, kept);
-    this.#seats = [...kept, ...found];
-    await this.#putIntoForce(planPorts(this.#seats));
-    this.#settled = this.#seats.length === ports.size ? seen : undefined;
+    const portsKey = [...ports].map(([name, index]) => `${name} ${index}`).join();
+    if (portsKey === this.#identifiedPortsKey && this.#appliedRules !== undefined) return;
+    const knownPorts = this.#bridgePorts.filter(({ port, index }) => ports.get(port) === index);
+    const newPorts = knownPorts.length === ports.size ? [] : await this.#identifyNewPorts(ports, knownPorts);
+    this.#bridgePorts = [...knownPorts, ...newPorts];
+    await this.#applyRules(planAntiSpoofing(this.#bridgePorts));
+    this.#identifiedPortsKey = this.#bridgePorts.length === ports.size ? portsKey : undefined;
   }
 
-  async #find(ports: ReadonlyMap<string, number>, kept: readonly Seat[]): Promise<readonly Seat[]> {
+  async #identifyNewPorts(
+    ports: ReadonlyMap<string, number>,
+    knownPorts: readonly BridgePort[],
+  ): Promise<readonly BridgePort[]> {
     const names = new Map([...ports].map(([name, index]) => [index, name]));
-    for (const { index } of kept) names.delete(index);
-    const seated = new Set(kept.map(({ containerId }) => containerId));
-    const found: Seat[] = [];
+    for (const { index } of knownPorts) names.delete(index);
+    const knownContainers = new Set(knownPorts.map(({ containerId }) => containerId));
+    const newPorts: BridgePort[] = [];
     for (const { containerId, address, mac } of await this.#host.members()) {
-      if (seated.has(containerId)) continue;
-      const index = await this.#host.linkOf(containerId);
+      if (knownContainers.has(containerId)) continue;
+      const index = await this.#host.hostInterfaceIndex(containerId);
       const port = index === undefined ? undefined : names.get(index);
       if (index === undefined || port === undefined) continue;
-      found.push({ containerId, port, index, address, mac });
-      await this.#host.seated?.(containerId);
+      newPorts.push({ containerId, port, index, address, mac });
+      await this.#host.onPortIdentified?.(containerId);
     }
-    return found;
+    return newPorts;
   }
 
   /**
    * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
    * table is reloaded.
    */
-  async #putIntoForce(next: Ruleset): Promise<void> {
-    const difference = this.#inForce === undefined ? undefined : renderDifference(this.#inForce, next);
-    this.#inForce = undefined;
-    const isChanged =
+  async #applyRules(next: Ruleset): Promise<void> {
+    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, next);
+    this.#appliedRules = undefined;
+    const isApplied =
       difference !== undefined && (difference === "" || (await this.#host.load(difference)) === undefined);
-    const said = isChanged ? undefined : await this.#host.load(renderRuleset(next));
-    if (said !== undefined) throw new Error(said);
-    this.#inForce = next;
+    const loadError = isApplied ? undefined : await this.#host.load(renderRuleset(next));
+    if (loadError !== undefined) throw new Error(loadError);
+    this.#appliedRules = next;
   }
 }

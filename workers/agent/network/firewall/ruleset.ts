@@ -40,7 +40,7 @@ export function renderRuleset(ruleset: Ruleset): string {
  * table must be replaced in full.
  */
 export function renderDifference(old: Ruleset, next: Ruleset): string | undefined {
-  if (old.table !== next.table || !canBeChanged(old, next)) return undefined;
+  if (old.table !== next.table || !canUpdateInPlace(old, next)) return undefined;
   const { table } = next;
   const lines: string[] = [];
   for (const [name, set] of next.sets) {
@@ -52,37 +52,38 @@ export function renderDifference(old: Ruleset, next: Ruleset): string | undefine
   for (const [name, set] of old.sets) {
     if (!next.sets.has(name) && set.elements.size > 0) lines.push(`flush ${kindOf(set)} ${table} ${name}`);
   }
-  const goneChains = [...old.chains.keys()].filter((name) => !next.chains.has(name));
-  for (const name of goneChains) lines.push(`flush chain ${table} ${name}`);
-  for (const name of goneChains) lines.push(`delete chain ${table} ${name}`);
+  const removedChains = [...old.chains.keys()].filter((name) => !next.chains.has(name));
+  for (const name of removedChains) lines.push(`flush chain ${table} ${name}`);
+  for (const name of removedChains) lines.push(`delete chain ${table} ${name}`);
   for (const [name, set] of old.sets) if (!next.sets.has(name)) lines.push(`delete ${kindOf(set)} ${table} ${name}`);
   return lines.length === 0 ? "" : `${lines.join("\n")}\n`;
 }
 
 /** A chain's hook and a set's type are fixed at creation, so they must not differ. */
-function canBeChanged(old: Ruleset, next: Ruleset): boolean {
-  const hooks = new Set(
+function canUpdateInPlace(old: Ruleset, next: Ruleset): boolean {
+  const baseChains = new Set(
     [...old.chains, ...next.chains].flatMap(([name, chain]) => (chain.hook === undefined ? [] : [name])),
   );
   return (
-    [...hooks].every((name) => old.chains.get(name)?.hook === next.chains.get(name)?.hook) &&
+    [...baseChains].every((name) => old.chains.get(name)?.hook === next.chains.get(name)?.hook) &&
     [...next.sets].every(([name, set]) => (old.sets.get(name)?.type ?? set.type) === set.type)
   );
 }
 
 function chainChanges(table: string, name: string, old: Chain | undefined, next: Chain): readonly string[] {
   // Fast path: nearly all chains are unchanged.
-  if (old?.rules.length === next.rules.length && old.rules.every((rule, at) => rule === next.rules[at])) return [];
+  if (old?.rules.length === next.rules.length && old.rules.every((rule, index) => rule === next.rules[index]))
+    return [];
   const rules = next.rules.map((rule) => `add rule ${table} ${name} ${rule}`);
   return old === undefined ? rules : [`flush chain ${table} ${name}`, ...rules];
 }
 
 function elementChanges(table: string, name: string, old: NamedSet | undefined, next: NamedSet): readonly string[] {
   const before = old?.elements ?? new Map<string, string>();
-  const gone = [...before].filter(([key, value]) => next.elements.get(key) !== value);
+  const removed = [...before].filter(([key, value]) => next.elements.get(key) !== value);
   const added = [...next.elements].filter(([key, value]) => before.get(key) !== value);
   const lines: string[] = [];
-  if (gone.length > 0) lines.push(`delete element ${table} ${name} { ${gone.map(([key]) => key).join(", ")} }`);
+  if (removed.length > 0) lines.push(`delete element ${table} ${name} { ${removed.map(([key]) => key).join(", ")} }`);
   if (added.length > 0) lines.push(`add element ${table} ${name} { ${renderElements(added, ", ")} }`);
   return lines;
 }

@@ -3,34 +3,34 @@
 // address. Traffic whose replies could not return is given the node's address. Pure.
 
 import { BRIDGE } from "../../plan/types.ts";
-import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelAddress } from "../mesh/names.ts";
-import { TO_PUBLISHED, TO_SERVICE } from "./doors.ts";
-import { hex, OUR_LINKS, type Places } from "./facts.ts";
+import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelMacAddress } from "../mesh/names.ts";
+import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./doors.ts";
+import { hex, CLUSTER_LINKS, type NodeAddresses } from "./facts.ts";
 import type { Chain } from "./ruleset.ts";
 
-const ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
+const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
 
 /** Returns the base chains in the order in which a packet passes them. */
-export function translation(places: Places): readonly (readonly [string, Chain])[] {
-  const { pool } = places;
-  const atHost = `ip daddr != ${pool} fib daddr type local`;
-  const toPublished = TO_PUBLISHED.map((rule) => `${atHost} ${rule}`);
+export function translationChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
+  const { pool } = addresses;
+  const matchHostAddress = `ip daddr != ${pool} fib daddr type local`;
+  const publishedRules = PUBLISHED_PORT_RULES.map((rule) => `${matchHostAddress} ${rule}`);
   /**
    * Matches packets that entered the cluster on another node. Without encryption the tunnel also carries traffic
    * between containers, which must not match.
    */
-  const byTunnel = `iifname "${TUNNEL_LINK}"${places.isEncrypted ? "" : ` ip saddr != ${pool}`}`;
-  const byMask = `ct mark & ${hex(PEER_MASK)}`;
-  const zones = places.peers.map((number) => `${tunnelAddress(number)} : ${number}`);
+  const matchFromTunnel = `iifname "${TUNNEL_LINK}"${addresses.isEncrypted ? "" : ` ip saddr != ${pool}`}`;
+  const peerMark = `ct mark & ${hex(PEER_MASK)}`;
+  const zones = addresses.peers.map((nodeNumber) => `${tunnelMacAddress(nodeNumber)} : ${nodeNumber}`);
   return [
-    ...(zones.length === 0 ? [] : [["part_entries", partingEntries(byTunnel, zones)] as const]),
+    ...(zones.length === 0 ? [] : [["part_entries", entryZonesChain(matchFromTunnel, zones)] as const]),
     [
       "mark_entries",
       {
         hook: "type filter hook prerouting priority mangle; policy accept;",
         rules: [
-          `${byTunnel} ct state new ct mark set ether saddr map @entries`,
-          `iifname "${BRIDGE}" ct direction reply ${byMask} != 0 meta mark set ${byMask}`,
+          `${matchFromTunnel} ct state new ct mark set ether saddr map @entries`,
+          `iifname "${BRIDGE}" ct direction reply ${peerMark} != 0 meta mark set ${peerMark}`,
         ],
       },
     ],
@@ -38,18 +38,24 @@ export function translation(places: Places): readonly (readonly [string, Chain])
       "enter",
       {
         hook: "type nat hook prerouting priority dstnat - 5; policy accept;",
-        rules: [`iifname "${BRIDGE}" ${TO_SERVICE}`, ...toPublished],
+        rules: [`iifname "${BRIDGE}" ${SERVICE_ADDRESS_RULE}`, ...publishedRules],
       },
     ],
     [
       "mark_published",
       {
         hook: "type filter hook prerouting priority dstnat + 10; policy accept;",
-        rules: [`ct direction original ${ENTERED_HERE} meta mark set ${hex(PUBLISHED_MARK)}`],
+        rules: [`ct direction original ${MATCH_ENTERED_HERE} meta mark set ${hex(PUBLISHED_MARK)}`],
       },
     ],
-    ["enter_here", { hook: "type nat hook output priority -105; policy accept;", rules: [TO_SERVICE, ...toPublished] }],
-    ["leave", { hook: "type nat hook postrouting priority srcnat - 5; policy accept;", rules: leavingRules(places) }],
+    [
+      "enter_here",
+      { hook: "type nat hook output priority -105; policy accept;", rules: [SERVICE_ADDRESS_RULE, ...publishedRules] },
+    ],
+    [
+      "leave",
+      { hook: "type nat hook postrouting priority srcnat - 5; policy accept;", rules: sourceNatRules(addresses) },
+    ],
   ];
 }
 
@@ -58,10 +64,10 @@ export function translation(places: Places): readonly (readonly [string, Chain])
  * look identical there. One conntrack zone per entry node keeps them apart, and because replies have no zone, the
  * kernel gives the later connection another port.
  */
-function partingEntries(byTunnel: string, zones: readonly string[]): Chain {
+function entryZonesChain(matchFromTunnel: string, zones: readonly string[]): Chain {
   return {
     hook: "type filter hook prerouting priority raw; policy accept;",
-    rules: [`${byTunnel} ct original zone set ether saddr map { ${zones.join(", ")} }`],
+    rules: [`${matchFromTunnel} ct original zone set ether saddr map { ${zones.join(", ")} }`],
   };
 }
 
@@ -71,14 +77,14 @@ function partingEntries(byTunnel: string, zones: readonly string[]): Chain {
  * the tunnel with its own source address. The addresses of host programs are not routed in the mesh. Containers'
  * traffic to the outside is masqueraded.
  */
-function leavingRules({ pool, subnet, self, isEncrypted }: Places): readonly string[] {
-  const asNode = `snat to ${self.meshAddress}`;
+function sourceNatRules({ pool, subnet, self, isEncrypted }: NodeAddresses): readonly string[] {
+  const snatToMeshAddress = `snat to ${self.meshAddress}`;
   return [
     "ip saddr . ip daddr @own masquerade",
     `oifname "${BRIDGE}" ip saddr 127.0.0.0/8 masquerade`,
-    ...(isEncrypted ? [] : [`oifname "${TUNNEL_LINK}" ${ENTERED_HERE} ip saddr ${pool} ${asNode}`]),
-    `oifname "${TUNNEL_LINK}" ip saddr @underlay ${asNode}`,
-    `oifname { "${MESH_LINK}", "${TUNNEL_LINK}" } ip saddr != ${pool} fib saddr type local ${asNode}`,
-    `ip saddr ${subnet} ip daddr != ${pool} oifname != ${OUR_LINKS} masquerade`,
+    ...(isEncrypted ? [] : [`oifname "${TUNNEL_LINK}" ${MATCH_ENTERED_HERE} ip saddr ${pool} ${snatToMeshAddress}`]),
+    `oifname "${TUNNEL_LINK}" ip saddr @underlay ${snatToMeshAddress}`,
+    `oifname { "${MESH_LINK}", "${TUNNEL_LINK}" } ip saddr != ${pool} fib saddr type local ${snatToMeshAddress}`,
+    `ip saddr ${subnet} ip daddr != ${pool} oifname != ${CLUSTER_LINKS} masquerade`,
   ];
 }

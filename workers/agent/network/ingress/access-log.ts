@@ -23,10 +23,10 @@ export type AccessQuery = {
 };
 
 /** Limits the search, so that a service without requests does not cause a scan of the whole journal. */
-const MAX_SCANNED = 200_000;
+const MAX_SCANNED_LINES = 200_000;
 
 /** The proxy's log format: client, service, host, request, status, bytes, time to first byte, total time, server. */
-const LINE = /^(\S+) (\S+) "((?:[^"\\]|\\.)*)" "([^"]*)" (\d+) (\d+) (-?\d+) (-?\d+) (\S+)$/;
+const LINE_PATTERN = /^(\S+) (\S+) "((?:[^"\\]|\\.)*)" "([^"]*)" (\d+) (\d+) (-?\d+) (-?\d+) (\S+)$/;
 
 /**
  * Parses a JSON journal entry. Returns undefined unless it is a request to this service. `cursor` is the entry's
@@ -43,20 +43,20 @@ export function parseAccessLine(
     return undefined;
   }
   const { MESSAGE: message, __REALTIME_TIMESTAMP: micros, __CURSOR: cursor } = entry;
-  const match = typeof message === "string" ? LINE.exec(message) : null;
+  const match = typeof message === "string" ? LINE_PATTERN.exec(message) : null;
   if (match === null || match[2] !== service) return undefined;
-  const [, client, , host, request, status, bytes, firstByte, took, server] = match;
-  const times = `${shown(firstByte)}/${shown(took)} ms`;
-  const from = /^[\d.]+:\d+$/.test(server ?? "") ? server : "no container";
+  const [, client, , host, request, status, bytes, firstByte, totalTime, server] = match;
+  const times = `${formatMs(firstByte)}/${formatMs(totalTime)} ms`;
+  const upstream = /^[\d.]+:\d+$/.test(server ?? "") ? server : "no container";
   return {
     at: new Date(Number(micros) / 1_000).toISOString(),
-    text: `${client} ${host} "${request}" ${status} ${bytes} B ${times} ${from}`,
+    text: `${client} ${host} "${request}" ${status} ${bytes} B ${times} ${upstream}`,
     cursor: typeof cursor === "string" ? cursor : undefined,
   };
 }
 
 /** The proxy logs -1 for a phase that the request did not reach. */
-function shown(ms: string | undefined): string {
+function formatMs(ms: string | undefined): string {
   return ms === undefined || ms.startsWith("-") ? "-" : ms;
 }
 
@@ -69,46 +69,46 @@ export async function readAccessLog(
   onLine: (line: AccessLine) => Promise<void>,
   signal: AbortSignal,
 ): Promise<void> {
-  const last: AccessLine[] = [];
+  const recentLines: AccessLine[] = [];
   let cursor: string | undefined;
   let scanned = 0;
   const since = query.sinceMs === undefined ? [] : [`--since=@${(query.sinceMs / 1_000).toFixed(3)}`];
-  for await (const line of journal(["--reverse", ...since], signal)) {
+  for await (const line of readJournal(["--reverse", ...since], signal)) {
     scanned += 1;
-    if (scanned > MAX_SCANNED) break;
+    if (scanned > MAX_SCANNED_LINES) break;
     const parsed = parseAccessLine(line, query.service);
     if (parsed === undefined) continue;
     cursor ??= parsed.cursor;
-    if (last.length >= query.tail) break;
-    last.push({ at: parsed.at, text: parsed.text });
+    if (recentLines.length >= query.tail) break;
+    recentLines.push({ at: parsed.at, text: parsed.text });
   }
-  for (const line of last.toReversed()) await onLine(line);
+  for (const line of recentLines.toReversed()) await onLine(line);
   if (!query.follow || signal.aborted) return;
-  const from = cursor === undefined ? "--lines=0" : `--after-cursor=${cursor}`;
-  for await (const line of journal(["--follow", from], signal)) {
+  const startOption = cursor === undefined ? "--lines=0" : `--after-cursor=${cursor}`;
+  for await (const line of readJournal(["--follow", startOption], signal)) {
     const parsed = parseAccessLine(line, query.service);
     if (parsed !== undefined) await onLine({ at: parsed.at, text: parsed.text });
   }
 }
 
 /** Yields the lines of the proxy's journal. journalctl is killed when the consumer stops early or `signal` aborts. */
-async function* journal(argv: readonly string[], signal: AbortSignal): AsyncGenerator<string> {
-  const program = spawn("journalctl", ["-u", INGRESS_UNIT, "-o", "json", "--no-pager", "--quiet", ...argv], {
+async function* readJournal(argv: readonly string[], signal: AbortSignal): AsyncGenerator<string> {
+  const child = spawn("journalctl", ["-u", INGRESS_UNIT, "-o", "json", "--no-pager", "--quiet", ...argv], {
     stdio: ["ignore", "pipe", "ignore"],
   });
-  const end = (): void => void program.kill();
-  signal.addEventListener("abort", end);
-  const failed = new Promise<never>((_resolve, reject) => program.once("error", reject));
-  failed.catch(() => undefined);
+  const kill = (): void => void child.kill();
+  signal.addEventListener("abort", kill);
+  const spawnFailure = new Promise<never>((_resolve, reject) => child.once("error", reject));
+  spawnFailure.catch(() => undefined);
   try {
-    const lines = createInterface({ input: program.stdout })[Symbol.asyncIterator]();
+    const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
     for (;;) {
-      const { done, value } = await Promise.race([lines.next(), failed]);
+      const { done, value } = await Promise.race([lines.next(), spawnFailure]);
       if (done === true) return;
       yield value;
     }
   } finally {
-    signal.removeEventListener("abort", end);
-    end();
+    signal.removeEventListener("abort", kill);
+    kill();
   }
 }

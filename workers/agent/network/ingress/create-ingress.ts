@@ -3,25 +3,25 @@
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Hasher } from "../../../../src/ports/hasher.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import { lookAtPorts } from "../../host/listening.ts";
+import { createPortOwnerLookup } from "../../host/listening.ts";
 import type { HostCommand } from "../run-command.ts";
 import { createIngressFiles } from "./ingress-files.ts";
-import { IngressPart } from "./ingress-part.ts";
+import { IngressController } from "./ingress-part.ts";
 import { createProxySocket } from "./proxy-socket.ts";
 import { ProxyUnit, UNIT_DIRECTORY } from "./proxy-unit.ts";
 import type { IngressPaths } from "./render-config.ts";
 
 /** `stateDir` is the agent's state directory. */
-export function createIngress(ports: {
+export function createIngress(deps: {
   readonly stateDir: string;
   readonly run: HostCommand;
   readonly clock: Clock;
   readonly log: Log;
   readonly hasher: Hasher;
-}): IngressPart {
-  const { stateDir, run, clock, log, hasher } = ports;
+}): IngressController {
+  const { stateDir, run, clock, log, hasher } = deps;
   const paths: IngressPaths = { directory: `${stateDir}/ingress`, runtimeDirectory: "/run/davit-ingress" };
-  return new IngressPart({
+  return new IngressController({
     paths,
     files: createIngressFiles(paths.directory),
     stateFiles: createIngressFiles(stateDir),
@@ -30,6 +30,6 @@ export function createIngress(ports: {
     clock,
     log,
     hash: (text) => hasher.hash(text),
-    portOwners: lookAtPorts,
+    portOwners: createPortOwnerLookup,
   });
 }

@@ -4,7 +4,7 @@
 
 import type { HostCommand } from "../run-command.ts";
 
-const COMMENT = "davit-ingress";
+const UFW_COMMENT = "davit-ingress";
 const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];
 /**
  * These rich rules are too specific to match a user's rule by accident, so removing them later removes only davit's.
@@ -13,12 +13,12 @@ const RICH_RULES = [80, 443].map((port) => `rule priority="32000" port port="${p
 
 /** Opens the ports in each active firewall. On failure, returns a message with the problem and the command to run. */
 export async function openPorts(run: HostCommand): Promise<string | undefined> {
-  for (const { name, commands } of await planPorts(run, "open")) {
+  for (const { name, commands } of await planCommands(run, "open")) {
     for (const argv of commands) {
-      const end = await run(argv);
-      if (end.exitCode === 0) continue;
-      const said = (end.stderr.trim() || end.stdout.trim()).split("\n").at(-1);
-      return `${name} may keep callers from ports 80 and 443 (${said}): run ${argv.map(quoted).join(" ")} on the host`;
+      const result = await run(argv);
+      if (result.exitCode === 0) continue;
+      const lastLine = (result.stderr.trim() || result.stdout.trim()).split("\n").at(-1);
+      return `${name} may keep callers from ports 80 and 443 (${lastLine}): run ${argv.map(shellQuote).join(" ")} on the host`;
     }
   }
   return undefined;
@@ -26,26 +26,26 @@ export async function openPorts(run: HostCommand): Promise<string | undefined> {
 
 /** Removes the rules. Rules that no longer exist are ignored. */
 export async function closePorts(run: HostCommand): Promise<void> {
-  for (const { commands } of await planPorts(run, "close")) for (const argv of commands) await run(argv);
+  for (const { commands } of await planCommands(run, "close")) for (const argv of commands) await run(argv);
 }
 
-function quoted(word: string): string {
-  return word.includes(" ") ? `'${word}'` : word;
+function shellQuote(argument: string): string {
+  return argument.includes(" ") ? `'${argument}'` : argument;
 }
 
-type Firewall = { readonly name: string; readonly commands: readonly (readonly string[])[] };
+type FirewallCommands = { readonly name: string; readonly commands: readonly (readonly string[])[] };
 
-async function planPorts(run: HostCommand, what: "open" | "close"): Promise<readonly Firewall[]> {
+async function planCommands(run: HostCommand, action: "open" | "close"): Promise<readonly FirewallCommands[]> {
   const [ufw, firewalld] = await Promise.all([run(["ufw", "status"]), run(["firewall-cmd", "--state"])]);
   const ufwArgv =
-    what === "open" ? ["ufw", ...UFW_RULE, "comment", COMMENT] : ["ufw", "--force", "delete", ...UFW_RULE];
-  const verb = what === "open" ? "--add-rich-rule" : "--remove-rich-rule";
+    action === "open" ? ["ufw", ...UFW_RULE, "comment", UFW_COMMENT] : ["ufw", "--force", "delete", ...UFW_RULE];
+  const option = action === "open" ? "--add-rich-rule" : "--remove-rich-rule";
   // firewalld keeps runtime and permanent rules separately.
-  const rich = RICH_RULES.flatMap((rule) =>
-    [[], ["--permanent"]].map((list) => ["firewall-cmd", "--quiet", ...list, `${verb}=${rule}`]),
+  const firewalldCommands = RICH_RULES.flatMap((rule) =>
+    [[], ["--permanent"]].map((scopeArgs) => ["firewall-cmd", "--quiet", ...scopeArgs, `${option}=${rule}`]),
   );
   return [
     ...(ufw.exitCode === 0 && ufw.stdout.startsWith("Status: active") ? [{ name: "ufw", commands: [ufwArgv] }] : []),
-    ...(firewalld.exitCode === 0 ? [{ name: "firewalld", commands: rich }] : []),
+    ...(firewalld.exitCode === 0 ? [{ name: "firewalld", commands: firewalldCommands }] : []),
   ];
 }

@@ -19,10 +19,10 @@ export interface IngressFiles {
 /** Creates the store for the files under a directory on the host. */
 export function createIngressFiles(directory: string): IngressFiles {
   return {
-    read: (name) => readIfThere(join(directory, name)),
+    read: (name) => readIfExists(join(directory, name)),
     async write(name, text) {
       const path = join(directory, name);
-      if ((await readIfThere(path)) === text) return false;
+      if ((await readIfExists(path)) === text) return false;
       await mkdir(dirname(path), { recursive: true, mode: 0o700 });
       const file = await open(`${path}.new`, "w", 0o600);
       try {
@@ -47,7 +47,7 @@ export function createIngressFiles(directory: string): IngressFiles {
   };
 }
 
-async function readIfThere(path: string): Promise<string | undefined> {
+async function readIfExists(path: string): Promise<string | undefined> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {

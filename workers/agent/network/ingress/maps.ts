@@ -3,13 +3,13 @@
 // HTTPS), +m (maintenance), +l (access log) and +t (TLS passthrough by SNI). Pure.
 
 import { CHALLENGE_PATH } from "./render-config.ts";
-import type { Wanted, WantedRoute } from "./wanted.ts";
+import type { ProxyConfig, ProxyRoute } from "./wanted.ts";
 
 /** The entries of a map, sorted by key. */
 export type ProxyMap = ReadonlyMap<string, string>;
 
 /** Builds the map from route keys to values. A route for which `backendOf` returns no backend is left out. */
-export function routesMap(routes: readonly WantedRoute[], backendOf: (key: string) => string | undefined): ProxyMap {
+export function routesMap(routes: readonly ProxyRoute[], backendOf: (key: string) => string | undefined): ProxyMap {
   return new Map(
     routes.flatMap((route) => {
       const backend = backendOf(route.key);
@@ -18,18 +18,18 @@ export function routesMap(routes: readonly WantedRoute[], backendOf: (key: strin
   );
 }
 
-function flagsOf({ spec, isInMaintenance }: WantedRoute): string {
-  const leadsToHttps = spec.tls !== "off" && spec.plainHttp !== true;
-  return `-${leadsToHttps ? "+r" : ""}${isInMaintenance ? "+m" : ""}${spec.accessLog === true ? "+l" : ""}${spec.protocol === "tcp" ? "+t" : ""}`;
+function flagsOf({ spec, isInMaintenance }: ProxyRoute): string {
+  const redirectsToHttps = spec.tls !== "off" && spec.plainHttp !== true;
+  return `-${redirectsToHttps ? "+r" : ""}${isInMaintenance ? "+m" : ""}${spec.accessLog === true ? "+l" : ""}${spec.protocol === "tcp" ? "+t" : ""}`;
 }
 
 /** Extracts the backend's name from a value of the routes map. */
-export function backendIn(value: string): string {
+export function backendOfMapValue(value: string): string {
   return value.slice(0, value.indexOf("|"));
 }
 
 /** Builds the map from ACME challenge paths to their responses. */
-export function challengesMap({ challenges }: Pick<Wanted, "challenges">): ProxyMap {
+export function challengesMap({ challenges }: Pick<ProxyConfig, "challenges">): ProxyMap {
   const entries = challenges.map(({ token, answer }) => [`${CHALLENGE_PATH}${token}`, answer] as const);
   return new Map(entries.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }

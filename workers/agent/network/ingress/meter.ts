@@ -6,41 +6,41 @@
 import {
   addCounts,
   countsSince,
-  type IngressCounts,
-  type IngressFigures,
-  NO_FIGURES,
-  type NodeIngressFigures,
-  sumFigures,
+  type TrafficCounts,
+  type TrafficStats,
+  NO_TRAFFIC,
+  type NodeTrafficStats,
+  sumTrafficStats,
 } from "../../../../src/core/model/ingress-figures.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./running.ts";
 
-export const FIGURES_FILE = "ingress-figures.json";
+export const TRAFFIC_STATS_FILE = "ingress-figures.json";
 /**
  * The file may be this much out of date. Nothing is lost while the workers run, because their counters keep growing.
  */
-const KEEP_EVERY_MS = 60_000;
+const SAVE_INTERVAL_MS = 60_000;
 
-type Kept = {
+type CounterState = {
   /** The counters at the previous sample, keyed by worker and backend. */
-  readonly seen: Readonly<Record<string, IngressCounts>>;
+  readonly seen: Readonly<Record<string, TrafficCounts>>;
   /** The totals, keyed by service id. */
-  readonly sums: Readonly<Record<string, IngressCounts>>;
+  readonly sums: Readonly<Record<string, TrafficCounts>>;
 };
 
-export type MeterContext = {
+export type TrafficCountersContext = {
   readonly files: IngressFiles;
   /** A monotonic clock, in milliseconds. */
   readonly bootMs: () => number;
 };
 
-export class Meter {
-  readonly #context: MeterContext;
-  #kept: Kept | undefined;
-  #keptAtMs = 0;
-  #now: ReadonlyMap<string, readonly IngressFigures[]> = new Map();
+export class TrafficCounters {
+  readonly #context: TrafficCountersContext;
+  #state: CounterState | undefined;
+  #savedAtMs = 0;
+  #currentByService: ReadonlyMap<string, readonly TrafficStats[]> = new Map();
 
-  constructor(context: MeterContext) {
+  constructor(context: TrafficCountersContext) {
     this.#context = context;
   }
 
@@ -48,59 +48,59 @@ export class Meter {
    * Adds a set of samples, keyed by worker and backend. `serviceOf` returns the service of a backend. `services` lists
    * the services that have routes; the totals of all others are dropped.
    */
-  async take(
+  async addSamples(
     samples: ReadonlyMap<string, BackendSample>,
     serviceOf: (backend: string) => string | undefined,
     services: ReadonlySet<string>,
   ): Promise<void> {
-    const before = await this.#load();
-    const sums: Record<string, IngressCounts> = {};
-    for (const id of services) sums[id] = before.sums[id] ?? NO_FIGURES;
-    const seen: Record<string, IngressCounts> = {};
-    const now = new Map<string, IngressFigures[]>();
+    const previous = await this.#load();
+    const sums: Record<string, TrafficCounts> = {};
+    for (const id of services) sums[id] = previous.sums[id] ?? NO_TRAFFIC;
+    const seen: Record<string, TrafficCounts> = {};
+    const currentByService = new Map<string, TrafficStats[]>();
     for (const [key, sample] of samples) {
       const { counts, open, firstByteMs, tookMs } = sample;
-      if (isNone(counts)) continue;
+      if (hasNoTraffic(counts)) continue;
       seen[key] = counts;
       const id = serviceOf(key.slice(key.indexOf("/") + 1));
       const sum = id === undefined ? undefined : sums[id];
       if (id === undefined || sum === undefined) continue;
-      sums[id] = addCounts(sum, countsSince(counts, before.seen[key] ?? NO_FIGURES));
-      now.set(id, [...(now.get(id) ?? []), { ...counts, open, firstByteMs, tookMs }]);
+      sums[id] = addCounts(sum, countsSince(counts, previous.seen[key] ?? NO_TRAFFIC));
+      currentByService.set(id, [...(currentByService.get(id) ?? []), { ...counts, open, firstByteMs, tookMs }]);
     }
-    const hasEnded = Object.keys(before.seen).some((key) => seen[key] === undefined);
-    this.#kept = { seen, sums };
-    this.#now = now;
-    if (hasEnded || this.#context.bootMs() - this.#keptAtMs >= KEEP_EVERY_MS) await this.keep();
+    const hasCounterDisappeared = Object.keys(previous.seen).some((key) => seen[key] === undefined);
+    this.#state = { seen, sums };
+    this.#currentByService = currentByService;
+    if (hasCounterDisappeared || this.#context.bootMs() - this.#savedAtMs >= SAVE_INTERVAL_MS) await this.save();
   }
 
   /** Saves the counters. Call it before reporting them, so that a reported total never decreases after a restart. */
-  async keep(): Promise<void> {
-    if (this.#kept === undefined) return;
-    await this.#context.files.write(FIGURES_FILE, JSON.stringify(this.#kept));
-    this.#keptAtMs = this.#context.bootMs();
+  async save(): Promise<void> {
+    if (this.#state === undefined) return;
+    await this.#context.files.write(TRAFFIC_STATS_FILE, JSON.stringify(this.#state));
+    this.#savedAtMs = this.#context.bootMs();
   }
 
   /** The statistics as of the last sample. */
-  get figures(): NodeIngressFigures {
-    return Object.entries(this.#kept?.sums ?? {}).map(([serviceId, counts]) => {
-      const { open, firstByteMs, tookMs } = sumFigures(this.#now.get(serviceId) ?? []);
+  get stats(): NodeTrafficStats {
+    return Object.entries(this.#state?.sums ?? {}).map(([serviceId, counts]) => {
+      const { open, firstByteMs, tookMs } = sumTrafficStats(this.#currentByService.get(serviceId) ?? []);
       return { serviceId, figures: { ...counts, open, firstByteMs, tookMs } };
     });
   }
 
   /** Discards all counters. Called when no service has routes. */
-  async forget(): Promise<void> {
-    this.#kept = { seen: {}, sums: {} };
-    this.#now = new Map();
-    await this.#context.files.remove(FIGURES_FILE);
+  async clear(): Promise<void> {
+    this.#state = { seen: {}, sums: {} };
+    this.#currentByService = new Map();
+    await this.#context.files.remove(TRAFFIC_STATS_FILE);
   }
 
-  async #load(): Promise<Kept> {
-    if (this.#kept !== undefined) return this.#kept;
+  async #load(): Promise<CounterState> {
+    if (this.#state !== undefined) return this.#state;
     try {
-      const text = await this.#context.files.read(FIGURES_FILE);
-      if (text !== undefined) return JSON.parse(text) as Kept;
+      const text = await this.#context.files.read(TRAFFIC_STATS_FILE);
+      if (text !== undefined) return JSON.parse(text) as CounterState;
     } catch {
       // The file is damaged. Counting restarts as on a new node.
     }
@@ -108,6 +108,6 @@ export class Meter {
   }
 }
 
-function isNone({ requests, bytesIn, rejected }: IngressCounts): boolean {
+function hasNoTraffic({ requests, bytesIn, rejected }: TrafficCounts): boolean {
   return requests === 0 && bytesIn === 0 && rejected === 0;
 }

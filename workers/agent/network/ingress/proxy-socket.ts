@@ -5,7 +5,7 @@ import { createConnection } from "node:net";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 
 /** A proxy that does not respond within this time is hung or reloading. */
-const ANSWER_TIMEOUT_MS = 5_000;
+const RESPONSE_TIMEOUT_MS = 5_000;
 
 /** Addresses HAProxy's master process instead of a worker. */
 export const MASTER = "master";
@@ -15,15 +15,15 @@ export interface ProxySocket {
    * Sends a command to a worker (by pid) or to MASTER and returns the response. Rejects if the proxy does not respond;
    * the system's error, if any, is the cause.
    */
-  ask(worker: string, command: string): Promise<string>;
+  send(worker: string, command: string): Promise<string>;
 }
 
 /** Creates a client for the master's Unix socket at `path`. */
 export function createProxySocket(path: string): ProxySocket {
-  return { ask: (worker, command) => ask(path, worker === MASTER ? command : `@!${worker} ${command}`) };
+  return { send: (worker, command) => send(path, worker === MASTER ? command : `@!${worker} ${command}`) };
 }
 
-function ask(path: string, command: string): Promise<string> {
+function send(path: string, command: string): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = createConnection({ path });
     const chunks: Buffer[] = [];
@@ -31,7 +31,7 @@ function ask(path: string, command: string): Promise<string> {
       socket.destroy();
       reject(new DavitError("unavailable", `cannot ask the ingress proxy: ${reason}`, { cause }));
     };
-    socket.setTimeout(ANSWER_TIMEOUT_MS, () => fail(`no answer within ${ANSWER_TIMEOUT_MS / 1_000} s`));
+    socket.setTimeout(RESPONSE_TIMEOUT_MS, () => fail(`no answer within ${RESPONSE_TIMEOUT_MS / 1_000} s`));
     socket.on("error", (error) => fail(error.message, error));
     socket.on("data", (chunk: Buffer) => chunks.push(chunk));
     socket.on("close", () => resolve(Buffer.concat(chunks).toString("utf8")));

@@ -10,13 +10,13 @@ import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
 
 export const INGRESS_UNIT = "davit-ingress.service";
 export const UNIT_DIRECTORY = "/etc/systemd/system";
-const PROGRAM = "/usr/sbin/haproxy";
+const HAPROXY_PATH = "/usr/sbin/haproxy";
 /** Starting can be slow, because the proxy reads every certificate. */
 const START_TIMEOUT_MS = 60_000;
 
 /** Returns the command that validates a configuration file. It omits -q, which would hide the errors. */
 export function checkCommand(file: string): readonly [string, ...string[]] {
-  return [PROGRAM, "-c", "-f", file];
+  return [HAPROXY_PATH, "-c", "-f", file];
 }
 
 /**
@@ -33,7 +33,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-ExecStart=${PROGRAM} -Ws -f ${directory}/${CONFIG_FILE} -p ${runtimeDirectory}/haproxy.pid -S ${runtimeDirectory}/master.sock,mode,600,level,admin
+ExecStart=${HAPROXY_PATH} -Ws -f ${directory}/${CONFIG_FILE} -p ${runtimeDirectory}/haproxy.pid -S ${runtimeDirectory}/master.sock,mode,600,level,admin
 ExecReload=/bin/chmod 711 ${runtimeDirectory}
 ExecReload=/bin/kill -USR2 $MAINPID
 KillMode=mixed
@@ -56,32 +56,36 @@ WantedBy=multi-user.target
 export class ProxyUnit {
   readonly #run: HostCommand;
   readonly #paths: IngressPaths;
-  readonly #units: IngressFiles;
+  readonly #unitFiles: IngressFiles;
 
   /** `unitFiles` is systemd's directory of unit files. */
-  constructor(run: HostCommand, paths: IngressPaths, units: IngressFiles) {
+  constructor(run: HostCommand, paths: IngressPaths, unitFiles: IngressFiles) {
     this.#run = run;
     this.#paths = paths;
-    this.#units = units;
+    this.#unitFiles = unitFiles;
   }
 
   /** Starts the proxy and enables it at boot. Rejects with the reason if HAProxy is missing or fails to start. */
   async start(): Promise<void> {
-    await this.#write();
-    const end = await this.#run(["systemctl", "enable", "--now", "--quiet", INGRESS_UNIT], {
+    await this.#writeUnitFile();
+    const result = await this.#run(["systemctl", "enable", "--now", "--quiet", INGRESS_UNIT], {
       timeoutMs: START_TIMEOUT_MS,
     });
-    if (end.exitCode === 0) return;
+    if (result.exitCode === 0) return;
     const journal = await this.#run(["journalctl", "-u", INGRESS_UNIT, "-n", "20", "-o", "cat", "--no-pager"]);
-    const said = journal.stdout.split("\n").filter((line) => line.includes("[ALERT]"));
-    throw new DavitError("unavailable", `cannot start the ingress proxy: ${said.at(-1)?.trim() ?? end.stderr.trim()}`, {
-      wayOut: `see journalctl -u ${INGRESS_UNIT} on the host`,
-    });
+    const errorLines = journal.stdout.split("\n").filter((line) => line.includes("[ALERT]"));
+    throw new DavitError(
+      "unavailable",
+      `cannot start the ingress proxy: ${errorLines.at(-1)?.trim() ?? result.stderr.trim()}`,
+      {
+        wayOut: `see journalctl -u ${INGRESS_UNIT} on the host`,
+      },
+    );
   }
 
   /** Reloads the configuration. The old worker keeps serving its open connections. */
   async reload(): Promise<void> {
-    await this.#write();
+    await this.#writeUnitFile();
     await mustRun(this.#run, "reload the ingress proxy", ["systemctl", "reload", INGRESS_UNIT]);
   }
 
@@ -92,30 +96,30 @@ export class ProxyUnit {
 
   /** Stops and removes the unit, which frees its ports. Does nothing if it was never installed. */
   async remove(): Promise<void> {
-    if ((await this.#units.read(INGRESS_UNIT)) === undefined) return;
+    if ((await this.#unitFiles.read(INGRESS_UNIT)) === undefined) return;
     await mustRun(this.#run, "stop the ingress proxy", ["systemctl", "disable", "--now", "--quiet", INGRESS_UNIT], {
       timeoutMs: START_TIMEOUT_MS,
     });
     await closePorts(this.#run);
-    await this.#units.remove(INGRESS_UNIT);
+    await this.#unitFiles.remove(INGRESS_UNIT);
     await rm(`${UNIT_DIRECTORY}/multi-user.target.wants/${INGRESS_UNIT}`, { force: true });
     await mustRun(this.#run, "forget the ingress proxy", ["systemctl", "daemon-reload"]);
   }
 
   /** Validates a configuration file. Returns HAProxy's error output, or undefined if the file is valid. */
   async check(file: string): Promise<string | undefined> {
-    const end = await this.#run(checkCommand(file), { timeoutMs: START_TIMEOUT_MS });
-    if (end.exitCode === 0) return undefined;
-    if (end.exitCode === 127)
+    const result = await this.#run(checkCommand(file), { timeoutMs: START_TIMEOUT_MS });
+    if (result.exitCode === 0) return undefined;
+    if (result.exitCode === 127)
       throw new DavitError("unavailable", "cannot start the ingress proxy: this host has no HAProxy", {
         wayOut: "install its package haproxy, or join the host again (davit node add), which does",
       });
-    const said = `${end.stderr}${end.stdout}`.split("\n").filter((line) => !line.startsWith("[NOTICE]"));
-    return said.join("\n").trim();
+    const errorLines = `${result.stderr}${result.stdout}`.split("\n").filter((line) => !line.startsWith("[NOTICE]"));
+    return errorLines.join("\n").trim();
   }
 
-  async #write(): Promise<void> {
-    if (await this.#units.write(INGRESS_UNIT, renderUnit(this.#paths)))
+  async #writeUnitFile(): Promise<void> {
+    if (await this.#unitFiles.write(INGRESS_UNIT, renderUnit(this.#paths)))
       await mustRun(this.#run, "start the ingress proxy", ["systemctl", "daemon-reload"]);
   }
 }

@@ -8,13 +8,13 @@ import {
   needsReload,
 } from "../../../../src/core/model/ingress.ts";
 import { quoteFormat, quoteWord } from "./quote.ts";
-import type { WantedRoute, WantedServer } from "./wanted.ts";
+import type { ProxyRoute, ProxyServer } from "./wanted.ts";
 
 /**
  * Tests whether a request's route has one of the flags in maps.ts. A substring match is safe, because no backend or
  * service name contains a flag.
  */
-export const ROUTE_HAS = "var(txn.route) -m sub";
+export const ROUTE_HAS_FLAG = "var(txn.route) -m sub";
 
 /** The route's options, and the other route fields that a backend's configuration depends on. */
 export type BackendInput = {
@@ -26,7 +26,7 @@ export type BackendInput = {
 };
 
 /** The page served during maintenance, unless the route has its own. */
-const MAINTENANCE_PAGE =
+const DEFAULT_MAINTENANCE_PAGE =
   "<!doctype html><title>Maintenance</title><p>This service is being worked on. Please come back in a while.</p>";
 
 /**
@@ -34,15 +34,17 @@ const MAINTENANCE_PAGE =
  * under overload it says nothing about the server, and removing servers would make every request fail. Single checks
  * also fail under overload, because the accept queue is full. The agents remove dead tasks sooner than these checks do.
  */
-const SERVER =
+const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
 
 /** The input for spare backends and for routes without options. */
-export const PLAIN: BackendInput = { options: {}, path: "/", isTls: false, route: "" };
+export const DEFAULT_BACKEND_INPUT: BackendInput = { options: {}, path: "/", isTls: false, route: "" };
 
 /** Returns the backend input for a route. */
-export function backendInput({ spec, key }: Pick<WantedRoute, "spec" | "key">): BackendInput {
-  return needsReload(spec) ? { options: spec, path: spec.path, isTls: spec.tls !== "off", route: key } : PLAIN;
+export function backendInput({ spec, key }: Pick<ProxyRoute, "spec" | "key">): BackendInput {
+  return needsReload(spec)
+    ? { options: spec, path: spec.path, isTls: spec.tls !== "off", route: key }
+    : DEFAULT_BACKEND_INPUT;
 }
 
 /** Renders a backend's lines, without its name and servers. `hash` returns a hex digest. */
@@ -50,31 +52,31 @@ export function renderBackendBody(input: BackendInput, hash: (text: string) => s
   const { options } = input;
   if (options.protocol === "tcp") return renderTcpBody(options);
   return [
-    ...access(options),
-    `http-request return status 503 content-type text/html hdr Retry-After 60 string ${quoteWord(options.maintenancePage ?? MAINTENANCE_PAGE)} if { ${ROUTE_HAS} +m }`,
-    ...limits(options),
-    ...rewrites(input),
-    ...sticky(input, hash),
-    `timeout server ${whole(options.responseTimeoutMs ?? DEFAULT_RESPONSE_TIMEOUT_MS)}ms`,
-    `timeout tunnel ${whole(options.tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`,
+    ...renderAccessRules(options),
+    `http-request return status 503 content-type text/html hdr Retry-After 60 string ${quoteWord(options.maintenancePage ?? DEFAULT_MAINTENANCE_PAGE)} if { ${ROUTE_HAS_FLAG} +m }`,
+    ...renderLimits(options),
+    ...renderRewrites(input),
+    ...renderStickyCookie(input, hash),
+    `timeout server ${toInteger(options.responseTimeoutMs ?? DEFAULT_RESPONSE_TIMEOUT_MS)}ms`,
+    `timeout tunnel ${toInteger(options.tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`,
     ...Object.entries(options.errorPages ?? {})
       .toSorted(([a], [b]) => (a < b ? -1 : 1))
       .map(([status, page]) => `http-error status ${status} content-type text/html string ${quoteWord(page)}`),
-    `default-server weight 1 ${options.protocol === "h2c" ? "proto h2 " : ""}${SERVER}`,
+    `default-server weight 1 ${options.protocol === "h2c" ? "proto h2 " : ""}${HEALTH_CHECK_OPTIONS}`,
   ];
 }
 
 /** Renders a backend for TCP passthrough. During maintenance, connections are rejected. */
 function renderTcpBody({ allow, deny, tunnelTimeoutMs }: IngressOptions): readonly string[] {
-  const timeout = `${whole(tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`;
+  const timeout = `${toInteger(tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`;
   return [
     "mode tcp",
-    ...byAddress("tcp-request content reject", allow, deny),
-    `tcp-request content reject if { ${ROUTE_HAS} +m }`,
+    ...renderAddressRules("tcp-request content reject", allow, deny),
+    `tcp-request content reject if { ${ROUTE_HAS_FLAG} +m }`,
     "retry-on conn-failure",
     `timeout server ${timeout}`,
     `timeout tunnel ${timeout}`,
-    `default-server weight 1 ${SERVER}`,
+    `default-server weight 1 ${HEALTH_CHECK_OPTIONS}`,
   ];
 }
 
@@ -85,8 +87,8 @@ const ADDRESSES_PER_LINE = 50;
  * Renders the rules that reject addresses in `deny` and addresses missing from `allow`. A long list is split into
  * several ACL lines of the same name, which HAProxy combines.
  */
-function byAddress(
-  refusal: string,
+function renderAddressRules(
+  rejectAction: string,
   allow: readonly string[] | undefined,
   deny: readonly string[] | undefined,
 ): readonly string[] {
@@ -96,48 +98,48 @@ function byAddress(
   ];
   return lists.flatMap(({ name, when, addresses = [] }) => {
     if (addresses.length === 0) return [];
-    if (addresses.length <= ADDRESSES_PER_LINE) return [`${refusal} ${when} { src ${addresses.join(" ")} }`];
+    if (addresses.length <= ADDRESSES_PER_LINE) return [`${rejectAction} ${when} { src ${addresses.join(" ")} }`];
     const lines: string[] = [];
-    for (let at = 0; at < addresses.length; at += ADDRESSES_PER_LINE)
-      lines.push(`acl ${name} src ${addresses.slice(at, at + ADDRESSES_PER_LINE).join(" ")}`);
-    return [...lines, `${refusal} ${when} ${name}`];
+    for (let index = 0; index < addresses.length; index += ADDRESSES_PER_LINE)
+      lines.push(`acl ${name} src ${addresses.slice(index, index + ADDRESSES_PER_LINE).join(" ")}`);
+    return [...lines, `${rejectAction} ${when} ${name}`];
   });
 }
 
 /** HAProxy accepts only integers. */
-function whole(amount: number): number {
+function toInteger(amount: number): number {
   return Math.round(amount);
 }
 
 /** Renders access control. It comes first, so that a denied client learns nothing else about the route. */
-function access({ allow, deny, users }: IngressOptions): readonly string[] {
+function renderAccessRules({ allow, deny, users }: IngressOptions): readonly string[] {
   return [
-    ...byAddress("http-request deny deny_status 403", allow, deny),
+    ...renderAddressRules("http-request deny deny_status 403", allow, deny),
     ...(users === undefined ? [] : ["http-request auth realm davit unless { http_auth(@users) }"]),
     ...(users === undefined ? [] : ["http-request del-header Authorization"]),
   ];
 }
 
-function limits({ rateLimit, maxBodyBytes }: IngressOptions): readonly string[] {
+function renderLimits({ rateLimit, maxBodyBytes }: IngressOptions): readonly string[] {
   return [
     ...(rateLimit === undefined
       ? []
       : [
-          `stick-table type ip size 100k expire ${whole(rateLimit.perMs) * 2}ms store http_req_rate(${whole(rateLimit.perMs)}ms)`,
+          `stick-table type ip size 100k expire ${toInteger(rateLimit.perMs) * 2}ms store http_req_rate(${toInteger(rateLimit.perMs)}ms)`,
           "http-request track-sc0 src",
           `http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
         ]),
     ...(maxBodyBytes === undefined
       ? []
       : [
-          `http-request deny deny_status 413 if { req.hdr_val(content-length) gt ${whole(maxBodyBytes)} }`,
+          `http-request deny deny_status 413 if { req.hdr_val(content-length) gt ${toInteger(maxBodyBytes)} }`,
           'http-request return status 411 content-type text/plain string "this route wants a Content-Length" if { req.hdr(transfer-encoding) -m found }',
           'http-request return status 411 content-type text/plain string "this route wants a Content-Length" if { method POST PUT PATCH } !{ req.hdr(content-length) -m found }',
         ]),
   ];
 }
 
-function rewrites({ options, path }: BackendInput): readonly string[] {
+function renderRewrites({ options, path }: BackendInput): readonly string[] {
   const escaped = path.replace(/[.*+?^${}()|[\]\\]/g, "\\$&");
   return [
     ...(options.stripPath === true && path !== "/"
@@ -146,16 +148,16 @@ function rewrites({ options, path }: BackendInput): readonly string[] {
           `http-request replace-path ${quoteWord(`^${escaped}/?(.*)`)} ${quoteWord("/\\1")}`,
         ]
       : []),
-    ...headers("http-request", options.requestHeaders),
-    ...headers("http-response", options.responseHeaders),
+    ...renderHeaderRules("http-request", options.requestHeaders),
+    ...renderHeaderRules("http-response", options.responseHeaders),
   ];
 }
 
-function headers(when: string, given: Readonly<Record<string, string>> | undefined): readonly string[] {
-  return Object.entries(given ?? {})
+function renderHeaderRules(directive: string, values: Readonly<Record<string, string>> | undefined): readonly string[] {
+  return Object.entries(values ?? {})
     .toSorted(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, value]) =>
-      value === "" ? `${when} del-header ${name}` : `${when} set-header ${name} ${quoteFormat(value)}`,
+      value === "" ? `${directive} del-header ${name}` : `${directive} set-header ${name} ${quoteFormat(value)}`,
     );
 }
 
@@ -163,7 +165,10 @@ function headers(when: string, given: Readonly<Record<string, string>> | undefin
  * Renders the sticky session cookie. Its value is derived from the server's address and a key that is the same on all
  * nodes, so every node sends a client to the same task.
  */
-function sticky({ options, isTls, route }: BackendInput, hash: (text: string) => string): readonly string[] {
+function renderStickyCookie(
+  { options, isTls, route }: BackendInput,
+  hash: (text: string) => string,
+): readonly string[] {
   if (options.sticky !== true) return [];
   const name = `davit-${hash(route).slice(0, 8)}`;
   return [
@@ -183,8 +188,10 @@ export function renderUsers(name: string, { users }: IngressOptions): readonly s
 }
 
 /** Renders the server slots s1 to s<slots>: first the current servers, then disabled placeholders. */
-export function renderServers(servers: readonly WantedServer[], slots: number): readonly string[] {
-  const lines = servers.map(({ address, port, weight }, at) => `server s${at + 1} ${address}:${port} weight ${weight}`);
-  const next = servers.length + 1;
-  return next > slots ? lines : [...lines, `server-template s ${next}-${slots} 0.0.0.0:1 disabled`];
+export function renderServers(servers: readonly ProxyServer[], slots: number): readonly string[] {
+  const lines = servers.map(
+    ({ address, port, weight }, index) => `server s${index + 1} ${address}:${port} weight ${weight}`,
+  );
+  const firstFreeSlot = servers.length + 1;
+  return firstFreeSlot > slots ? lines : [...lines, `server-template s ${firstFreeSlot}-${slots} 0.0.0.0:1 disabled`];
 }

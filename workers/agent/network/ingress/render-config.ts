@@ -1,9 +1,16 @@
 // Renders the complete HAProxy configuration file, for HAProxy 2.4 (Ubuntu 22.04) and later. The file always includes
 // the current servers, so the proxy can be restarted without the agent's help. Pure.
 
-import type { Frame, Layout } from "./layout.ts";
-import { backendInput, PLAIN, renderBackendBody, renderServers, renderUsers, ROUTE_HAS } from "./render-backend.ts";
-import type { WantedRoute } from "./wanted.ts";
+import type { GlobalSettings, BackendPool } from "./layout.ts";
+import {
+  backendInput,
+  DEFAULT_BACKEND_INPUT,
+  renderBackendBody,
+  renderServers,
+  renderUsers,
+  ROUTE_HAS_FLAG,
+} from "./render-backend.ts";
+import type { ProxyRoute } from "./wanted.ts";
 
 export type IngressPaths = {
   /**
@@ -32,12 +39,12 @@ export const HTTPS_BACKEND = "davit-https";
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
 /** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
-const HANDED_ON_FOR = "24d";
+const INTERNAL_HOP_TIMEOUT = "24d";
 /**
  * An old worker and its connections are stopped only after this many reloads, which are at least a minute apart. There
  * is no time limit, because it would cut a long-lived database connection an hour after an unrelated change.
  */
-const OLD_WORKERS = 60;
+const MAX_WORKER_RELOADS = 60;
 /**
  * Parsed by access-log.ts: client, service, host, request, status, bytes, ms to the first byte, total ms, the
  * container's address.
@@ -45,7 +52,7 @@ const OLD_WORKERS = 60;
 const LOG_FORMAT = `  log-format '%ci %[var(txn.route),field(3,|)] "%[var(txn.host),json(utf8s)]" %{+Q}r %ST %B %Tr %Ta %si:%sp'`;
 
 /** Returns the global settings that these routes need. */
-export function frameOf(routes: readonly Pick<WantedRoute, "spec">[]): Frame {
+export function globalSettingsFor(routes: readonly Pick<ProxyRoute, "spec">[]): GlobalSettings {
   return {
     hasTcp: routes.some(({ spec }) => spec.protocol === "tcp"),
     isLogged: routes.some(({ spec }) => spec.accessLog === true),
@@ -56,21 +63,21 @@ export function frameOf(routes: readonly Pick<WantedRoute, "spec">[]): Frame {
  * Renders everything except the routes' backends. `signature` is written as the proxy's description, so the agent can
  * read which global settings a running proxy has. Omit it to compute the signature itself.
  */
-export function renderFrame(
+export function renderGlobalSections(
   { directory, runtimeDirectory }: IngressPaths,
-  { hasTcp, isLogged }: Frame,
+  { hasTcp, isLogged }: GlobalSettings,
   signature?: string,
 ): string {
   const routes = `${directory}/${ROUTES_MAP}`;
   const challenges = `${directory}/${CHALLENGES_MAP}`;
-  const inner = httpsSocket(runtimeDirectory);
+  const internalSocket = httpsSocket(runtimeDirectory);
   const tls = `ssl crt-list ${directory}/${CERTIFICATE_LIST} alpn h2,http/1.1 strict-sni`;
   return `# Written by davit: changes are lost.
 global${signature === undefined ? "" : `\n  description ${signature}`}
   user haproxy
   group haproxy
   log stdout format raw daemon
-  mworker-max-reloads ${OLD_WORKERS}
+  mworker-max-reloads ${MAX_WORKER_RELOADS}
 .if version_atleast(2.6)
   close-spread-time 10s
 .endif
@@ -94,11 +101,11 @@ defaults
 
 frontend davit
   bind :80
-${hasTcp ? "" : `  bind :443 ${tls}\n`}  bind ${inner} mode 600 user haproxy accept-proxy ${tls}
+${hasTcp ? "" : `  bind :443 ${tls}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${isLogged ? LOG_FORMAT : "  no log"}
   http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challenges})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challenges}) -m found }
-${renderLookup(routes, isLogged)}
-${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS} +t }\n` : ""}${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS} +l }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS} +r }
+${renderRouteLookup(routes, isLogged)}
+${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r }
   http-request del-header Forwarded
   http-request set-header X-Forwarded-For %[src]
   http-request set-header X-Forwarded-Host %[req.hdr(host)]
@@ -107,7 +114,7 @@ ${hasTcp ? `  http-request return status 404 content-type text/plain string "thi
   http-request set-header X-Forwarded-Proto http unless { ssl_fc }
   http-request disable-l7-retry unless { method GET HEAD OPTIONS }
   use_backend %[var(txn.route),field(1,|)]
-${hasTcp ? `\n${renderTcp(routes, inner)}` : ""}`;
+${hasTcp ? `\n${renderPassthroughFrontend(routes, internalSocket)}` : ""}`;
 }
 
 /**
@@ -115,7 +122,7 @@ ${hasTcp ? `\n${renderTcp(routes, inner)}` : ""}`;
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
  * could bypass its password. With access logging, the host variable is always set.
  */
-function renderLookup(routes: string, isLogged: boolean): string {
+function renderRouteLookup(routes: string, isLogged: boolean): string {
   const unlessFound = "unless { var(txn.route) -m found }";
   return `  http-request deny deny_status 400 if { hdr(host) -m sub / }
   http-request deny deny_status 400 if { path_sub % } !{ path,url_dec -m found }
@@ -129,7 +136,7 @@ function renderLookup(routes: string, isLogged: boolean): string {
 }
 
 /** Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend. */
-function renderTcp(routes: string, inner: string): string {
+function renderPassthroughFrontend(routes: string, internalSocket: string): string {
   return `frontend davit-tcp
   mode tcp
   no log
@@ -139,46 +146,50 @@ function renderTcp(routes: string, inner: string): string {
   tcp-request content set-var(txn.route) var(txn.host),concat(/),map_str(${routes})
   tcp-request content set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(/),map_str(${routes}) unless { var(txn.route) -m found }
   tcp-request content accept if { req.ssl_hello_type 1 }
-  use_backend %[var(txn.route),field(1,|)] if { ${ROUTE_HAS} +t }
+  use_backend %[var(txn.route),field(1,|)] if { ${ROUTE_HAS_FLAG} +t }
   default_backend ${HTTPS_BACKEND}
 
 backend ${HTTPS_BACKEND}
   mode tcp
-  timeout server ${HANDED_ON_FOR}
-  timeout tunnel ${HANDED_ON_FOR}
-  server https ${inner} send-proxy-v2
+  timeout server ${INTERNAL_HOP_TIMEOUT}
+  timeout tunnel ${INTERNAL_HOP_TIMEOUT}
+  server https ${internalSocket} send-proxy-v2
 `;
 }
 
 export type RenderInput = {
   readonly paths: IngressPaths;
-  readonly layout: Layout;
-  readonly routes: readonly WantedRoute[];
+  readonly pool: BackendPool;
+  readonly routes: readonly ProxyRoute[];
   /** Returns a hex digest. */
   readonly hash: (text: string) => string;
 };
 
 /** Renders the whole configuration file. */
-export function renderConfig({ paths, layout, routes, hash }: RenderInput): string {
+export function renderConfig({ paths, pool, routes, hash }: RenderInput): string {
   const byKey = new Map(routes.map((route) => [route.key, route]));
-  const parts = layout.backends.map(({ name, slots, route: key }) => {
+  const parts = pool.backends.map(({ name, slots, route: key }) => {
     const route = key === undefined ? undefined : byKey.get(key);
-    const input = route === undefined ? PLAIN : backendInput(route);
+    const input = route === undefined ? DEFAULT_BACKEND_INPUT : backendInput(route);
     const users = `users-${name}`;
     const lines = [
       ...renderBackendBody(input, hash).map((line) => line.replace("http_auth(@users)", `http_auth(${users})`)),
       ...renderServers(route?.servers ?? [], slots),
     ];
-    const title = route === undefined ? `backend ${name}` : `# ${route.key} of ${route.service}\nbackend ${name}`;
-    return [...renderUsers(users, input.options), title, ...lines.map((line) => `  ${line}`)].join("\n");
+    const header = route === undefined ? `backend ${name}` : `# ${route.key} of ${route.service}\nbackend ${name}`;
+    return [...renderUsers(users, input.options), header, ...lines.map((line) => `  ${line}`)].join("\n");
   });
-  const { frame } = layout;
-  return `${renderFrame(paths, frame, frameSignature(paths, frame, hash))}\n${parts.join("\n\n")}\n`;
+  const { frame: settings } = pool;
+  return `${renderGlobalSections(paths, settings, globalSettingsSignature(paths, settings, hash))}\n${parts.join("\n\n")}\n`;
 }
 
 /** Returns the digest that a running proxy reports as its description when it has these global settings. */
-export function frameSignature(paths: IngressPaths, frame: Frame, hash: (text: string) => string): string {
-  return hash(renderFrame(paths, frame)).slice(0, 16);
+export function globalSettingsSignature(
+  paths: IngressPaths,
+  settings: GlobalSettings,
+  hash: (text: string) => string,
+): string {
+  return hash(renderGlobalSections(paths, settings)).slice(0, 16);
 }
 
 /** Returns the digest of a backend's configuration. */

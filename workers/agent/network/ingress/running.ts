@@ -1,28 +1,28 @@
 // Parses the output of HAProxy's runtime API: workers, servers, maps, certificates and statistics. Pure.
 
-import type { IngressCounts, IngressFigures } from "../../../../src/core/model/ingress-figures.ts";
+import type { TrafficCounts, TrafficStats } from "../../../../src/core/model/ingress-figures.ts";
 import type { ProxyMap } from "./maps.ts";
 
-export type Slot = {
+export type ServerSlot = {
   readonly name: string;
   /** 0.0.0.0 if the slot has never been used. */
   readonly address: string;
   readonly port: number;
   readonly weight: number;
   /** The server is in maintenance mode: it gets no new requests but finishes its open ones. */
-  readonly isOut: boolean;
+  readonly isDisabled: boolean;
   /** Seconds since its state last changed. */
-  readonly sinceS: number;
+  readonly secondsSinceChange: number;
 };
 
 /** Server slots by backend name. */
-export type RunningServers = ReadonlyMap<string, readonly Slot[]>;
+export type RunningServers = ReadonlyMap<string, readonly ServerSlot[]>;
 
 /**
  * The bits of `srv_admin_state` that mean maintenance: forced, inherited from a tracked server, or caused by failed
  * name resolution.
  */
-const OUT = 0x01 | 0x02 | 0x20;
+const MAINTENANCE_FLAGS = 0x01 | 0x02 | 0x20;
 
 export type Workers = {
   /** The pid of the worker that accepts new connections. */
@@ -33,20 +33,29 @@ export type Workers = {
 
 /** Parses the output of `show proc`. */
 export function parseWorkers(text: string): Workers {
-  const [fresh = "", old = ""] = text.split("# old workers");
+  const [current = "", old = ""] = text.split("# old workers");
   const pids = (part: string): readonly string[] =>
     [...part.matchAll(/^(\d+)\s+worker\s/gm)].map(([, pid]) => pid ?? "");
-  return { current: pids(fresh)[0], old: pids(old) };
+  return { current: pids(current)[0], old: pids(old) };
 }
 
 /** Parses the output of `show servers state`. */
 export function parseServers(text: string): RunningServers {
   const [, header = "", ...lines] = text.split("\n").filter((line) => line.trim() !== "");
   const columns = header.replace(/^#\s*/, "").split(" ");
-  const at = (name: string): number => columns.indexOf(name);
-  const [backend, name, address, port] = [at("be_name"), at("srv_name"), at("srv_addr"), at("srv_port")];
-  const [admin, weight, since] = [at("srv_admin_state"), at("srv_uweight"), at("srv_time_since_last_change")];
-  const servers = new Map<string, Slot[]>();
+  const columnOf = (name: string): number => columns.indexOf(name);
+  const [backend, name, address, port] = [
+    columnOf("be_name"),
+    columnOf("srv_name"),
+    columnOf("srv_addr"),
+    columnOf("srv_port"),
+  ];
+  const [admin, weight, since] = [
+    columnOf("srv_admin_state"),
+    columnOf("srv_uweight"),
+    columnOf("srv_time_since_last_change"),
+  ];
+  const servers = new Map<string, ServerSlot[]>();
   for (const line of lines) {
     const fields = line.split(" ");
     const slots = servers.get(fields[backend] ?? "") ?? [];
@@ -55,8 +64,8 @@ export function parseServers(text: string): RunningServers {
       address: fields[address] ?? "",
       port: Number(fields[port]),
       weight: Number(fields[weight]),
-      isOut: (Number(fields[admin]) & OUT) !== 0,
-      sinceS: Number(fields[since]),
+      isDisabled: (Number(fields[admin]) & MAINTENANCE_FLAGS) !== 0,
+      secondsSinceChange: Number(fields[since]),
     });
     servers.set(fields[backend] ?? "", slots);
   }
@@ -108,8 +117,8 @@ export function parseFingerprint(text: string): string | undefined {
 }
 
 /** A worker's counters for one backend since the worker started. */
-export type BackendSample = Pick<IngressFigures, "open" | "firstByteMs" | "tookMs"> & {
-  readonly counts: IngressCounts;
+export type BackendSample = Pick<TrafficStats, "open" | "firstByteMs" | "tookMs"> & {
+  readonly counts: TrafficCounts;
 };
 
 /** Parses the output of `show stat -1 2 -1` (backends only) into samples by backend name. */
@@ -119,7 +128,7 @@ export function parseSamples(text: string): ReadonlyMap<string, BackendSample> {
     header
       .replace(/^#\s*/, "")
       .split(",")
-      .map((name, at) => [name, at]),
+      .map((name, index) => [name, index]),
   );
   return new Map(lines.map((line) => sampleOf(line.split(","), columns)));
 }
@@ -128,7 +137,7 @@ function sampleOf(fields: readonly string[], columns: ReadonlyMap<string, number
   const text = (column: string): string => fields[columns.get(column) ?? -1] ?? "";
   // A column is empty if it does not apply, such as HTTP status counts for TCP backends.
   const count = (column: string): number => Number(text(column)) || 0;
-  const counts: IngressCounts = {
+  const counts: TrafficCounts = {
     answers: {
       "1": count("hrsp_1xx"),
       "2": count("hrsp_2xx"),

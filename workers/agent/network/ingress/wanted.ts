@@ -4,11 +4,11 @@
 import { certificateName, type IngressSpec, routeKey, withKnownPages } from "../../../../src/core/model/ingress.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { CertificateRoutes, ChallengeRoutes } from "../../../../src/core/model/routes.ts";
-import { commonDivisor } from "../../../../src/core/model/shares.ts";
+import { greatestCommonDivisor } from "../../../../src/core/model/shares.ts";
 import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
-import { chosenFrom } from "../firewall/balance.ts";
+import { activeEndpoints } from "../firewall/balance.ts";
 
-export type WantedServer = {
+export type ProxyServer = {
   readonly address: string;
   readonly port: number;
   /**
@@ -18,7 +18,7 @@ export type WantedServer = {
   readonly weight: number;
 };
 
-export type WantedRoute = {
+export type ProxyRoute = {
   /** The lookup key for requests: host and path, with a trailing slash. */
   readonly key: string;
   readonly serviceId: ServiceId;
@@ -27,10 +27,10 @@ export type WantedRoute = {
   readonly spec: IngressSpec;
   readonly isInMaintenance: boolean;
   /** Sorted by address. */
-  readonly servers: readonly WantedServer[];
+  readonly servers: readonly ProxyServer[];
 };
 
-export type WantedCertificate = {
+export type ProxyCertificate = {
   readonly name: string;
   /**
    * Absent if the coordinator has not sent it, for example after a reboot while it is unreachable. The file on disk is
@@ -41,27 +41,27 @@ export type WantedCertificate = {
   readonly hosts: readonly string[];
 };
 
-export type Wanted = {
+export type ProxyConfig = {
   /** Sorted by key. If two services claim the same key, the one with the lower id gets it. */
-  readonly routes: readonly WantedRoute[];
-  readonly certificates: readonly WantedCertificate[];
+  readonly routes: readonly ProxyRoute[];
+  readonly certificates: readonly ProxyCertificate[];
   readonly challenges: ChallengeRoutes["answers"];
 };
 
 /** Returns everything that this node's proxy must serve. */
-export function wantedOf(
+export function proxyConfig(
   view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "activations">,
-): Wanted {
-  const routes = new Map<string, WantedRoute>();
+): ProxyConfig {
+  const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
   for (const { serviceId, name, maintenance, routes: specs } of view.ingress.toSorted(byId)) {
-    const taking = chosenFrom(services.get(serviceId)?.endpoints ?? []);
+    const endpoints = activeEndpoints(services.get(serviceId)?.endpoints ?? []);
     for (const spec of specs.map(withKnownPages)) {
       const key = routeKey(spec);
       if (routes.has(key)) continue;
       const servers = [
-        ...taking.map(({ address, weight }) => ({ address, port: spec.port, weight })),
-        ...(taking.length === 0 ? holding(view.activations?.get(serviceId), spec.port) : []),
+        ...endpoints.map(({ address, weight }) => ({ address, port: spec.port, weight })),
+        ...(endpoints.length === 0 ? activatorServers(view.activations?.get(serviceId), spec.port) : []),
       ];
       routes.set(key, {
         key,
@@ -69,7 +69,7 @@ export function wantedOf(
         service: name,
         spec,
         isInMaintenance: maintenance,
-        servers: inLowestTerms(servers).sort((a, b) => (a.address < b.address ? -1 : 1)),
+        servers: withReducedWeights(servers).sort((a, b) => (a.address < b.address ? -1 : 1)),
       });
     }
   }
@@ -77,15 +77,17 @@ export function wantedOf(
   return { routes: sorted, certificates: certificatesFor(sorted, view.certificates), challenges: view.challenges };
 }
 
-function inLowestTerms(servers: readonly WantedServer[]): WantedServer[] {
-  const unit = commonDivisor(servers.map(({ weight }) => weight));
+function withReducedWeights(servers: readonly ProxyServer[]): ProxyServer[] {
+  const unit = greatestCommonDivisor(servers.map(({ weight }) => weight));
   return servers.map((server) => ({ ...server, weight: server.weight / unit }));
 }
 
 /** Returns the activator as the only server of a sleeping service, so that requests wait there. */
-function holding(activation: Activation | undefined, port: number): readonly WantedServer[] {
-  const at = activation?.ports.get(port);
-  return activation === undefined || at === undefined ? [] : [{ address: activation.address, port: at, weight: 1 }];
+function activatorServers(activation: Activation | undefined, port: number): readonly ProxyServer[] {
+  const activatorPort = activation?.ports.get(port);
+  return activation === undefined || activatorPort === undefined
+    ? []
+    : [{ address: activation.address, port: activatorPort, weight: 1 }];
 }
 
 /**
@@ -93,9 +95,9 @@ function holding(activation: Activation | undefined, port: number): readonly Wan
  * name.
  */
 function certificatesFor(
-  routes: readonly WantedRoute[],
+  routes: readonly ProxyRoute[],
   certificates: readonly CertificateRoutes[],
-): readonly WantedCertificate[] {
+): readonly ProxyCertificate[] {
   const hosts = new Map<string, Set<string>>();
   for (const { spec } of routes) {
     const name = certificateName(spec);
@@ -103,9 +105,9 @@ function certificatesFor(
   }
   return [...hosts]
     .toSorted(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, shown]) => {
+    .map(([name, certificateHosts]) => {
       const pem = certificates.find((certificate) => certificate.name === name)?.pem;
-      return { name, hosts: [...shown].sort(), ...(pem === undefined ? {} : { pem }) };
+      return { name, hosts: [...certificateHosts].sort(), ...(pem === undefined ? {} : { pem }) };
     });
 }
 

@@ -6,29 +6,31 @@ import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_ID, TUNNEL_LIN
 import type { MeshPlan } from "./plan-mesh.ts";
 import type { LinkState, MeshState, WireguardState } from "./read-state.ts";
 
-export type Changes = { readonly ip: readonly string[]; readonly bridge: readonly string[] };
+export type MeshCommands = { readonly ip: readonly string[]; readonly bridge: readonly string[] };
 
 /**
  * Returns the commands in order: interfaces first, then their addresses, neighbours, routes and rules. Old addresses
  * and neighbours are deleted before their replacements are added.
  */
-export function changesTo(plan: MeshPlan, state: MeshState): Changes {
+export function planMeshCommands(plan: MeshPlan, state: MeshState): MeshCommands {
   // Changing an interface's MAC address makes the kernel drop its neighbours, including permanent ones.
   const neighbours = state.tunnel?.address === plan.tunnel.address ? state.neighbours : new Set<string>();
   const ip = [
     ...tunnelChanges(plan, state.tunnel),
-    ...meshChanges(plan, state.mesh),
-    ...gone(plan.addresses, state.addresses).map((text) => `addr del ${onLink(text)}`),
-    ...missing(plan.addresses, state.addresses).map((text) => `addr replace ${onLink(text)}`),
-    ...gone(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
+    ...wireguardLinkChanges(plan, state.mesh),
+    ...obsolete(plan.addresses, state.addresses).map((text) => `addr del ${addressArguments(text)}`),
+    ...missing(plan.addresses, state.addresses).map((text) => `addr replace ${addressArguments(text)}`),
+    ...obsolete(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
     ...missing(plan.neighbours, neighbours).map((text) => `neigh replace ${text} dev ${TUNNEL_LINK} nud permanent`),
     ...missing(plan.routes, state.routes).map((text) => `route replace ${routeArguments(text)}`),
-    ...gone(keptPlaces(plan.routes, state.routes), state.routes).map((text) => `route del ${routeArguments(text)}`),
+    ...obsolete(routesToKeep(plan.routes, state.routes), state.routes).map(
+      (text) => `route del ${routeArguments(text)}`,
+    ),
     ...missing(plan.rules, state.rules).map((text) => `rule add ${text}`),
-    ...gone(plan.rules, state.rules).map((text) => `rule del ${text}`),
+    ...obsolete(plan.rules, state.rules).map((text) => `rule del ${text}`),
   ];
   const bridge = [
-    ...gone(plan.forwarding, state.forwarding).map((text) => `fdb del ${text} dev ${TUNNEL_LINK} self`),
+    ...obsolete(plan.forwarding, state.forwarding).map((text) => `fdb del ${text} dev ${TUNNEL_LINK} self`),
     ...missing(plan.forwarding, state.forwarding).map(
       (text) => `fdb replace ${text} dev ${TUNNEL_LINK} self permanent`,
     ),
@@ -37,43 +39,43 @@ export function changesTo(plan: MeshPlan, state: MeshState): Changes {
 }
 
 /** Returns the commands that remove the whole mesh, including its interfaces. */
-export function changesToNothing(state: MeshState): readonly string[] {
+export function planMeshRemoval(state: MeshState): readonly string[] {
   return [
-    ...[...state.rules].filter(isOurs).map((text) => `rule del ${text}`),
+    ...[...state.rules].filter(isMeshRule).map((text) => `rule del ${text}`),
     ...[...state.routes].map((text) => `route del ${routeArguments(text)}`),
     ...(state.tunnel === undefined ? [] : [`link del ${TUNNEL_LINK}`]),
     ...(state.mesh === undefined ? [] : [`link del ${MESH_LINK}`]),
   ];
 }
 
-function isOurs(rule: string): boolean {
+function isMeshRule(rule: string): boolean {
   const preference = Number(rule.split(" ")[1]);
   return preference >= FIRST_RULE && preference <= LAST_RULE;
 }
 
-function missing(wanted: readonly string[], there: ReadonlySet<string>): readonly string[] {
-  return wanted.filter((text) => !there.has(text));
+function missing(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
+  return planned.filter((text) => !existing.has(text));
 }
 
-function gone(wanted: readonly string[], there: ReadonlySet<string>): readonly string[] {
-  const kept = new Set(wanted);
-  return [...there].filter((text) => !kept.has(text));
+function obsolete(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
+  const kept = new Set(planned);
+  return [...existing].filter((text) => !kept.has(text));
 }
 
 /**
  * Returns the routes that must not be deleted: the planned ones, and those that `route replace` has already
  * overwritten. A route is identified by its destination and table.
  */
-function keptPlaces(wanted: readonly string[], there: ReadonlySet<string>): readonly string[] {
-  const places = new Set(wanted.map((text) => placeOf(text)));
-  return [...wanted, ...[...there].filter((text) => places.has(placeOf(text)))];
+function routesToKeep(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
+  const plannedKeys = new Set(planned.map((text) => routeKeyOf(text)));
+  return [...planned, ...[...existing].filter((text) => plannedKeys.has(routeKeyOf(text)))];
 }
 
-function placeOf(route: string): string {
+function routeKeyOf(route: string): string {
   return `${route.split(" ")[0]} ${route.slice(route.lastIndexOf("table"))}`;
 }
 
-function onLink(text: string): string {
+function addressArguments(text: string): string {
   const [link, address] = text.split(" ");
   return `${address} dev ${link}`;
 }
@@ -83,15 +85,15 @@ function routeArguments(text: string): string {
 }
 
 function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): readonly string[] {
-  const set = `link set ${TUNNEL_LINK} address ${tunnel.address} mtu ${tunnel.mtu} up`;
+  const setCommand = `link set ${TUNNEL_LINK} address ${tunnel.address} mtu ${tunnel.mtu} up`;
   if (state === undefined)
     return [
       // No IPv6 addresses, because the tunnel has no IPv6 neighbours.
       `link add ${TUNNEL_LINK} type vxlan id ${TUNNEL_ID} dstport ${TUNNEL_PORT} nolearning`,
       `link set ${TUNNEL_LINK} addrgenmode none`,
-      set,
+      setCommand,
     ];
-  if (state.address !== tunnel.address) return [set];
+  if (state.address !== tunnel.address) return [setCommand];
   return state.isUp && state.mtu === tunnel.mtu ? [] : [`link set ${TUNNEL_LINK} mtu ${tunnel.mtu} up`];
 }
 
@@ -99,7 +101,7 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
  * Only configures the WireGuard interface. Its systemd unit creates and removes it, in the kernel if possible and
  * otherwise in user space.
  */
-function meshChanges({ wireguard }: MeshPlan, state: LinkState | undefined): readonly string[] {
+function wireguardLinkChanges({ wireguard }: MeshPlan, state: LinkState | undefined): readonly string[] {
   if (wireguard === undefined || (state?.isUp === true && state.mtu === wireguard.mtu)) return [];
   return [`link set ${MESH_LINK} mtu ${wireguard.mtu} up`];
 }
@@ -115,8 +117,8 @@ export function differsFromPlan(
 ): boolean {
   if (state === undefined || state.publicKey !== publicKey || state.port !== wireguard.port) return true;
   if (state.peers.size !== wireguard.peers.length) return true;
-  return wireguard.peers.some(({ publicKey: key, allowed }) => {
+  return wireguard.peers.some(({ publicKey: key, allowedIps }) => {
     const peer = state.peers.get(key);
-    return peer === undefined || peer.allowed.join(",") !== allowed.toSorted().join(",");
+    return peer === undefined || peer.allowedIps.join(",") !== allowedIps.toSorted().join(",");
   });
 }

@@ -5,23 +5,23 @@
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import { isSame } from "../../../../src/core/model/canonical.ts";
+import { deepEqual } from "../../../../src/core/model/canonical.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkPart, NetworkView } from "../../../../src/ports/node-network.ts";
+import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { EchoServer } from "../check/echo-server.ts";
 import { ensureMeshKey } from "../mesh-key.ts";
 import { type HostCommand, mustRun } from "../run-command.ts";
-import { changesTo, changesToNothing, type Changes, differsFromPlan } from "./changes.ts";
+import { planMeshCommands, planMeshRemoval, type MeshCommands, differsFromPlan } from "./changes.ts";
 import { MESH_LINK, MESH_TABLE } from "./names.ts";
 import { renderPacketRules } from "./packet-rules.ts";
 import { type MeshPlan, planMesh, renderWireguard, type Underlay } from "./plan-mesh.ts";
 import { EMPTY_STATE, type HostState, type MeshState, readMeshState } from "./read-state.ts";
-import { EndpointFinder, type Lookup, linkMtu } from "./underlay.ts";
+import { EndpointResolver, type Lookup, linkMtu } from "./underlay.ts";
 import { renderSetup, renderUnit, WIREGUARD_UNIT_NAME } from "./wireguard-unit.ts";
 
-export type MeshPorts = {
+export type MeshControllerDeps = {
   readonly run: HostCommand;
   readonly clock: Clock;
   readonly lookup: Lookup;
@@ -33,91 +33,91 @@ export type MeshPorts = {
   /** The directory for systemd unit files. */
   readonly unitDirectory: string;
   /** An unchanged mesh is checked again only after this time, because a check runs a dozen commands. */
-  readonly lookAgainMs: number;
+  readonly recheckIntervalMs: number;
 };
 
 type MeshView = Pick<NetworkView, "mesh" | "node">;
 
 const UNIT_TIMEOUT_MS = 30_000;
 /** wireguard-go creates its interface some milliseconds after systemd reports the unit as running. */
-const LINK_TRIES = 100;
-const LINK_WAIT_MS = 50;
-const WHAT = "make the mesh";
+const LINK_POLL_ATTEMPTS = 100;
+const LINK_POLL_MS = 50;
+const ACTION = "make the mesh";
 
-export class MeshPart implements NetworkPart {
+export class MeshController implements NetworkController {
   readonly name = "mesh";
-  readonly #ports: MeshPorts;
-  readonly #finder: EndpointFinder;
-  readonly #echo = new EchoServer();
+  readonly #deps: MeshControllerDeps;
+  readonly #endpointResolver: EndpointResolver;
+  readonly #echoServer = new EchoServer();
   /** The nftables rules that this agent process loaded last. */
-  #rules: string | undefined;
+  #appliedRules: string | undefined;
   /** The view that was applied last, and when. */
-  #inForce: (MeshView & { readonly sinceMs: number }) | undefined;
+  #applied: (MeshView & { readonly appliedAtMs: number }) | undefined;
 
-  constructor(ports: MeshPorts) {
-    this.#ports = ports;
-    this.#finder = new EndpointFinder(ports.lookup, ports.log);
+  constructor(deps: MeshControllerDeps) {
+    this.#deps = deps;
+    this.#endpointResolver = new EndpointResolver(deps.lookup, deps.log);
   }
 
   async apply({ mesh, node }: MeshView): Promise<void> {
-    const { clock, lookAgainMs } = this.#ports;
-    const last = this.#inForce;
-    const isRecent = last !== undefined && clock.bootMs() - last.sinceMs < lookAgainMs;
-    if (isRecent && isSame(last.mesh, mesh) && isSame(last.node, node)) return;
-    this.#inForce = undefined;
-    await this.#makeTrue(mesh, node);
-    this.#inForce = { mesh, node, sinceMs: clock.bootMs() };
+    const { clock, recheckIntervalMs } = this.#deps;
+    const last = this.#applied;
+    const isRecent = last !== undefined && clock.bootMs() - last.appliedAtMs < recheckIntervalMs;
+    if (isRecent && deepEqual(last.mesh, mesh) && deepEqual(last.node, node)) return;
+    this.#applied = undefined;
+    await this.#reconcile(mesh, node);
+    this.#applied = { mesh, node, appliedAtMs: clock.bootMs() };
   }
 
-  async #makeTrue(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {
-    const { run } = this.#ports;
+  async #reconcile(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {
+    const { run } = this.#deps;
     let state = await readMeshState(run);
-    const underlay = await this.#lookBelow(mesh, state);
+    const underlay = await this.#readUnderlay(mesh, state);
     const plan = planMesh(mesh, node.nodeId, underlay);
     if (plan === undefined) return;
     await this.#applySysctls(plan, "before");
-    const isOther =
+    const isStateStale =
       plan.wireguard === undefined
-        ? await this.#dropWireguard(state)
+        ? await this.#removeWireguard(state)
         : await this.#ensureWireguard(plan.wireguard, plan, state);
-    if (isOther) state = await readMeshState(run);
-    await this.#change(changesTo(plan, state));
+    if (isStateStale) state = await readMeshState(run);
+    await this.#runCommands(planMeshCommands(plan, state));
     await this.#applySysctls(plan, "after");
     await this.#applyRules(renderPacketRules(mesh, node.nodeId, underlay));
-    await this.#listenToPeers(mesh, node.nodeId);
+    await this.#startEchoServer(mesh, node.nodeId);
   }
 
   async remove(): Promise<void> {
-    const { run, directory, unitDirectory } = this.#ports;
-    this.#inForce = undefined;
-    this.#echo.close();
+    const { run, directory, unitDirectory } = this.#deps;
+    this.#applied = undefined;
+    this.#echoServer.close();
     await run(["systemctl", "disable", "--now", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
     await rm(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, { force: true });
     await run(["systemctl", "daemon-reload"]);
-    const lines = changesToNothing(await readMeshState(run));
+    const lines = planMeshRemoval(await readMeshState(run));
     if (lines.length > 0) await run(["ip", "-4", "-force", "-batch", "-"], { stdin: `${lines.join("\n")}\n` });
     await run(["nft", "delete", "table", "ip", MESH_TABLE]);
     await rm(directory, { recursive: true, force: true });
   }
 
   /** Starts the echo server for peers' measurements. A failure is only logged, because the mesh works without it. */
-  async #listenToPeers(mesh: MeshRoutes, nodeId: string): Promise<void> {
+  async #startEchoServer(mesh: MeshRoutes, nodeId: string): Promise<void> {
     const self = mesh.nodes.find((node) => node.nodeId === nodeId);
     if (self === undefined) return;
     try {
-      await this.#echo.listenAt(self.meshAddress, new Set(mesh.nodes.map(({ meshAddress }) => meshAddress)));
+      await this.#echoServer.listenAt(self.meshAddress, new Set(mesh.nodes.map(({ meshAddress }) => meshAddress)));
     } catch (error) {
-      this.#ports.log.warn("peers cannot measure the way here", { reason: reasonOf(error) });
+      this.#deps.log.warn("peers cannot measure the way here", { reason: reasonOf(error) });
     }
   }
 
-  async #lookBelow(mesh: MeshRoutes, state: HostState): Promise<Underlay> {
-    const endpoints = await this.#finder.find(mesh.nodes);
+  async #readUnderlay(mesh: MeshRoutes, state: HostState): Promise<Underlay> {
+    const endpoints = await this.#endpointResolver.find(mesh.nodes);
     const addresses = [...endpoints.values()].filter((address) => !state.hostAddresses.has(address));
     const filter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
     return {
       endpoints,
-      linkMtu: await linkMtu(this.#ports.run, addresses, state.mtuOf),
+      linkMtu: await linkMtu(this.#deps.run, addresses, state.mtuOf),
       reversePathFilter: Number(filter),
     };
   }
@@ -128,83 +128,91 @@ export class MeshPart implements NetworkPart {
     plan: MeshPlan,
     state: MeshState,
   ): Promise<boolean> {
-    const { run, directory, unitDirectory, keyPath } = this.#ports;
+    const { run, directory, unitDirectory, keyPath } = this.#deps;
     const publicKey = ensureMeshKey(keyPath);
     const config = `${directory}/wireguard.conf`;
     const setup = `${directory}/setup`;
-    const isNewConfig = await writeIfNew(config, renderWireguard(wireguard, (await readFile(keyPath, "utf8")).trim()));
-    await writeIfNew(setup, renderSetup(config, changesTo(plan, EMPTY_STATE)));
-    const isNewUnit = await writeIfNew(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, renderUnit(setup), 0o644);
+    const isNewConfig = await writeIfChanged(
+      config,
+      renderWireguard(wireguard, (await readFile(keyPath, "utf8")).trim()),
+    );
+    await writeIfChanged(setup, renderSetup(config, planMeshCommands(plan, EMPTY_STATE)));
+    const isNewUnit = await writeIfChanged(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, renderUnit(setup), 0o644);
     if (isNewUnit) {
-      await mustRun(run, WHAT, ["systemctl", "daemon-reload"], { timeoutMs: UNIT_TIMEOUT_MS });
-      await mustRun(run, WHAT, ["systemctl", "enable", "--quiet", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
+      await mustRun(run, ACTION, ["systemctl", "daemon-reload"], { timeoutMs: UNIT_TIMEOUT_MS });
+      await mustRun(run, ACTION, ["systemctl", "enable", "--quiet", WIREGUARD_UNIT_NAME], {
+        timeoutMs: UNIT_TIMEOUT_MS,
+      });
     }
-    const isThere = state.mesh !== undefined;
-    if (!isThere) await this.#startLink();
-    if (!isThere || isNewConfig || differsFromPlan(wireguard, publicKey, state.wireguard))
-      await mustRun(run, WHAT, ["wg", "syncconf", MESH_LINK, config]);
-    return !isThere;
+    const linkExists = state.mesh !== undefined;
+    if (!linkExists) await this.#startLink();
+    if (!linkExists || isNewConfig || differsFromPlan(wireguard, publicKey, state.wireguard))
+      await mustRun(run, ACTION, ["wg", "syncconf", MESH_LINK, config]);
+    return !linkExists;
   }
 
   async #startLink(): Promise<void> {
-    const { run } = this.#ports;
-    await mustRun(run, WHAT, ["systemctl", "restart", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
-    for (let left = LINK_TRIES; left > 0; left--) {
+    const { run } = this.#deps;
+    await mustRun(run, ACTION, ["systemctl", "restart", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
+    for (let attemptsLeft = LINK_POLL_ATTEMPTS; attemptsLeft > 0; attemptsLeft--) {
       if ((await run(["wg", "show", MESH_LINK, "listen-port"])).exitCode === 0) return;
-      await new Promise((resolve) => setTimeout(resolve, LINK_WAIT_MS));
+      await new Promise((resolve) => setTimeout(resolve, LINK_POLL_MS));
     }
     throw new DavitError(
       "unavailable",
-      `${WHAT}: ${MESH_LINK} did not come: this kernel has no WireGuard, and wireguard-go does not run`,
+      `${ACTION}: ${MESH_LINK} did not come: this kernel has no WireGuard, and wireguard-go does not run`,
       { wayOut: `install wireguard-go (join the host again), then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\`` },
     );
   }
 
   /** Removes the WireGuard interface and its unit. Returns true if the interface existed. */
-  async #dropWireguard(state: MeshState): Promise<boolean> {
+  async #removeWireguard(state: MeshState): Promise<boolean> {
     if (state.mesh === undefined) return false;
-    const { run, unitDirectory } = this.#ports;
+    const { run, unitDirectory } = this.#deps;
     await run(["systemctl", "disable", "--now", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
     await rm(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, { force: true });
     await run(["ip", "link", "del", MESH_LINK]);
     return true;
   }
 
-  async #change(changes: Changes): Promise<void> {
-    const { run, log } = this.#ports;
+  async #runCommands(changes: MeshCommands): Promise<void> {
+    const { run, log } = this.#deps;
     if (changes.ip.length > 0)
-      await mustRun(run, WHAT, ["ip", "-4", "-batch", "-"], { stdin: `${changes.ip.join("\n")}\n` });
+      await mustRun(run, ACTION, ["ip", "-4", "-batch", "-"], { stdin: `${changes.ip.join("\n")}\n` });
     if (changes.bridge.length > 0)
-      await mustRun(run, WHAT, ["bridge", "-batch", "-"], { stdin: `${changes.bridge.join("\n")}\n` });
+      await mustRun(run, ACTION, ["bridge", "-batch", "-"], { stdin: `${changes.bridge.join("\n")}\n` });
     if (changes.ip.length + changes.bridge.length > 0)
       log.info("mesh changed", { lines: changes.ip.length + changes.bridge.length });
   }
 
   async #applyRules(text: string): Promise<void> {
-    const { run } = this.#ports;
-    if (this.#rules === text && (await run(["nft", "list", "chain", "ip", MESH_TABLE, "tunnel_guard"])).exitCode === 0)
+    const { run } = this.#deps;
+    if (
+      this.#appliedRules === text &&
+      (await run(["nft", "list", "chain", "ip", MESH_TABLE, "tunnel_guard"])).exitCode === 0
+    )
       return;
-    await mustRun(run, WHAT, ["nft", "-f", "-"], { stdin: text });
-    this.#rules = text;
+    await mustRun(run, ACTION, ["nft", "-f", "-"], { stdin: text });
+    this.#appliedRules = text;
   }
 
   /**
    * Sets the planned sysctls. Those of davit's own interfaces are set in the "after" phase, once the interfaces exist.
    */
-  async #applySysctls(plan: MeshPlan, when: "before" | "after"): Promise<void> {
-    const names = Object.keys(plan.sysctls).filter((name) => name.includes("/conf/davit-") === (when === "after"));
+  async #applySysctls(plan: MeshPlan, phase: "before" | "after"): Promise<void> {
+    const names = Object.keys(plan.sysctls).filter((name) => name.includes("/conf/davit-") === (phase === "after"));
     for (const name of names) await this.#setSysctl(name, plan.sysctls[name] ?? "");
   }
 
   async #setSysctl(name: string, value: string): Promise<void> {
     const path = `/proc/sys/${name}`;
-    if (name.startsWith("net/bridge/") && (await readIfThere(path)) === undefined)
-      await this.#ports.run(["modprobe", "br_netfilter"]);
-    if ((await readIfThere(path))?.trim() === value) return;
+    if (name.startsWith("net/bridge/") && (await readIfExists(path)) === undefined)
+      await this.#deps.run(["modprobe", "br_netfilter"]);
+    if ((await readIfExists(path))?.trim() === value) return;
     try {
       await writeFile(path, value);
     } catch (cause) {
-      throw new DavitError("unavailable", `${WHAT}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
+      throw new DavitError("unavailable", `${ACTION}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
         wayOut: name.startsWith("net/bridge/")
           ? "load br_netfilter (modprobe br_netfilter) and name it in /etc/modules-load.d"
           : `set it on the host: sysctl -w ${name.replaceAll("/", ".")}=${value}`,
@@ -215,15 +223,15 @@ export class MeshPart implements NetworkPart {
 }
 
 /** Writes a file atomically. Returns true if its content changed. */
-async function writeIfNew(path: string, text: string, mode = 0o600): Promise<boolean> {
-  if ((await readIfThere(path)) === text) return false;
+async function writeIfChanged(path: string, text: string, mode = 0o600): Promise<boolean> {
+  if ((await readIfExists(path)) === text) return false;
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
   await writeFile(`${path}.new`, text, { mode, flush: true });
   await rename(`${path}.new`, path);
   return true;
 }
 
-async function readIfThere(path: string): Promise<string | undefined> {
+async function readIfExists(path: string): Promise<string | undefined> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {

@@ -32,6 +32,6 @@ export const ROUTE_PROTOCOL = 73;
 export const MESH_TABLE = "davit_mesh";
 
 /** Returns the MAC address of a node's tunnel interface. */
-export function tunnelAddress(number: number): string {
-  return `02:64:76:00:00:${number.toString(16).padStart(2, "0")}`;
+export function tunnelMacAddress(nodeNumber: number): string {
+  return `02:64:76:00:00:${nodeNumber.toString(16).padStart(2, "0")}`;
 }

@@ -10,7 +10,7 @@ export function renderPacketRules(mesh: MeshRoutes, nodeId: string, underlay: Un
   const peers = mesh.nodes.flatMap((node) =>
     node.nodeId === nodeId ? [] : [underlay.endpoints.get(node.nodeId) ?? []].flat(),
   );
-  const strangers =
+  const matchNonPeers =
     mesh.encryption === "wireguard"
       ? `iifname != "${MESH_LINK}"`
       : peers.length === 0
@@ -21,7 +21,7 @@ delete table ip ${MESH_TABLE}
 table ip ${MESH_TABLE} {
   chain tunnel_guard {
     type filter hook prerouting priority -310; policy accept;
-    udp dport ${TUNNEL_PORT} fib daddr type local ${strangers}${strangers === "" ? "" : " "}drop
+    udp dport ${TUNNEL_PORT} fib daddr type local ${matchNonPeers}${matchNonPeers === "" ? "" : " "}drop
   }
   chain segment_size {
     type filter hook forward priority mangle; policy accept;

@@ -13,7 +13,7 @@ import {
   PUBLISHED_MARK,
   TUNNEL_LINK,
   TUNNEL_PORT,
-  tunnelAddress,
+  tunnelMacAddress,
 } from "./names.ts";
 
 /** Facts about the hosts' own network, on which the mesh runs. */
@@ -28,7 +28,7 @@ export type Underlay = {
 
 export type WireguardPeer = {
   readonly publicKey: string;
-  readonly allowed: readonly string[];
+  readonly allowedIps: readonly string[];
   /** Such as "192.0.2.7:51820". Absent while unknown; the peer must then start the handshake. */
   readonly endpoint?: string;
 };
@@ -61,11 +61,11 @@ export type MeshPlan = {
  * WireGuard over IPv4 adds 60 bytes. Reserving 80, like the common MTU of 1420, leaves room for providers'
  * encapsulation.
  */
-const WIREGUARD_BYTES = 80;
-const VXLAN_BYTES = 50;
+const WIREGUARD_OVERHEAD_BYTES = 80;
+const VXLAN_OVERHEAD_BYTES = 50;
 /** The minimum MTU that IPv6-capable software expects. A smaller one would not work, so it is never used. */
-const LEAST_MTU = 1_280;
-const MAIN = 254;
+const MIN_MTU = 1_280;
+const MAIN_ROUTING_TABLE = 254;
 /**
  * Half the shortest UDP timeout that is common in routers. It is set for all peers, so a new interface starts a
  * handshake immediately. Otherwise peers would use their old session keys for another 15 seconds.
@@ -77,7 +77,7 @@ const KEEP_ALIVE_SECONDS = 25;
  * on or off needs no new bridge.
  */
 export function bridgeMtu(linkMtu: number): number {
-  return Math.max(LEAST_MTU, linkMtu - WIREGUARD_BYTES);
+  return Math.max(MIN_MTU, linkMtu - WIREGUARD_OVERHEAD_BYTES);
 }
 
 /** Plans the mesh for a node. Returns undefined if the mesh does not list the node yet. */
@@ -88,21 +88,21 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
   const isEncrypted = mesh.encryption === "wireguard";
   const mtu = bridgeMtu(underlay.linkMtu);
   const reachable = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
-  const tunnelTo = (peer: MeshNode): string =>
+  const tunnelDestination = (peer: MeshNode): string =>
     isEncrypted ? peer.meshAddress : (underlay.endpoints.get(peer.nodeId) ?? "");
   return {
     ...(isEncrypted ? { wireguard: planWireguard(mesh, peers, underlay) } : {}),
     tunnel: {
-      address: tunnelAddress(self.number),
-      mtu: isEncrypted ? mtu - VXLAN_BYTES : underlay.linkMtu - VXLAN_BYTES,
+      address: tunnelMacAddress(self.number),
+      mtu: isEncrypted ? mtu - VXLAN_OVERHEAD_BYTES : underlay.linkMtu - VXLAN_OVERHEAD_BYTES,
     },
     // The address is set on both interfaces, because the kernel deletes the routes of an interface that loses its last
     // address.
     addresses: [...(isEncrypted ? [MESH_LINK] : []), TUNNEL_LINK].map((link) => `${link} ${self.meshAddress}/32`),
     routes: reachable.flatMap((peer) => routesTo(peer, self, isEncrypted)),
-    rules: planRules(mesh, reachable, tunnelTo),
-    neighbours: reachable.map((peer) => `${peer.meshAddress} lladdr ${tunnelAddress(peer.number)}`),
-    forwarding: reachable.map((peer) => `${tunnelAddress(peer.number)} dst ${tunnelTo(peer)}`),
+    rules: planRules(mesh, reachable, tunnelDestination),
+    neighbours: reachable.map((peer) => `${peer.meshAddress} lladdr ${tunnelMacAddress(peer.number)}`),
+    forwarding: reachable.map((peer) => `${tunnelMacAddress(peer.number)} dst ${tunnelDestination(peer)}`),
     sysctls: planSysctls(underlay, isEncrypted),
   };
 }
@@ -118,9 +118,9 @@ function planWireguard(
     peers: peers.flatMap((peer) => {
       if (peer.meshKey === undefined) return [];
       const address = underlay.endpoints.get(peer.nodeId);
-      const allowed = [`${peer.meshAddress}/32`, peer.subnet];
+      const allowedIps = [`${peer.meshAddress}/32`, peer.subnet];
       const endpoint = address === undefined ? {} : { endpoint: `${address}:${peer.endpoint.port}` };
-      return [{ publicKey: peer.meshKey, allowed, ...endpoint }];
+      return [{ publicKey: peer.meshKey, allowedIps, ...endpoint }];
     }),
   };
 }
@@ -129,8 +129,8 @@ function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonl
   const tunnelled = `via ${peer.meshAddress} dev ${TUNNEL_LINK}`;
   const source = `src ${self.meshAddress}`;
   return [
-    `${peer.meshAddress} dev ${isEncrypted ? MESH_LINK : TUNNEL_LINK} ${source} table ${MAIN}`,
-    `${peer.subnet} ${isEncrypted ? `dev ${MESH_LINK}` : tunnelled} ${source} table ${MAIN}`,
+    `${peer.meshAddress} dev ${isEncrypted ? MESH_LINK : TUNNEL_LINK} ${source} table ${MAIN_ROUTING_TABLE}`,
+    `${peer.subnet} ${isEncrypted ? `dev ${MESH_LINK}` : tunnelled} ${source} table ${MAIN_ROUTING_TABLE}`,
     `${peer.subnet} ${tunnelled} table ${FIRST_TABLE}`,
     `default ${tunnelled} table ${FIRST_TABLE + peer.number}`,
   ];
@@ -143,14 +143,14 @@ function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonl
 function planRules(
   mesh: MeshRoutes,
   peers: readonly MeshNode[],
-  tunnelTo: (peer: MeshNode) => string,
+  tunnelDestination: (peer: MeshNode) => string,
 ): readonly string[] {
-  const outer =
+  const outerDestinations =
     mesh.encryption === "wireguard"
       ? [`${renderAddress(parseCidr(mesh.addressPool).base)}/24`]
-      : peers.map((peer) => tunnelTo(peer));
+      : peers.map((peer) => tunnelDestination(peer));
   return [
-    ...outer.map((to) => `pref ${FIRST_RULE} to ${to} ipproto udp dport ${TUNNEL_PORT} lookup main`),
+    ...outerDestinations.map((to) => `pref ${FIRST_RULE} to ${to} ipproto udp dport ${TUNNEL_PORT} lookup main`),
     `pref ${FIRST_RULE + 1} fwmark ${hex(PUBLISHED_MARK)}/${hex(PUBLISHED_MARK)} lookup ${FIRST_TABLE}`,
     ...peers.map(
       ({ number }) =>
@@ -181,11 +181,11 @@ function planSysctls(underlay: Underlay, isEncrypted: boolean): Readonly<Record<
 /** Renders the configuration file for `wg syncconf`. */
 export function renderWireguard(wireguard: NonNullable<MeshPlan["wireguard"]>, privateKey: string): string {
   const head = `[Interface]\nPrivateKey = ${privateKey}\nListenPort = ${wireguard.port}\n`;
-  const peers = wireguard.peers.map(({ publicKey, allowed, endpoint }) => {
+  const peers = wireguard.peers.map(({ publicKey, allowedIps, endpoint }) => {
     const lines = [
       "[Peer]",
       `PublicKey = ${publicKey}`,
-      `AllowedIPs = ${allowed.join(", ")}`,
+      `AllowedIPs = ${allowedIps.join(", ")}`,
       ...(endpoint === undefined ? [] : [`Endpoint = ${endpoint}`]),
       `PersistentKeepalive = ${KEEP_ALIVE_SECONDS}`,
     ];

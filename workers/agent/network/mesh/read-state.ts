@@ -13,7 +13,7 @@ export type WireguardState = {
 };
 
 export type WireguardPeerState = {
-  readonly allowed: readonly string[];
+  readonly allowedIps: readonly string[];
   readonly endpoint?: string;
   /** The time of the last handshake in Unix seconds, or 0 if there was none. */
   readonly handshakeAt: number;
@@ -60,7 +60,7 @@ type LinkJson = {
   readonly addr_info: readonly { readonly family: string; readonly local: string; readonly prefixlen: number }[];
 };
 
-function listOf(output: string): readonly Json[] {
+function parseJsonList(output: string): readonly Json[] {
   if (output.trim() === "") return [];
   return (JSON.parse(output) as readonly Json[]).filter((entry) => Object.keys(entry).length > 0);
 }
@@ -78,7 +78,7 @@ export function parseLinks(output: string): ReadonlyMap<string, LinkState & { re
 
 /** Parses `ip -j route show table all proto 73`. */
 export function parseRoutes(output: string): ReadonlySet<string> {
-  const texts = listOf(output).map((route) => {
+  const texts = parseJsonList(output).map((route) => {
     const via = route["gateway"] === undefined ? "" : ` via ${String(route["gateway"])}`;
     const source = route["prefsrc"] === undefined ? "" : ` src ${String(route["prefsrc"])}`;
     return `${String(route["dst"])}${via} dev ${String(route["dev"])}${source} table ${String(route["table"] ?? 254)}`;
@@ -88,10 +88,14 @@ export function parseRoutes(output: string): ReadonlySet<string> {
 
 /** Parses `ip -j rule show` and keeps the rules in davit's priority range. */
 export function parseRules(output: string): ReadonlySet<string> {
-  const ours = listOf(output).filter(({ priority }) => Number(priority) >= FIRST_RULE && Number(priority) <= LAST_RULE);
-  const texts = ours.map((rule) => {
+  const meshRules = parseJsonList(output).filter(
+    ({ priority }) => Number(priority) >= FIRST_RULE && Number(priority) <= LAST_RULE,
+  );
+  const texts = meshRules.map((rule) => {
     const to =
-      rule["dst"] === undefined || rule["dst"] === "all" ? "" : ` to ${String(rule["dst"])}${lengthOf(rule["dstlen"])}`;
+      rule["dst"] === undefined || rule["dst"] === "all"
+        ? ""
+        : ` to ${String(rule["dst"])}${prefixSuffix(rule["dstlen"])}`;
     const mark = rule["fwmark"] === undefined ? "" : ` fwmark ${String(rule["fwmark"])}/${String(rule["fwmask"])}`;
     const protocol = rule["ipproto"] === undefined ? "" : ` ipproto ${String(rule["ipproto"])}`;
     const port = rule["dport"] === undefined ? "" : ` dport ${String(rule["dport"])}`;
@@ -100,18 +104,18 @@ export function parseRules(output: string): ReadonlySet<string> {
   return new Set(texts);
 }
 
-function lengthOf(length: Scalar): string {
+function prefixSuffix(length: Scalar): string {
   return length === undefined ? "" : `/${length}`;
 }
 
 /** Parses `ip -j neigh show dev davit-vx nud permanent`. */
 export function parseNeighbours(output: string): ReadonlySet<string> {
-  return new Set(listOf(output).map(({ dst, lladdr }) => `${String(dst)} lladdr ${String(lladdr)}`));
+  return new Set(parseJsonList(output).map(({ dst, lladdr }) => `${String(dst)} lladdr ${String(lladdr)}`));
 }
 
 /** Parses `bridge -j fdb show dev davit-vx`. */
 export function parseForwarding(output: string): ReadonlySet<string> {
-  const entries = listOf(output).filter(({ dst }) => dst !== undefined);
+  const entries = parseJsonList(output).filter(({ dst }) => dst !== undefined);
   return new Set(entries.map(({ mac, dst }) => `${String(mac)} dst ${String(dst)}`));
 }
 
@@ -121,32 +125,32 @@ export function parseWireguard(output: string): WireguardState | undefined {
   if (head === undefined) return undefined;
   const [, publicKey = "", port = "0"] = head.split("\t");
   const peers = lines.map((line) => {
-    const [key = "", , endpoint = "(none)", allowed = "", handshakeAt = "0"] = line.split("\t");
-    const networks = allowed === "(none)" ? [] : allowed.split(",").toSorted();
-    const known = endpoint === "(none)" ? {} : { endpoint };
-    return [key, { allowed: networks, handshakeAt: Number(handshakeAt), ...known }] as const;
+    const [key = "", , endpoint = "(none)", allowedIps = "", handshakeAt = "0"] = line.split("\t");
+    const networks = allowedIps === "(none)" ? [] : allowedIps.split(",").toSorted();
+    const endpointField = endpoint === "(none)" ? {} : { endpoint };
+    return [key, { allowedIps: networks, handshakeAt: Number(handshakeAt), ...endpointField }] as const;
   });
   return { publicKey, port: Number(port), peers: new Map(peers) };
 }
 
 /** Reads the current state. A missing interface is `undefined`. */
 export async function readMeshState(run: HostCommand): Promise<HostState> {
-  const what = "look at the mesh";
+  const action = "look at the mesh";
   const [links, routes, rules, neighbours, forwarding, wireguard] = await Promise.all([
-    mustRun(run, what, ["ip", "-j", "addr", "show"]).then(parseLinks),
-    mustRun(run, what, ["ip", "-j", "-4", "route", "show", "table", "all", "proto", String(ROUTE_PROTOCOL)]),
-    mustRun(run, what, ["ip", "-j", "-4", "rule", "show"]),
+    mustRun(run, action, ["ip", "-j", "addr", "show"]).then(parseLinks),
+    mustRun(run, action, ["ip", "-j", "-4", "route", "show", "table", "all", "proto", String(ROUTE_PROTOCOL)]),
+    mustRun(run, action, ["ip", "-j", "-4", "rule", "show"]),
     run(["ip", "-j", "-4", "neigh", "show", "dev", TUNNEL_LINK, "nud", "permanent"]),
     run(["bridge", "-j", "fdb", "show", "dev", TUNNEL_LINK]),
     run(["wg", "show", MESH_LINK, "dump"]),
   ]);
-  const own = [MESH_LINK, TUNNEL_LINK];
+  const meshLinks = [MESH_LINK, TUNNEL_LINK];
   return {
     mesh: links.get(MESH_LINK),
     tunnel: links.get(TUNNEL_LINK),
     wireguard: parseWireguard(wireguard.stdout),
     addresses: new Set(
-      own.flatMap((link) => (links.get(link)?.addresses ?? []).map((address) => `${link} ${address}`)),
+      meshLinks.flatMap((link) => (links.get(link)?.addresses ?? []).map((address) => `${link} ${address}`)),
     ),
     routes: parseRoutes(routes),
     rules: parseRules(rules),
@@ -155,7 +159,7 @@ export async function readMeshState(run: HostCommand): Promise<HostState> {
     mtuOf: (link) => links.get(link)?.mtu,
     hostAddresses: new Set(
       [...links.entries()].flatMap(([link, { addresses }]) =>
-        own.includes(link) ? [] : addresses.map((address) => address.split("/")[0] ?? ""),
+        meshLinks.includes(link) ? [] : addresses.map((address) => address.split("/")[0] ?? ""),
       ),
     ),
   };

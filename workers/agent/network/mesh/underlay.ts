@@ -9,18 +9,18 @@ import type { HostCommand } from "../run-command.ts";
 
 const LOOKUP_TIMEOUT_MS = 2_000;
 /** The Ethernet MTU, used if no route gives one. */
-const USUAL_MTU = 1_500;
+const DEFAULT_MTU = 1_500;
 
 /** Resolves a name to an IPv4 address. Returns undefined on failure or timeout. */
 export type Lookup = (name: string) => Promise<string | undefined>;
 
 /** Resolves a name with the host's resolver. */
-export const lookUpName: Lookup = async (name) => {
-  const { promise: late, resolve } = Promise.withResolvers<undefined>();
+export const resolveHostName: Lookup = async (name) => {
+  const { promise: timeout, resolve } = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => resolve(undefined), LOOKUP_TIMEOUT_MS);
   try {
-    const found = await Promise.race([lookup(name, { family: 4 }), late]);
-    return found?.address;
+    const resolved = await Promise.race([lookup(name, { family: 4 }), timeout]);
+    return resolved?.address;
   } catch {
     return undefined;
   } finally {
@@ -28,10 +28,10 @@ export const lookUpName: Lookup = async (name) => {
   }
 };
 
-export class EndpointFinder {
+export class EndpointResolver {
   readonly #lookup: Lookup;
   readonly #log: Log;
-  readonly #known = new Map<string, string>();
+  readonly #lastAddresses = new Map<string, string>();
 
   constructor(find: Lookup, log: Log) {
     this.#lookup = find;
@@ -43,26 +43,26 @@ export class EndpointFinder {
    * once.
    */
   async find(nodes: MeshRoutes["nodes"]): Promise<ReadonlyMap<string, string>> {
-    const found = await Promise.all(
+    const resolved = await Promise.all(
       nodes.map(async ({ nodeId, name, endpoint }): Promise<readonly [string, string] | undefined> => {
         const address = await this.#addressOf(name, endpoint.host);
         return address === undefined ? undefined : [nodeId, address];
       }),
     );
-    return new Map(found.filter((pair) => pair !== undefined));
+    return new Map(resolved.filter((pair) => pair !== undefined));
   }
 
   async #addressOf(node: string, host: string): Promise<string | undefined> {
     if (isIPv4(host)) return host;
     const address = await this.#lookup(host);
-    if (address !== undefined) this.#known.set(host, address);
+    if (address !== undefined) this.#lastAddresses.set(host, address);
     else
       this.#log.warn("a node's endpoint does not resolve to an IPv4 address", {
         node,
         host,
-        kept: this.#known.get(host) ?? "none",
+        kept: this.#lastAddresses.get(host) ?? "none",
       });
-    return this.#known.get(host);
+    return this.#lastAddresses.get(host);
   }
 }
 
@@ -77,14 +77,14 @@ export async function linkMtu(
 ): Promise<number> {
   const targets = addresses.length === 0 ? ["192.0.2.1"] : addresses;
   const links = await Promise.all(
-    targets.map(async (address) => linkOf(await run(["ip", "-j", "route", "get", address]))),
+    targets.map(async (address) => parseRouteDevice(await run(["ip", "-j", "route", "get", address]))),
   );
-  const sizes = links.map((link) => (link === undefined ? undefined : mtuOf(link))).filter((mtu) => mtu !== undefined);
-  return sizes.length === 0 ? USUAL_MTU : Math.min(...sizes);
+  const mtus = links.map((link) => (link === undefined ? undefined : mtuOf(link))).filter((mtu) => mtu !== undefined);
+  return mtus.length === 0 ? DEFAULT_MTU : Math.min(...mtus);
 }
 
-function linkOf(end: { readonly exitCode: number; readonly stdout: string }): string | undefined {
-  if (end.exitCode !== 0) return undefined;
-  const [route] = JSON.parse(end.stdout) as readonly { readonly dev?: string; readonly type?: string }[];
+function parseRouteDevice(result: { readonly exitCode: number; readonly stdout: string }): string | undefined {
+  if (result.exitCode !== 0) return undefined;
+  const [route] = JSON.parse(result.stdout) as readonly { readonly dev?: string; readonly type?: string }[];
   return route?.dev === "lo" ? undefined : route?.dev;
 }
