@@ -16,8 +16,8 @@ import {
   SHOP_HOST,
   fetchThroughIngress,
   visitsOf,
-} from "./demo/stage.ts";
-import { seconds, Reporter } from "./demo/teller.ts";
+} from "./demo/demo-environment.ts";
+import { seconds, Reporter } from "./demo/reporter.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const HOSTS = ["n1", "n2", "n3"] as const;

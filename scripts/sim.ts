@@ -5,7 +5,7 @@
 
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
-import { FAULTS } from "../test/sim/story/faults.ts";
+import { FAULTS } from "../test/sim/workload/faults.ts";
 import {
   addSeed,
   addSweep,

@@ -77,11 +77,13 @@ describe("import rules", () => {
   test("a schema import in the agent or the CLI is reported, but imports of types and plain constants are allowed", () => {
     const schema = `${HEADER}import { type TaskView, taskSchema } from "../contract/tasks.ts";\n`;
     const types = `${HEADER}import type {\n  TaskView,\n} from "../contract/tasks.ts";\nexport type * from "../contract/nodes.ts";\n`;
-    const words = `${HEADER}import { TASK_STATES } from "../contract/words.ts";\n`;
+    const words = `${HEADER}import { TASK_STATES } from "../contract/constants.ts";\n`;
     expect(violations({ path: "src/cli/planted.ts", text: schema })).toHaveLength(1);
     expect(violations({ path: "workers/agent/planted.ts", text: schema.replace("..", "../../src") })).toHaveLength(1);
     expect(violations({ path: "src/cli/planted.ts", text: types + words })).toEqual([]);
-    expect(violations({ path: "src/contract/words.ts", text: `${HEADER}import { z } from "zod";\n` })).toHaveLength(1);
+    expect(violations({ path: "src/contract/constants.ts", text: `${HEADER}import { z } from "zod";\n` })).toHaveLength(
+      1,
+    );
   });
 
   test("a module that the import rules do not list is reported", () => {

@@ -8,7 +8,7 @@ import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
 import type { LogQuery } from "./log-stream.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 
 /**
  * Buffer limit for slow clients, the same as for task logs: nodes read logs from disk faster than a client may receive

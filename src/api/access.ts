@@ -11,8 +11,8 @@ import type { RegistryLogin } from "../core/model/registry-login.ts";
 import type { State } from "../core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type * as contract from "../contract/access.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { iso, optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend, options } = deps;

@@ -7,10 +7,10 @@ import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../contract/
 import type { RecoveryView } from "../contract/system.ts";
 import type { SealedCertificate } from "../core/commands/certificates.ts";
 import type { Command } from "../core/commands/command.ts";
-import type { PeerMeasurement } from "../core/mesh/judge-peer.ts";
+import type { PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import type { PackedBackup } from "../core/model/backup.ts";
 import type { NodeId, TaskId, TokenId } from "../core/model/ids.ts";
-import type { NodeTrafficStats } from "../core/model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";

@@ -4,16 +4,16 @@
 import type { OpenAPIHono, z } from "@hono/zod-openapi";
 import type { Next } from "hono";
 import type { Access, AnyEndpoint, ParamsOf } from "../contract/endpoint.ts";
-import type { Infer } from "../contract/of.ts";
+import type { Infer } from "../contract/infer.ts";
 import { isAllowed, mayDeployAnyStack } from "../auth/roles.ts";
 import { auditEntry, type Command, withAudit } from "../core/commands/command.ts";
-import type { IfMatch } from "../core/commands/draft.ts";
+import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { MutationResult } from "./backend.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
-import { openapiRoute } from "./document.ts";
+import { openapiRoute } from "./openapi.ts";
 import { problemResponse } from "./errors.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import type { ReceivedBody } from "./request-body.ts";
 import type { ViewCache } from "./view-cache.ts";
 

@@ -4,7 +4,7 @@
 import type { DavitError } from "../core/model/errors.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 
 /** Buffer limit of one stream: a few thousand events. A client that falls further behind is disconnected. */
 const MAX_BUFFERED_BYTES = 1024 * 1024;

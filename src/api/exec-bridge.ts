@@ -7,7 +7,7 @@ import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../core/protocol/exec-frames.ts";
 import type { Actor, ApiContext } from "./context.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import type { SocketHandlers } from "./websocket.ts";
 
 /**

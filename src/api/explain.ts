@@ -6,7 +6,7 @@ import { taskName } from "../core/facts/tasks.ts";
 import type { Service } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { explainService } from "../core/plan/explain.ts";
-import { optionalField } from "./time.ts";
+import { optionalField } from "./view-helpers.ts";
 
 /** Evaluates every node for the service's waiting task, or for one additional task if none is waiting. */
 export function explainView(world: World, nowMs: number, service: Service): ServiceExplainView {

@@ -10,8 +10,8 @@ import { hasAllBlobs, readImageContent } from "../images/config.ts";
 import { decompressed, withIdleTimeout } from "../images/streams.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { iso, optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 /** An upload that sends no data for this long is aborted, so that a retry can resume it. */
 const UPLOAD_IDLE_TIMEOUT_MS = 30_000;

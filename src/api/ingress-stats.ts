@@ -4,7 +4,7 @@
 import type { IngressStatsView } from "../contract/ingress.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import type { ServiceId } from "../core/model/ids.ts";
-import { type NodeTrafficStats, sumTrafficStats } from "../core/model/ingress-figures.ts";
+import { type NodeTrafficStats, sumTrafficStats } from "../core/model/traffic-stats.ts";
 import type { Node } from "../core/model/records.ts";
 import type { State } from "../core/model/world.ts";
 import type { Backend } from "./backend.ts";

@@ -2,7 +2,7 @@
 
 import * as commands from "../core/commands/certificates.ts";
 import type { Command } from "../core/commands/command.ts";
-import type { IfMatch } from "../core/commands/draft.ts";
+import type { IfMatch } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { renewalAt } from "../core/ingress/plan-certificates.ts";
@@ -17,8 +17,8 @@ import { collectTrafficStats, ingressStatsView } from "./ingress-stats.ts";
 import { renderMetrics } from "./metrics.ts";
 import type * as contract from "../contract/ingress.ts";
 import { summarizeService, serviceView } from "./services.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { iso, optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -18,9 +18,9 @@ import { versionKey, type World } from "../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { logStream } from "./log-stream.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/jobs.ts";
-import { iso, optionalField } from "./time.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

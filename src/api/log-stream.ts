@@ -8,7 +8,7 @@ import type { World } from "../core/model/world.ts";
 import type { TaskLogLine } from "./backend.ts";
 import type { Actor } from "./context.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 
 /** Buffer limit for slow clients. Nodes read megabytes of logs from disk faster than a client may receive them. */
 const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;

@@ -4,13 +4,13 @@
 import { engineCondition } from "../core/facts/nodes.ts";
 import { CONDITION_NAMES } from "../core/model/node-conditions.ts";
 import { serviceNameOf, taskName } from "../core/facts/tasks.ts";
-import type { TrafficStats } from "../core/model/ingress-figures.ts";
+import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import type { World } from "../core/model/world.ts";
 import { tasksIn } from "../core/usage/reading.ts";
 import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
-import { iso } from "./time.ts";
+import { iso } from "./view-helpers.ts";
 import type { NodeReading } from "./usage-backend.ts";
-import { volumeBackupView } from "./volume-backups.ts";
+import { volumeBackupView } from "./volumes/volume-backups.ts";
 
 type MetricFamily = {
   readonly name: string;

@@ -2,15 +2,15 @@
 // and its current measurements.
 
 import { createHash } from "node:crypto";
-import { checkIndex } from "../core/commands/draft.ts";
+import { checkIndex } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { abandonRemovedNode, confirmDead, updateNode } from "../core/commands/nodes.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
 import { hasTerminated, isPresent } from "../core/facts/tasks.ts";
-import { evaluatePeer, type PeerMeasurement } from "../core/mesh/judge-peer.ts";
+import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
-import type { RemovedNode } from "../core/model/left-on-hosts.ts";
+import type { RemovedNode } from "../core/model/host-leftovers.ts";
 import { describeCondition } from "../core/model/node-conditions.ts";
 import type { JoiningHostView, JoinProgress, NodeView, PeerCheckView, RemovedNodeView } from "../contract/nodes.ts";
 import type { Node, SshAddress, Task } from "../core/model/records.ts";
@@ -24,10 +24,10 @@ import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
 import { type EventSink, eventStream } from "./event-stream.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { iso, optionalField } from "./time.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 

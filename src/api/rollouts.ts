@@ -1,6 +1,6 @@
 // Handles the API endpoints for rollouts, and builds the views of rollouts and of a service's version history.
 
-import { describeSpecChange } from "../core/commands/describe-change.ts";
+import { describeSpecChange } from "../core/commands/stacks/describe-change.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { abortRollout, pauseRollout, promoteRollout, resumeRollout } from "../core/commands/rollouts.ts";
 import { specOf, versionsOf } from "../core/commands/versions.ts";
@@ -12,8 +12,8 @@ import type { State, World } from "../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/rollouts.ts";
 import { summarizeService, serviceView } from "./services.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { iso, optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -1,13 +1,13 @@
 // Handles the API endpoints for secrets and builds their views. Values are sealed (encrypted) here, before any command
 // sees them, and are never returned.
 
-import type { IncomingSecret } from "../core/commands/check-secrets.ts";
-import { type ValidationError, validationError, throwIfInvalid } from "../core/commands/fault.ts";
+import type { IncomingSecret } from "../core/commands/checks/check-secrets.ts";
+import { type ValidationError, validationError, throwIfInvalid } from "../core/commands/checks/validation-error.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
 import { servicesUsingSecret } from "../core/commands/secret-users.ts";
 import { putSecret, removeSecret } from "../core/commands/secrets.ts";
-import { secretNamed } from "../core/commands/stack-secrets.ts";
+import { secretNamed } from "../core/commands/stacks/stack-secrets.ts";
 import { type Secret, secretValueProblem } from "../core/model/secret.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import type { State } from "../core/model/world.ts";
@@ -15,8 +15,8 @@ import type { SecretView } from "../contract/secrets.ts";
 import type * as contract from "../contract/secrets.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { iso, optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

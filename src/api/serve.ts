@@ -8,7 +8,7 @@ import { type ApiApp, createApi } from "./app.ts";
 import type { Backend } from "./backend.ts";
 import type { Transport } from "./context.ts";
 import { isLoopback } from "./host-check.ts";
-import type { ApiOptions } from "./parts.ts";
+import type { ApiOptions } from "./dependencies.ts";
 import { type SocketHandlers, webSocketHandler } from "./websocket.ts";
 
 /** Idle event streams send a comment every 15 s, so a connection that is silent for this long is dead. */

@@ -21,7 +21,7 @@ import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { taskView } from "./tasks.ts";
-import { optionalField } from "./time.ts";
+import { optionalField } from "./view-helpers.ts";
 
 type Rule = {
   readonly applies: (task: Task, status: TaskStatus | undefined, world: World) => boolean;

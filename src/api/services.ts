@@ -29,14 +29,14 @@ import { serviceRoutes } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { redactSpec } from "./hidden-values.ts";
+import { redactSpec } from "./redact.ts";
 import { explainView } from "./explain.ts";
 import { logStream } from "./log-stream.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
 import { serviceProblem } from "./service-problem.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { iso, optionalField } from "./time.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps) };

@@ -2,7 +2,7 @@
 // services.
 
 import { unchanged } from "../core/commands/command.ts";
-import { deployStack, removeStack } from "../core/commands/deploy-stack.ts";
+import { deployStack, removeStack } from "../core/commands/stacks/deploy-stack.ts";
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
 import { isPresent } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -14,8 +14,8 @@ import type * as contract from "../contract/stacks.ts";
 import { sealSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { optionalField } from "./view-helpers.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;

@@ -9,10 +9,10 @@ import type { Actor } from "./context.ts";
 import { certificateViews } from "./ingress.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import { serviceViews } from "./services.ts";
 import { taskView } from "./tasks.ts";
-import { volumeViews } from "./volumes.ts";
+import { volumeViews } from "./volumes/volumes.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return {

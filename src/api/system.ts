@@ -10,10 +10,10 @@ import { type Handlers, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { problemResponse } from "./errors.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import { RoutePropagation, progressView } from "./progress.ts";
 import type * as contract from "../contract/system.ts";
-import { iso, optionalField } from "./time.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 /** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE_SIZE = 500;

@@ -14,8 +14,8 @@ import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bi
 import { bridgeExec } from "./exec-bridge.ts";
 import { logStream } from "./log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
-import type { ApiDependencies } from "./parts.ts";
-import { iso, optionalField } from "./time.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+import { iso, optionalField } from "./view-helpers.ts";
 
 /** Maximum number of arguments of an exec command. */
 const MAX_ARGUMENTS = 1_000;

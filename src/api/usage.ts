@@ -6,7 +6,7 @@ import { DavitError } from "../core/model/errors.ts";
 import type { State } from "../core/model/world.ts";
 import { WHOLE_CLUSTER } from "../core/usage/history.ts";
 import type { Handlers } from "./bind.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 
 const DEFAULT_HISTORY_SECONDS = 3_600;
 

@@ -11,7 +11,7 @@ import { Loop } from "../ports/loop.ts";
 import type { Handlers } from "./bind.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import { certificateViews } from "./ingress.ts";
-import type { ApiDependencies } from "./parts.ts";
+import type { ApiDependencies } from "./dependencies.ts";
 import { rolloutViews } from "./rollouts.ts";
 import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
 

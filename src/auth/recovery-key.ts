@@ -4,7 +4,7 @@
 
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
-import type { StateBackupHeader } from "../core/model/state-copy.ts";
+import type { StateBackupHeader } from "../core/model/state-backup.ts";
 import type { Random } from "../ports/random.ts";
 
 /** Crockford's base 32. */

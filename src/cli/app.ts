@@ -8,18 +8,18 @@ import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import type { CliContext, Commands } from "./context.ts";
 import { dashboard } from "./dashboard.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
-import { FUNCTION_COMMANDS } from "./function/verbs.ts";
+import { FUNCTION_COMMANDS } from "./function/commands.ts";
 import { helpFlags } from "./help.ts";
-import { IMAGE_COMMANDS } from "./image/verbs.ts";
+import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
-import { NODE_COMMANDS } from "./node/verbs.ts";
+import { NODE_COMMANDS } from "./node/commands.ts";
 import { REGISTRY_COMMANDS } from "./registry.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 import { ROLLOUT_COMMANDS } from "./rollout.ts";
 import { SECRET_COMMANDS } from "./secret.ts";
-import { SERVICE_COMMANDS } from "./service/verbs.ts";
-import { deploy, STACK_COMMANDS } from "./stack/verbs.ts";
+import { SERVICE_COMMANDS } from "./service/commands.ts";
+import { deploy, STACK_COMMANDS } from "./stack/commands.ts";
 import { status } from "./status.ts";
 import { backup } from "./system/backup.ts";
 import { completion } from "./system/completion.ts";
@@ -29,11 +29,11 @@ import { lookup } from "./system/lookup.ts";
 import { recoveryKey } from "./system/recovery-key.ts";
 import { restore } from "./system/restore.ts";
 import { upgrade } from "./system/upgrade.ts";
-import { events, ps, rebalance, up, version } from "./system/verbs.ts";
+import { events, ps, rebalance, up, version } from "./system/commands.ts";
 import { TOKEN_COMMANDS } from "./token.ts";
 import { top } from "./top.ts";
 import { unknownCommandError } from "./unknown-command.ts";
-import { VOLUME_COMMANDS } from "./volume.ts";
+import { VOLUME_COMMANDS } from "./volume/commands.ts";
 
 export type AppOptions = {
   /** Print stack traces of errors. */

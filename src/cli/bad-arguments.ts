@@ -11,7 +11,7 @@ import {
   UnsatisfiedPositionalError,
 } from "@stricli/core";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { closestMatch } from "../core/model/nearest.ts";
+import { closestMatch } from "../core/model/closest-match.ts";
 
 /**
  * Converts a parser error to a `DavitError` with a hint. Errors thrown by davit's own value parsers are returned

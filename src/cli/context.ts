@@ -4,7 +4,7 @@
 import type { Command, CommandContext } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import type { NextRunTime } from "../core/model/job.ts";
-import { toSafeJson } from "./render/clean.ts";
+import { toSafeJson } from "./render/sanitize.ts";
 import type { DavitClient } from "../client/types.ts";
 import type { Restorer } from "../ports/restorer.ts";
 import type { CoordinatorHost } from "./upgrade/coordinator-host.ts";

@@ -13,7 +13,7 @@ import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import type { Upload } from "../dashboard/protocol.ts";
 import { hashBytes } from "./compose-disk.ts";
 import type { CliContext } from "./context.ts";
-import { withSourceLocations } from "./stack/at-lines.ts";
+import { withSourceLocations } from "./stack/error-locations.ts";
 import { readSecrets } from "./stack/secrets.ts";
 
 /** The virtual directory that contains the uploaded files. */

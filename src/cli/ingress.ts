@@ -2,7 +2,7 @@
 // logs.
 
 import { buildCommand } from "@stricli/core";
-import type { TrafficStats } from "../core/model/ingress-figures.ts";
+import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { oneRef, serviceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";

@@ -2,7 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
-import { joinDifferences } from "../core/commands/describe-change.ts";
+import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
 import { oneRef, serviceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";

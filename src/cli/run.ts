@@ -8,7 +8,7 @@ import { prepareArguments, extractHost } from "./arguments.ts";
 import { complete } from "./complete.ts";
 import type { CliContext, StreamName } from "./context.ts";
 import { EXIT, exitCodeOfRun } from "./exit-codes.ts";
-import { sanitize, sanitizeKeepingColors } from "./render/clean.ts";
+import { sanitize, sanitizeKeepingColors } from "./render/sanitize.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
 export type RunOptions = {

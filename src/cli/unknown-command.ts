@@ -3,7 +3,7 @@
 
 import type { RouteMap } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
-import { closestMatch } from "../core/model/nearest.ts";
+import { closestMatch } from "../core/model/closest-match.ts";
 import { formatChoices } from "./bad-arguments.ts";
 import type { CliContext } from "./context.ts";
 

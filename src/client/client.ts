@@ -7,7 +7,7 @@ import type { EventView, ProgressView } from "../contract/system.ts";
 import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { validateTarStream } from "../core/protocol/whole-archive.ts";
+import { validateTarStream } from "../core/protocol/tar-validation.ts";
 import { openExec } from "./exec.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {

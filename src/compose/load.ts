@@ -2,7 +2,7 @@
 // function, so the rest is pure.
 
 import { posix } from "node:path";
-import { MAX_SERVICES } from "../core/commands/check-spec.ts";
+import { MAX_SERVICES } from "../core/commands/checks/check-spec.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { NetworkSpec, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";

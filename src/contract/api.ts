@@ -8,7 +8,7 @@ import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
 import * as nodes from "./nodes.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 import * as rollouts from "./rollouts.ts";
 import * as secrets from "./secrets.ts";
 import * as services from "./services.ts";

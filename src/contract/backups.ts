@@ -1,10 +1,10 @@
 // Defines the API schemas and endpoints for volume backups.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { shortText } from "./fields.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 export const backupOperationSchema = z.enum(["backup", "verify", "restore"]);
 

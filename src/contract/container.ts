@@ -3,8 +3,8 @@
 
 import { z } from "@hono/zod-openapi";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
-import type { Infer } from "./of.ts";
-import { MAX_CONFIG_BYTES, MAX_SECRET_BYTES, PROBES } from "./words.ts";
+import type { Infer } from "./infer.ts";
+import { MAX_CONFIG_BYTES, MAX_SECRET_BYTES, PROBES } from "./constants.ts";
 
 const volumeMountSchema = z.strictObject({
   kind: z.literal("volume"),

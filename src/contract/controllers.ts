@@ -1,8 +1,8 @@
 // Defines the status schema of the coordinator's controllers, which do its background work.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
-import type { Infer } from "./of.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
+import type { Infer } from "./infer.ts";
 
 export const controllerStatusSchema = z
   .object({

@@ -2,9 +2,9 @@
 // blobs are missing, upload them, and register the image under a name.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, integerParam } from "./endpoint.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 const stack = optional(z.string().min(1).max(255));

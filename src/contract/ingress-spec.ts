@@ -4,7 +4,7 @@
 
 import { z } from "@hono/zod-openapi";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 export const ingressSpecSchema = z.strictObject({
   /** In lower case. In `*.example.com`, the wildcard matches exactly one label. */

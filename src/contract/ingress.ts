@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for ingress routes, their traffic statistics, and certificates.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp } from "./answer-fields.ts";
+import { optional, text, timestamp } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { count } from "./fields.ts";
 import { serviceSchema } from "./services.ts";
 import { logQuery } from "./tasks.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 const certificateStateSchema = z.enum(["valid", "waiting", "failing"]);
 

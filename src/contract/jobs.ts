@@ -1,11 +1,11 @@
 // Defines the API schemas and endpoints for jobs and their runs.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, integerParam } from "./endpoint.ts";
 import { jobSpecSchema, modeSchema } from "./service-spec.ts";
 import { logQuery } from "./tasks.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 const runSchema = z
   .object({

@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for nodes: listing, joining, updating and removing them.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { patchMap, shortText } from "./fields.ts";
 import { resourceAmountsSchema, labelsSchema } from "./service-spec.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 import type { Problem } from "./problem.ts";
 
 const availability = z.enum(["active", "pause", "drain"]);

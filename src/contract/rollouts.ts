@@ -1,11 +1,11 @@
 // Defines the API schemas and endpoints for rollouts and for a service's version history.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { serviceSchema } from "./services.ts";
-import { ROLLOUT_STATES } from "./words.ts";
-import type { Infer } from "./of.ts";
+import { ROLLOUT_STATES } from "./constants.ts";
+import type { Infer } from "./infer.ts";
 
 const rolloutStateSchema = z.enum(ROLLOUT_STATES);
 

@@ -2,10 +2,10 @@
 // never a value.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { secretInputSchema } from "./container.ts";
 import { endpoint } from "./endpoint.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 const secretSchema = z
   .object({

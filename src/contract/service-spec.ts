@@ -6,9 +6,14 @@ import { z } from "@hono/zod-openapi";
 import { configFileSchema, containerSchema, secretInputSchema, healthSchema } from "./container.ts";
 import { bytes, count, durationMs, MAX_ITEMS, optional, text, textMap, texts } from "./fields.ts";
 import { ingressSpecSchema } from "./ingress-spec.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 import { policySchema } from "./update-policy.ts";
-import { CONSTRAINT_OPERATORS, DEPENDENCY_CONDITIONS, HEALTH_TIMING_FIELDS, PLACEMENT_STRATEGIES } from "./words.ts";
+import {
+  CONSTRAINT_OPERATORS,
+  DEPENDENCY_CONDITIONS,
+  HEALTH_TIMING_FIELDS,
+  PLACEMENT_STRATEGIES,
+} from "./constants.ts";
 
 export const labelsSchema = textMap;
 export type Labels = Infer<typeof labelsSchema>;

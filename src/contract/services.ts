@@ -1,14 +1,14 @@
 // Defines the API schemas and endpoints for services.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { patchMap } from "./fields.ts";
 import { modeSchema, portSchema, serviceSpecSchema } from "./service-spec.ts";
 import { hostPortSchema, logQuery, taskSchema } from "./tasks.ts";
 import { policyPatchSchema } from "./update-policy.ts";
-import { ROLLOUT_STATES } from "./words.ts";
-import type { Infer } from "./of.ts";
+import { ROLLOUT_STATES } from "./constants.ts";
+import type { Infer } from "./infer.ts";
 
 const endpointsSchema = z
   .object({

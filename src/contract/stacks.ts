@@ -1,12 +1,12 @@
 // Defines the API schemas and endpoints for listing, deploying and removing stacks.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "./answer-fields.ts";
+import { optional, text, integer } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { stackSpecSchema } from "./service-spec.ts";
 import { serviceSchema } from "./services.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 const stackSchema = z
   .object({

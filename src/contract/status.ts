@@ -2,11 +2,11 @@
 // These problems are unrelated to `problem.ts`, which defines the body of error responses.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "./answer-fields.ts";
+import { optional, text, integer } from "./response-fields.ts";
 import { backupOperationSchema } from "./backups.ts";
 import { controllerStatusSchema } from "./controllers.ts";
 import { endpoint } from "./endpoint.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 import { failureCauseSchema } from "./services.ts";
 
 const subjectSchema = z

@@ -2,10 +2,10 @@
 // the progress stream that CLI commands wait on.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
 import { taskSchema } from "./tasks.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 export const healthSchema = z.object({ status: z.literal("ok"), revision: integer }).openapi("Health");
 /** The response of the health check, for load balancers and scripts. */

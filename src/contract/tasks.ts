@@ -2,11 +2,11 @@
 // containers, and rebalancing them.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam, integerParam } from "./endpoint.ts";
 import { shortText } from "./fields.ts";
-import { TASK_STATES } from "./words.ts";
-import type { Infer } from "./of.ts";
+import { TASK_STATES } from "./constants.ts";
+import type { Infer } from "./infer.ts";
 
 export const hostPortSchema = z.object({
   hostIp: optional(text),

@@ -2,7 +2,7 @@
 
 import { z } from "@hono/zod-openapi";
 import { durationMs, optional } from "./fields.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 /**
  * A number of a service's tasks, or a percentage of them. A percentage is rounded down, but gives at least one task.

@@ -2,10 +2,10 @@
 // current and for the last 24 hours.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, timestamp, integer } from "./answer-fields.ts";
+import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { shortText } from "./fields.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 /** A measured value. Absent if it is not measured. */
 const metric = optional(z.number());

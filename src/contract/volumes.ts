@@ -1,11 +1,11 @@
 // Defines the API schemas and endpoints for volumes and networks.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text } from "./answer-fields.ts";
+import { optional, text } from "./response-fields.ts";
 import { volumeBackupSchema } from "./backups.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { shortText } from "./fields.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 
 const volumeSchema = z
   .object({

@@ -2,12 +2,12 @@
 // so that clients need not poll.
 
 import { z } from "@hono/zod-openapi";
-import { optional, text, integer } from "./answer-fields.ts";
+import { optional, text, integer } from "./response-fields.ts";
 import { endpoint } from "./endpoint.ts";
 import { listCertificates } from "./ingress.ts";
 import { listJobs } from "./jobs.ts";
 import { listNodes } from "./nodes.ts";
-import type { Infer } from "./of.ts";
+import type { Infer } from "./infer.ts";
 import { listRollouts } from "./rollouts.ts";
 import { listServices } from "./services.ts";
 import { clusterProblemsSchema } from "./status.ts";

@@ -16,8 +16,8 @@ import { nextReconnectMs } from "../ssh/reconnect.ts";
 import { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import { Coordinator, type CoordinatorInput } from "./coordinator.ts";
-import { beginEpoch } from "./keys/begin.ts";
-import { KeyRotationController } from "./keys/key-rotation.ts";
+import { beginEpoch } from "./keys/start-up.ts";
+import { KeyRotationController } from "./keys/key-rotation-controller.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
 /** The commit queue that holds the loaded state, and the epochs of this coordinator. */

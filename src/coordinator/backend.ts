@@ -3,8 +3,8 @@
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
-import { mountsVolume } from "../core/commands/volume-users.ts";
-import type { NodeRemoval } from "../core/commands/node-data.ts";
+import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
+import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type TokenId } from "../core/model/ids.ts";
@@ -25,10 +25,10 @@ import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { NodeJoiner } from "./nodes/join.ts";
-import type { VolumeBackupController } from "./nodes/volume-backups.ts";
-import type { VolumeClient } from "./nodes/volume-hosts.ts";
-import type { VolumeTransferController } from "./nodes/volume-transfers.ts";
-import type { AuditLogController } from "./refusal-log.ts";
+import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
+import type { VolumeClient } from "./volumes/volume-client.ts";
+import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
+import type { AuditLogController } from "./audit-log-controller.ts";
 
 export type BackendInput = {
   readonly queue: CommitQueue;

@@ -6,7 +6,7 @@
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/records.ts";
 import { applyChanges, copyState, type MutableState, type State } from "../core/model/world.ts";
-import { clockChanges } from "../core/plan/clock-steps.ts";
+import { clockChanges } from "../core/plan/clock-jumps.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Precondition, Store } from "../ports/store.ts";
 

@@ -13,7 +13,7 @@ import { compact, type ExportResult, type ExportOptions, type Manifest, type Not
 import { podMountsOf } from "./mounts.ts";
 import { networkPolicies } from "./network-policies.ts";
 import { priorityClasses } from "./priorities.ts";
-import { noteEndpoint } from "./reach-notes.ts";
+import { noteEndpoint } from "./endpoint-notes.ts";
 import { type Exposure, exposureOf, servicesOf } from "./services.ts";
 import { workloadOf } from "./workload.ts";
 

@@ -2,7 +2,7 @@
 // the simulator has its own implementation. All methods reject with EngineError and never retry.
 
 import type { ResourceSpec } from "../core/model/service-spec.ts";
-import type { TaskAssignment, VolumeAssignment } from "../core/model/work.ts";
+import type { TaskAssignment, VolumeAssignment } from "../core/model/assignments.ts";
 
 /** The kinds of engine errors that the agent needs to distinguish. */
 export type EngineErrorKind =

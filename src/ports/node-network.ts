@@ -11,7 +11,7 @@ import type {
   NetworkRoutes,
   ServiceRoutes,
 } from "../core/model/routes.ts";
-import type { NodeAssignment, TaskAssignment } from "../core/model/work.ts";
+import type { NodeAssignment, TaskAssignment } from "../core/model/assignments.ts";
 
 /**
  * The input of every network controller. The endpoints' `standing` already includes the readiness that peers reported

@@ -4,7 +4,12 @@
 import type { AgentFrame } from "../../src/core/protocol/frames.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
-import type { NodeAssignment, TaskAssignment, Assignments, AssignmentSection } from "../../src/core/model/work.ts";
+import type {
+  NodeAssignment,
+  TaskAssignment,
+  Assignments,
+  AssignmentSection,
+} from "../../src/core/model/assignments.ts";
 import type { ConnectionCounter, NetworkController } from "../../src/ports/node-network.ts";
 import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import { createHasher } from "../../src/system/hasher.ts";
@@ -12,7 +17,7 @@ import { AgentCore } from "../../workers/agent/agent-core.ts";
 import { bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
 import type { ProbeResult } from "../../workers/agent/tasks/prober.ts";
 import type { PeerDeps } from "../../workers/agent/peers/peers.ts";
-import { createSealer } from "../../workers/agent/held/secret-key.ts";
+import { createSealer } from "../../workers/agent/state/secret-key.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { FakeEngine } from "../fakes/fake-engine.ts";

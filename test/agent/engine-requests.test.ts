@@ -7,7 +7,7 @@ import { faultOf, negotiatedVersion } from "../../workers/agent/engine/http-clie
 import { registryOf, splitReference } from "../../workers/agent/engine/image-reference.ts";
 import { readContainer } from "../../workers/agent/engine/wire.ts";
 import type { ConfigPaths } from "../../src/ports/container-engine.ts";
-import type { TaskAssignment } from "../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
 
 type Body = { readonly HostConfig: Readonly<Record<string, unknown>> } & Readonly<Record<string, unknown>>;

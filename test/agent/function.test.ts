@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { parseLibraryPaths } from "../../workers/agent/engine/function-engine.ts";
 import type { Handlers } from "../../workers/agent/function/bundle.ts";
 import { BackgroundTasks, createHandler } from "../../workers/agent/function/handler.ts";
-import { parseCallers, findKillReason } from "../../workers/agent/function/verdict.ts";
+import { parseCallers, findKillReason } from "../../workers/agent/function/kill-reason.ts";
 
 function serving(fetch: NonNullable<Handlers["fetch"]>) {
   const lines: string[] = [];

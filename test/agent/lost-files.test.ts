@@ -3,7 +3,7 @@
 
 import { beforeAll, expect, test } from "vitest";
 import type { TaskStatus } from "../../src/core/model/records.ts";
-import { mergeStatus } from "../../src/core/work/merge-status.ts";
+import { mergeStatus } from "../../src/core/assignments/merge-status.ts";
 import type { AgentWorld } from "./agent-world.ts";
 import { CLUSTER_ID, NODE, sectionsOf, taskId, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";

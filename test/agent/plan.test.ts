@@ -3,7 +3,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { stateRank } from "../../src/core/work/merge-status.ts";
+import { stateRank } from "../../src/core/assignments/merge-status.ts";
 import type { TaskId } from "../../src/core/model/ids.ts";
 import type { DesiredState, TaskStatus } from "../../src/core/model/records.ts";
 import { planAgent } from "../../workers/agent/plan/plan-agent.ts";

@@ -3,9 +3,9 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { awaitedPorts, withExposed } from "../../src/core/work/awaited-ports.ts";
+import { awaitedPorts, withExposed } from "../../src/core/assignments/awaited-ports.ts";
 import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
-import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/work.ts";
+import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/assignments.ts";
 import { type ListeningSocket, readListenersOfProcess } from "../../workers/agent/host/listening.ts";
 import type { ListenProbe } from "../../workers/agent/plan/types.ts";
 import { evaluateListening } from "../../workers/agent/tasks/probe-listening.ts";

@@ -2,7 +2,7 @@
 // it leaves foreign containers alone.
 
 import { describe, expect, test } from "vitest";
-import type { TaskAssignment, VolumeAssignment } from "../../src/core/model/work.ts";
+import type { TaskAssignment, VolumeAssignment } from "../../src/core/model/assignments.ts";
 import { AgentWorld, CLUSTER_ID, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const VOLUME: VolumeAssignment = {

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
-import type { TaskAssignment } from "../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { renderUpdateBody } from "../../workers/agent/engine/create-body.ts";
 import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
 

@@ -3,7 +3,7 @@
 
 import { beforeAll, expect, test } from "vitest";
 import type { SecretMount } from "../../src/core/model/mounts.ts";
-import type { TaskAssignment } from "../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 import { until } from "./link.ts";

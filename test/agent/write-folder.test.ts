@@ -20,7 +20,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { readFolder } from "../../src/cli/read-folder.ts";
 import { decodeFolder, encodeFolder, type FolderEntry } from "../../src/core/model/folder-contents.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
-import { writeFolder } from "../../workers/agent/held/write-folder.ts";
+import { writeFolder } from "../../workers/agent/state/write-folder.ts";
 
 let here: string;
 let there: string;

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { progressView } from "../../src/api/progress.ts";
 import { ENDPOINTS } from "../../src/contract/api.ts";
 import { progressSchema } from "../../src/contract/system.ts";
-import { populateCluster, ownCertificate } from "./furnish.ts";
+import { populateCluster, ownCertificate } from "./populate-cluster.ts";
 import { serve } from "./serving.ts";
 
 type Operation = {

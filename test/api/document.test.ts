@@ -8,7 +8,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
 import { configOf, digestOf } from "../images/archives.ts";
-import { populateCluster, ownCertificate } from "./furnish.ts";
+import { populateCluster, ownCertificate } from "./populate-cluster.ts";
 import { serve, type Serving } from "./serving.ts";
 
 type Content = Readonly<Record<string, unknown>>;

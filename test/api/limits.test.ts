@@ -3,7 +3,7 @@
 
 import { connect, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { IdempotencyCache } from "../../src/api/kept-answers.ts";
+import { IdempotencyCache } from "../../src/api/idempotency-cache.ts";
 import { MAX_REQUESTS_PER_TOKEN } from "../../src/api/limits.ts";
 import { MIN_PROGRESS_BYTES, PROGRESS_INTERVAL_MS, RequestBodyReader } from "../../src/api/request-body.ts";
 import type { ApiContext } from "../../src/api/context.ts";

@@ -2,7 +2,7 @@
 // contains a value.
 
 import { describe, expect, test } from "vitest";
-import { MAX_SECRET_BYTES } from "../../src/contract/words.ts";
+import { MAX_SECRET_BYTES } from "../../src/contract/constants.ts";
 import type { ServiceSpec, StackSpec } from "../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { deploy, refusal, serve, type Serving } from "./serving.ts";

@@ -11,7 +11,7 @@ import { Harness } from "../cli/harness.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
-import { populateCluster } from "./furnish.ts";
+import { populateCluster } from "./populate-cluster.ts";
 import { collect, deploy, serve, type Serving, until } from "./serving.ts";
 
 /** Serves a cluster in which n2 is lost, shop_web crashes, and no node has the label that blog_db needs. */

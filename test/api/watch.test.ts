@@ -7,7 +7,7 @@ import { createTransport } from "../../src/client/transport.ts";
 import type { EventView } from "../../src/contract/system.ts";
 import { watch, type WatchState } from "../../src/contract/watch.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
-import { populateCluster } from "./furnish.ts";
+import { populateCluster } from "./populate-cluster.ts";
 import { collect, refusal, serve, type Serving, until } from "./serving.ts";
 
 const LISTS = ["nodes", "services", "tasks", "rollouts", "jobs", "volumes", "certificates"] as const;

@@ -8,7 +8,7 @@ import {
   parseRecoveryKey,
   encryptStateBackup,
 } from "../../src/auth/recovery-key.ts";
-import type { StateBackupHeader } from "../../src/core/model/state-copy.ts";
+import type { StateBackupHeader } from "../../src/core/model/state-backup.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 
 const HEADER: StateBackupHeader = {

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
 import { deployUpload } from "../../src/cli/dashboard-deploy.ts";
 import type { Role } from "../../src/core/model/records.ts";
 import { encodeExecFrame, EXEC_FRAME } from "../../src/core/protocol/exec-frames.ts";
-import { ownCertificate } from "../api/furnish.ts";
+import { ownCertificate } from "../api/populate-cluster.ts";
 import { serve, type Serving } from "../api/serving.ts";
 import { Harness } from "../cli/harness.ts";
 import { runDashboard, type RunningDashboard } from "../dashboard/serving.ts";

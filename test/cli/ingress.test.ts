@@ -2,7 +2,7 @@
 // about missing nodes, and authentication.
 
 import { describe, expect, test } from "vitest";
-import type { TrafficStats } from "../../src/core/model/ingress-figures.ts";
+import type { TrafficStats } from "../../src/core/model/traffic-stats.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Harness } from "./harness.ts";

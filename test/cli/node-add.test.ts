@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { JoinProgress, JoinRequest } from "../../src/contract/nodes.ts";
 import { newHostKeyOf } from "../../src/cli/node/host-keys.ts";
-import { JoinProgressPrinter } from "../../src/cli/node/join-board.ts";
+import { JoinProgressPrinter } from "../../src/cli/node/join-progress.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { fingerprint, hostKeyError } from "../../src/ssh/host-keys.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";

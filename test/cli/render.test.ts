@@ -1,8 +1,8 @@
 // Tests how the CLI renders tables, times, errors and progress as text.
 
 import { describe, expect, test } from "vitest";
-import { renderNodes } from "../../src/cli/node/verbs.ts";
-import { sanitize, sanitizeKeepingColors, toSafeJson } from "../../src/cli/render/clean.ts";
+import { renderNodes } from "../../src/cli/node/commands.ts";
+import { sanitize, sanitizeKeepingColors, toSafeJson } from "../../src/cli/render/sanitize.ts";
 import { paintFor, plain } from "../../src/cli/render/color.ts";
 import { renderError, renderErrorAsJson } from "../../src/cli/render/error.ts";
 import { LiveLines } from "../../src/cli/render/live.ts";

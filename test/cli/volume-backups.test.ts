@@ -1,7 +1,7 @@
 // Tests the CLI commands for volume backups.
 
 import { expect, test, vi } from "vitest";
-import { recordBackup, recordRunFailure } from "../../src/core/commands/volume-backups.ts";
+import { recordBackup, recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";

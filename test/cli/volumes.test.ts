@@ -2,7 +2,7 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
-import { completeTransfer } from "../../src/core/commands/volume-transfers.ts";
+import { completeTransfer } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { createClient, listIfSupported } from "../../src/client/client.ts";
 import type { CallRoute, DavitClient } from "../../src/client/types.ts";
-import { recordDataDeleted } from "../../src/core/commands/volume-deletions.ts";
+import { recordDataDeleted } from "../../src/core/commands/volumes/volume-deletions.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { deploy, serve, type Serving, until } from "../api/serving.ts";

@@ -2,7 +2,7 @@
 // a message or in the stack specification.
 
 import { describe, expect, test } from "vitest";
-import { MAX_SECRET_BYTES } from "../../src/contract/words.ts";
+import { MAX_SECRET_BYTES } from "../../src/contract/constants.ts";
 import { renderCompose } from "../../src/compose/render.ts";
 import { encryptedBy } from "../../src/compose/spec/secrets.ts";
 import { load, type Options, problems } from "./harness.ts";

@@ -6,7 +6,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import type { State } from "../../src/core/model/world.ts";
 import { applyChanges } from "../../src/core/model/world.ts";
 import type { CommitQueue, CommitRequest } from "../../src/coordinator/commit-queue.ts";
-import { ReportBatcher } from "../../src/coordinator/nodes/observations.ts";
+import { ReportBatcher } from "../../src/coordinator/sessions/report-batcher.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";

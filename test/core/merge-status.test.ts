@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
-import { mergeStatus } from "../../src/core/work/merge-status.ts";
+import { mergeStatus } from "../../src/core/assignments/merge-status.ts";
 
 function status(changes: Partial<TaskStatus>): TaskStatus {
   return { id: asId("t"), state: "running", stateAtMs: 1, attempt: 1, reason: "", exhausted: false, ...changes };

@@ -2,7 +2,7 @@
 // not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
-import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../src/core/commands/asleep.ts";
+import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../src/core/commands/idle-scaling.ts";
 import { scaleService } from "../../src/core/commands/services.ts";
 import { asId, type ServiceId } from "../../src/core/model/ids.ts";
 import type { Service } from "../../src/core/model/records.ts";

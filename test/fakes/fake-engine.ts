@@ -2,7 +2,7 @@
 // all calls, and rejects duplicate names, duplicate ports and missing images like a real engine.
 
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
-import type { VolumeAssignment } from "../../src/core/model/work.ts";
+import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
 import {
   type ConfigPaths,
   type ContainerEngine,

@@ -2,8 +2,8 @@
 // writes to check which operations wait for them.
 
 import type { FolderEntry } from "../../src/core/model/folder-contents.ts";
-import type { AgentDisk } from "../../workers/agent/held/disk.ts";
-import type { FileOwnership } from "../../workers/agent/held/write-folder.ts";
+import type { AgentDisk } from "../../workers/agent/state/disk.ts";
+import type { FileOwnership } from "../../workers/agent/state/write-folder.ts";
 
 export class MemoryDisk implements AgentDisk {
   readonly durable = new Map<string, string>();

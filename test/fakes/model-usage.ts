@@ -2,7 +2,7 @@
 
 import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
 import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";
-import { UsageController } from "../../src/coordinator/usage/usage-meter.ts";
+import { UsageController } from "../../src/coordinator/usage/usage-controller.ts";
 import type { Node } from "../../src/core/model/records.ts";
 import type { Counters, UsageReading } from "../../src/core/model/usage-counters.ts";
 import { type State, versionKey } from "../../src/core/model/world.ts";

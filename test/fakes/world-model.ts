@@ -28,7 +28,7 @@ import {
 import { plan } from "../../src/core/plan/plan.ts";
 import { stepToChanges, describeStep, type Step } from "../../src/core/plan/step.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../src/core/protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../src/core/protocol/agent-features.ts";
 import { createCalendar } from "../../src/system/calendar.ts";
 import { advanceTask } from "./model-agents.ts";
 

@@ -11,7 +11,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { LoadClient } from "./ledger.ts";
+import { LoadClient } from "./load-client.ts";
 import { LabStack } from "./stack.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");

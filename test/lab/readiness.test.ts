@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { describeEntry, LoadClient } from "./ledger.ts";
+import { describeEntry, LoadClient } from "./load-client.ts";
 import { fetchPage, LabStack, type ServiceText } from "./stack.ts";
 
 const PORT = 8_300;

@@ -8,7 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KEYS } from "../../src/compose/keys/table.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
 import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
-import { ASSERTIONS, SEPARATELY_TESTED_KEYS, UNTESTED_KEYS } from "./runtime/looks.ts";
+import { ASSERTIONS, SEPARATELY_TESTED_KEYS, UNTESTED_KEYS } from "./runtime/assertions.ts";
 import { testLab } from "./lab.ts";
 import type { CommandResult } from "./run-command.ts";
 import { fetchPage, LabStack } from "./stack.ts";

@@ -2,7 +2,7 @@
 // another.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";
 

@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { taskView } from "../../src/api/tasks.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
-import { deployStack } from "../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { updateNode } from "../../src/core/commands/nodes.ts";
 import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
 import { type ServiceChanges, serviceOf, stackOf } from "../fakes/stacks.ts";

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import type { Command } from "../../src/core/commands/command.ts";
-import { deployStack, removeStack } from "../../src/core/commands/deploy-stack.ts";
+import { deployStack, removeStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { updateService } from "../../src/core/commands/services.ts";
 import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
 import { serviceOf, stackOf, volumeOf } from "../fakes/stacks.ts";

@@ -2,8 +2,8 @@
 // nodes decides which coordinator keeps running.
 
 import { expect, test } from "vitest";
-import { COORDINATOR_STATE_FILES } from "../../src/coordinator/nodes/node-answers.ts";
-import { deployStack } from "../../src/core/commands/deploy-stack.ts";
+import { COORDINATOR_STATE_FILES } from "../../src/coordinator/sessions/coordinator-votes.ts";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { confirmDead } from "../../src/core/commands/nodes.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { Cluster } from "./world/cluster.ts";

@@ -1,8 +1,8 @@
 // Runs many seeds and adds up their results. An exception in the simulated code counts as a violation, and the other
 // seeds still run.
 
-import { FAULTS, type CoverageMatrix } from "./story/faults.ts";
-import { PHASES } from "./story/phases.ts";
+import { FAULTS, type CoverageMatrix } from "./workload/faults.ts";
+import { PHASES } from "./workload/phases.ts";
 import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
 
 /** Lines of the journal that are shown with a violation. */

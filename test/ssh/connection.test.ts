@@ -15,7 +15,7 @@ import type { SshKeyPair } from "../../src/ssh/key-pair.ts";
 import { CONTROL_SOCKET } from "../../src/ssh/paths.ts";
 import type { HostKeyRule } from "../../src/ssh/target.ts";
 import { closeFakeHosts, credentialsOf, type FakeHost, makeKey, startFakeHost, startRelay } from "./fake-host.ts";
-import { permanentLoginFailure } from "../../src/ssh/refusals.ts";
+import { permanentLoginFailure } from "../../src/ssh/permanent-login-failures.ts";
 const key = makeKey();
 const handshakeLimits = new HandshakeLimits();
 const opened: Connection[] = [];

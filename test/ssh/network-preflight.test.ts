@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { REMOVE_FIREWALL_RULES_SCRIPT } from "../../src/ssh/bootstrap/host-firewall.ts";
-import { checkPreflight } from "../../src/ssh/bootstrap/judge-preflight.ts";
+import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
 import { planFirewall, planTools } from "../../src/ssh/bootstrap/network-plan.ts";
 import { context, factsOf } from "./host-facts.ts";
 

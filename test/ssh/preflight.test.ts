@@ -9,7 +9,7 @@ import { installArgv, planEngine, refreshArgv, daemonConfigScript } from "../../
 import { installScript } from "../../src/ssh/bootstrap/engine.ts";
 import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
 import { formerIdOf, hasLeftovers } from "../../src/ssh/bootstrap/leftovers.ts";
-import { checkPreflight } from "../../src/ssh/bootstrap/judge-preflight.ts";
+import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
 import { overlaps } from "../../src/ssh/bootstrap/subnets.ts";
 import { CLUSTER, context, factsOf, NOW_MS } from "./host-facts.ts";
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll } from "vitest";
 import { openStore } from "../../src/store/open.ts";
 import { SimStore, StoreFile } from "../sim/fakes/sim-store.ts";
-import { SeededRandom } from "../sim/kernel/chance.ts";
+import { SeededRandom } from "../sim/kernel/seeded-random.ts";
 import { Lifetime, Scheduler } from "../sim/kernel/scheduler.ts";
 import { describeStore } from "./contract.ts";
 

@@ -10,7 +10,7 @@ import type { EventDraft } from "../../src/core/model/records.ts";
 import type { Store } from "../../src/ports/store.ts";
 import { type Migration, MIGRATIONS } from "../../src/store/migrations.ts";
 import { openStore, downgradeStore } from "../../src/store/open.ts";
-import { savePreMigrationDatabase } from "../../workers/store/copies.ts";
+import { savePreMigrationDatabase } from "../../workers/store/pre-migration.ts";
 import { migrate, migrateBack } from "../../workers/store/migrate.ts";
 import { HISTORY_LIMIT, REFUSAL_HISTORY_LIMIT } from "../../workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";

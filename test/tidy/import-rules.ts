@@ -44,7 +44,7 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
  */
 const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|seal)\.ts$/;
 /** Constants of the contract. Every module may import this file, because it imports nothing itself. */
-const WORDS = "src/contract/words.ts";
+const WORDS = "src/contract/constants.ts";
 /** The dashboard may import this file to format sizes and times as the CLI does. */
 const UNITS = "src/cli/render/units.ts";
 /** Modules that must not import any package. */
@@ -92,6 +92,6 @@ function violationOf(path: string, module: string, allowed: readonly string[], s
   if (module === "workers/agent" && other === "auth" && !AGENT_AUTH_FILES.test(target))
     return "of auth the agent knows the verifier only";
   if (other === "contract" && module !== other && !allowed.includes(other))
-    return "only the API loads schemas: write `import type`, or take values from contract/words.ts";
+    return "only the API loads schemas: write `import type`, or take values from contract/constants.ts";
   return other === module || allowed.includes(other) ? undefined : `${module} may not know ${other}`;
 }

@@ -1,8 +1,8 @@
 // Tracks which tasks on this node are ready. The set is sent to peers, so that they stop routing to a task without
 // waiting for the coordinator.
 
-import type { AssignmentStore } from "./held/held-work.ts";
-import type { RunStore } from "./held/run-store.ts";
+import type { AssignmentStore } from "./state/assignment-store.ts";
+import type { RunStore } from "./state/run-store.ts";
 import type { TaskRun } from "./plan/types.ts";
 
 const NONE: ReadonlySet<string> = new Set();

@@ -5,7 +5,7 @@ import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
-import { FIRST_PROTOCOL_WITH_FUNCTIONS } from "../../core/protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_FUNCTIONS } from "../../core/protocol/agent-features.ts";
 import { functionStackName } from "./flags.ts";
 
 export type FunctionView = {

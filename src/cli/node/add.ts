@@ -12,8 +12,8 @@ import { EXIT } from "../exit-codes.ts";
 import { parseLabels } from "../labels.ts";
 import { manyRefs } from "../refs.ts";
 import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
-import { JoinProgressPrinter } from "./join-board.ts";
-import { JoinPrompts } from "./join-questions.ts";
+import { JoinProgressPrinter } from "./join-progress.ts";
+import { JoinPrompts } from "./join-prompts.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 
 type Flags = {

@@ -8,7 +8,7 @@ import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts
 import { parseDuration } from "../durations.ts";
 import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
-import { waitForTransfer } from "../volume-data.ts";
+import { waitForTransfer } from "../volume/data.ts";
 import { WAIT_FLAGS, type WaitFlags } from "../wait.ts";
 import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
 

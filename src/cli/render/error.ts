@@ -1,7 +1,7 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
 import { DavitError, type ErrorDetail, reasonOf, withHint } from "../../core/model/errors.ts";
-import { sanitize, toSafeJson } from "./clean.ts";
+import { sanitize, toSafeJson } from "./sanitize.ts";
 
 /** Returns the text for standard error, without a trailing line break. */
 export function renderError(error: unknown, withStack: boolean): string {

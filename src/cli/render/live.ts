@@ -1,6 +1,6 @@
 // Shows lines at the bottom of a terminal and updates them in place. Other output appears above them.
 
-import { sanitizeKeepingColors } from "./clean.ts";
+import { sanitizeKeepingColors } from "./sanitize.ts";
 import { truncate } from "./table.ts";
 
 export type LiveLinesTerminal = {

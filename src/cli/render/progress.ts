@@ -4,7 +4,7 @@
 import type { ProgressView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { CliContext } from "../context.ts";
-import { sanitize } from "./clean.ts";
+import { sanitize } from "./sanitize.ts";
 import { type Paint, paintFor, plain, type Tone } from "./color.ts";
 import { LiveLines } from "./live.ts";
 import { formatTaskState, toneOf } from "./tasks.ts";

@@ -2,7 +2,7 @@
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem, StatusView } from "../../contract/status.ts";
-import { toSingleLine } from "./clean.ts";
+import { toSingleLine } from "./sanitize.ts";
 import type { Paint } from "./color.ts";
 import { renderTable } from "./table.ts";
 import { formatAge } from "./units.ts";

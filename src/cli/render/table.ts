@@ -1,6 +1,6 @@
 // Formats tables. Each column is as wide as its widest cell, with two spaces between columns. Pure.
 
-import { toSingleLine } from "./clean.ts";
+import { toSingleLine } from "./sanitize.ts";
 
 /** Renders the heading and the rows, without trailing spaces. */
 export function renderTable(heading: readonly string[], rows: readonly (readonly string[])[]): string {

@@ -2,7 +2,7 @@
 
 import type { TaskView } from "../../contract/tasks.ts";
 import { type CliContext, printResult } from "../context.ts";
-import { sanitize } from "./clean.ts";
+import { sanitize } from "./sanitize.ts";
 import { type Paint, paintFor, plain, type Tone } from "./color.ts";
 import { truncate, renderTable } from "./table.ts";
 import { formatAge, shortId, shortImage } from "./units.ts";

@@ -9,7 +9,7 @@ import type { DavitClient, LogQuery } from "../../client/types.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { durationMs } from "../durations.ts";
 import { oneRef, serviceNames } from "../refs.ts";
-import { sanitize, toSafeJson } from "../render/clean.ts";
+import { sanitize, toSafeJson } from "../render/sanitize.ts";
 import { paintFor } from "../render/color.ts";
 
 export type LogFlags = {

@@ -6,10 +6,10 @@ import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
-import { describeRecoveryKey } from "../../core/model/state-copy.ts";
+import { describeRecoveryKey } from "../../core/model/state-backup.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
-import { installBinary, removeInstalledBinaries } from "./place-binary.ts";
+import { installBinary, removeInstalledBinaries } from "./install-binary.ts";
 import { systemctl, readFileOrEmpty, UNIT_PATH, waitUntilReady, writeFileIfChanged } from "./service.ts";
 import {
   DATA_DIR,

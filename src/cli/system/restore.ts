@@ -179,7 +179,7 @@ function renderPreview(
 async function readBackupFromNode(context: CliContext, node: string): Promise<Uint8Array> {
   const [{ openUserRootShell }, { readStateBackup: readStateCopy }] = await Promise.all([
     import("../../ssh/user-shell.ts"),
-    import("../../ssh/state-copies.ts"),
+    import("../../ssh/state-backup-scripts.ts"),
   ]);
   const shell = await openUserRootShell(node, context.env, undefined).catch((error: unknown) =>
     Promise.reject(withSshHint(error, node)),

@@ -7,7 +7,7 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
-import { unknownToAgent } from "../../core/protocol/unknown-to-agent.ts";
+import { unknownToAgent } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { poll } from "../poll.ts";

@@ -4,8 +4,8 @@ import type { DavitClient } from "../../client/types.ts";
 import type { JoinRequest, NodeLogin, NodeView } from "../../contract/nodes.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
 import type { CliContext } from "../context.ts";
-import { JoinProgressPrinter } from "../node/join-board.ts";
-import { JoinPrompts } from "../node/join-questions.ts";
+import { JoinProgressPrinter } from "../node/join-progress.ts";
+import { JoinPrompts } from "../node/join-prompts.ts";
 import type { NodeStep } from "./plan.ts";
 
 export type LoginFlags = {

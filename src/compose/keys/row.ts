@@ -12,7 +12,7 @@ import type {
 import type { Reader } from "../spec/reader.ts";
 import type { MergeRule } from "../tree/merge.ts";
 import type { ComposeNode } from "../tree/node.ts";
-import type { KeySupport, Rows, Support } from "./verdict.ts";
+import type { KeySupport, Rows, Support } from "./support.ts";
 
 /** Reads the value of a key. If it returns undefined, the field is omitted. */
 export type FieldReader<Value> = (reader: Reader, node: ComposeNode, path: string) => Value | undefined;

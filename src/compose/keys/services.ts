@@ -32,7 +32,7 @@ import {
   wholeNumber,
   enumOf,
 } from "../spec/fields.ts";
-import { readCommandLine } from "../spec/words.ts";
+import { readCommandLine } from "../spec/command-line.ts";
 import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
 
 const engine = keyRow("engine");

@@ -4,7 +4,7 @@ import type { Hook } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, written } from "../tree/node.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import type { Reader } from "./reader.ts";
-import { readCommandLine } from "./words.ts";
+import { readCommandLine } from "./command-line.ts";
 
 /** Returns undefined when there are no hooks. Variables without a value are looked up in `environment`. */
 export function readHooks(

@@ -1,8 +1,8 @@
 // Reads typed values from a Compose tree and collects problems and warnings with their locations. It never throws: it
 // records the problem and returns a fallback, so that all problems of a file are reported together.
 
-import { closestMatch } from "../../core/model/nearest.ts";
-import type { KnownKeys } from "../keys/verdict.ts";
+import { closestMatch } from "../../core/model/closest-match.ts";
+import type { KnownKeys } from "../keys/support.ts";
 import {
   type ComposeNode,
   type MapEntry,

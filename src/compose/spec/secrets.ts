@@ -9,7 +9,7 @@ import { absolutePath } from "../tree/paths.ts";
 import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";
 import { readExternal } from "./external.ts";
 import { namedEntries } from "./reader.ts";
-import { readCommandLine } from "./words.ts";
+import { readCommandLine } from "./command-line.ts";
 
 const SECRETS_FOLDER = "/run/secrets/";
 const READ_ONLY_MODE = 0o444;

@@ -18,9 +18,9 @@ import {
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../core/model/update-policy.ts";
-import { withExposed } from "../../core/work/awaited-ports.ts";
+import { withExposed } from "../../core/assignments/awaited-ports.ts";
 import type { KeyRow, SpecPart } from "../keys/row.ts";
-import type { KnownKeys } from "../keys/verdict.ts";
+import type { KnownKeys } from "../keys/support.ts";
 import type { ReadFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";

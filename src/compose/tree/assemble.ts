@@ -4,7 +4,7 @@
 
 import { posix } from "node:path";
 import type { KeyRow } from "../keys/row.ts";
-import type { KnownKeys } from "../keys/verdict.ts";
+import type { KnownKeys } from "../keys/support.ts";
 import { type ReadFile, textOfFile } from "./disk.ts";
 import { parseEnvFile } from "./env-file.ts";
 import { extendServices, type ExtendScope } from "./extends.ts";

@@ -3,7 +3,7 @@
 
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, parseAllDocuments, type Pair } from "yaml";
 import type { ComposeNode, MapEntry, MergeTag, SourceLocation, Problem, ScalarNode } from "./node.ts";
-import { findUnicodeSpaces } from "./odd-space.ts";
+import { findUnicodeSpaces } from "./unicode-spaces.ts";
 
 /** Hand-written files are much smaller: the largest published examples are under 100 KB. */
 export const MAX_FILE_BYTES = 2 * 1024 * 1024;

@@ -1,9 +1,9 @@
 // Defines the agent requests that the API needs (logs, exec, node state and statistics) and their timeouts.
 
 import type { Duplex } from "node:stream";
-import type { PeerMeasurement } from "../../core/mesh/judge-peer.ts";
+import type { PeerMeasurement } from "../../core/mesh/evaluate-peer.ts";
 import type { NodeId } from "../../core/model/ids.ts";
-import type { NodeTrafficStats } from "../../core/model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../../core/model/traffic-stats.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
 import type { AgentClient } from "./client.ts";

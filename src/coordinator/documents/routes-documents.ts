@@ -17,7 +17,7 @@ import {
   ingressSection,
 } from "../../core/routes/ingress-routes.ts";
 import { serviceRoutes, serviceSection } from "../../core/routes/service-routes.ts";
-import { isNodeLost } from "../../core/routes/standing.ts";
+import { isNodeLost } from "../../core/routes/endpoint-state.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Log } from "../../ports/log.ts";
 

@@ -4,7 +4,7 @@
 // (`RoutesUpdateCache`).
 
 import type { Routes, RoutesDelta } from "../../core/model/routes.ts";
-import { compareDocumentVersions, type DocumentVersion } from "../../core/model/work.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../core/model/assignments.ts";
 import { encodeSection } from "../../core/protocol/codec.ts";
 import { type AppliedFrame, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
 

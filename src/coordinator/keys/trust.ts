@@ -7,7 +7,7 @@ import type { Cluster, IssuerKey, Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Signer, Verifier } from "../../ports/signer.ts";
-import type { SessionTrust } from "../nodes/node-session.ts";
+import type { SessionTrust } from "../sessions/node-session.ts";
 
 /**
  * Tokens are used immediately. The agent checks expiry against the coordinator's time, so a wrong clock on the node

@@ -2,14 +2,14 @@
 // that the agent still belongs to that node, and runs the removal script that the join installed. Volumes are kept.
 
 import { reasonOf } from "../../core/model/errors.ts";
-import type { RemovedNode } from "../../core/model/left-on-hosts.ts";
+import type { RemovedNode } from "../../core/model/host-leftovers.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
 import { removeHost } from "../../ssh/bootstrap/remove-host.ts";
 import type { NodeLinks } from "../../ssh/node-links.ts";
-import { permanentLoginFailure } from "../../ssh/refusals.ts";
+import { permanentLoginFailure } from "../../ssh/permanent-login-failures.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ControllerContext } from "../controllers/controller.ts";
-import { type CleanupResult, HostCleanupController } from "./removed-hosts.ts";
+import { type CleanupResult, HostCleanupController } from "./host-cleanup-controller.ts";
 
 /** Creates the cleanup controller, which uses the coordinator's own SSH connections. */
 export function createHostCleanupController(context: ControllerContext, links: NodeLinks): HostCleanupController {

@@ -5,7 +5,12 @@
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress, JoinRequest } from "../../contract/nodes.ts";
-import { volumesOnRemovedNodes, formerNode, recoverData, type RecoveredData } from "../../core/commands/node-data.ts";
+import {
+  volumesOnRemovedNodes,
+  formerNode,
+  recoverData,
+  type RecoveredData,
+} from "../../core/commands/volumes/node-data.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
@@ -18,8 +23,8 @@ import { joinHost, type JoinOutcome } from "../../ssh/bootstrap/join-host.ts";
 import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
-import { ActiveJoins } from "./joins-under-way.ts";
-import { nodeEvent } from "./observations.ts";
+import { ActiveJoins } from "./active-joins.ts";
+import { nodeEvent } from "../sessions/report-batcher.ts";
 
 /**
  * Time from committing the node record to the first heartbeat. The agent has already responded, so only the session is

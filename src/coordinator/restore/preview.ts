@@ -1,11 +1,11 @@
 // Builds the preview of a restore that the user confirms. Pure.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
-import { type StateBackupVersion, parseStateBackupName } from "../../core/model/state-copy.ts";
+import { type StateBackupVersion, parseStateBackupName } from "../../core/model/state-backup.ts";
 import type { Adoption } from "../../core/restore/adopt.ts";
 import type { NodePreview, RestorePreview } from "../../ports/restorer.ts";
 import type { LoadedState } from "../../ports/store.ts";
-import type { NodeQueryResult } from "./ask-node.ts";
+import type { NodeQueryResult } from "./query-nodes.ts";
 
 export function previewOf(
   { state, chain, revision }: LoadedState,

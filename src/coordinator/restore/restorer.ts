@@ -9,21 +9,21 @@ import { unseal } from "../../auth/seal.ts";
 import { createVerifier } from "../../auth/verifier.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { NodeStateReport } from "../../core/model/held-report.ts";
+import type { NodeStateReport } from "../../core/model/node-state-report.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "../../core/model/ids.ts";
 import type { EpochChain } from "../../core/model/lease.ts";
 import type { State } from "../../core/model/world.ts";
 import { type Adoption, adopt } from "../../core/restore/adopt.ts";
-import { overwriteError } from "../../core/restore/judge.ts";
+import { overwriteError } from "../../core/restore/overwrite-check.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Random } from "../../ports/random.ts";
 import type { PreparedRestore, Restorer, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
 import type { LoadedState, Store } from "../../ports/store.ts";
-import { signerFactory } from "../keys/begin.ts";
+import { signerFactory } from "../keys/start-up.ts";
 import { loadSecretKey, writePrivate } from "../keys/secret-key.ts";
 import { createTrust, signersOf } from "../keys/trust.ts";
-import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./ask-node.ts";
+import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./query-nodes.ts";
 import { previewOf } from "./preview.ts";
 
 /** The subdirectory of the data directory in which a backup is unpacked. */

@@ -1,7 +1,7 @@
 // Reads the usage counters of all nodes and computes rates from the previous reading. A node without a recent reading
 // is read twice. Unresponsive nodes are listed in the result and delay it by a few seconds at most.
 
-import { iso } from "../../api/time.ts";
+import { iso } from "../../api/view-helpers.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";

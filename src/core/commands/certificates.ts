@@ -4,13 +4,13 @@
 import type { Certificate } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
 import { certificateName, coversHost, hostProblem } from "../model/ingress.ts";
-import { closestMatch } from "../model/nearest.ts";
+import { closestMatch } from "../model/closest-match.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet } from "./draft.ts";
-import { type ValidationError, validationError } from "./fault.ts";
+import { checkIndex, ChangeSet } from "./change-set.ts";
+import { type ValidationError, validationError } from "./checks/validation-error.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 

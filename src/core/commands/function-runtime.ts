@@ -10,7 +10,7 @@ import { desiredReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
-import { ChangeSet } from "./draft.ts";
+import { ChangeSet } from "./change-set.ts";
 import { serviceEvent, withoutLastChange } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 

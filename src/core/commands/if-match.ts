@@ -4,7 +4,7 @@
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandContext } from "./command.ts";
-import { checkIndex, type IfMatch } from "./draft.ts";
+import { checkIndex, type IfMatch } from "./change-set.ts";
 
 /**
  * Makes a command fail with `out_of_sequence` if `find` returns no record, or one whose index differs from `ifMatch`.

@@ -16,8 +16,8 @@ import type { Change, EventDraft } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
-import { ChangeSet } from "./draft.ts";
-import { validationError, throwIfInvalid } from "./fault.ts";
+import { ChangeSet } from "./change-set.ts";
+import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
 
 /**
  * How long an unused image is kept while it has its name. This leaves time to deploy a pushed image, or to redeploy a

@@ -6,7 +6,7 @@ import type { Service } from "../model/records.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet } from "./draft.ts";
+import { checkIndex, ChangeSet } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";

@@ -4,16 +4,16 @@
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import { type MeshEndpoint, meshEndpointProblem } from "../model/mesh-endpoint.ts";
-import type { RemovedNode } from "../model/left-on-hosts.ts";
+import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./draft.ts";
-import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./node-data.ts";
+import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
+import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { patchMap } from "./services.ts";
-import { removeNodeFromDeletion } from "./volume-deletions.ts";
+import { removeNodeFromDeletion } from "./volumes/volume-deletions.ts";
 
 /** Node names appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;

@@ -10,7 +10,7 @@ import type { State, World } from "../model/world.ts";
 import { planRebalance, type RebalancePlan } from "../place/rebalance.ts";
 import { taskName } from "../facts/tasks.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
-import { ChangeSet } from "./draft.ts";
+import { ChangeSet } from "./change-set.ts";
 import { serviceEvent } from "./services.ts";
 
 export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;

@@ -5,7 +5,7 @@ import { DavitError } from "../model/errors.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
 import { registryKey } from "../model/registry-key.ts";
 import type { Command } from "./command.ts";
-import { ChangeSet } from "./draft.ts";
+import { ChangeSet } from "./change-set.ts";
 
 /** A registry host as it appears in image names, with an optional port. */
 const HOST_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,252}(:\d{1,5})?$/;

@@ -3,7 +3,7 @@
 
 import { taskName } from "../facts/tasks.ts";
 import { DavitError } from "../model/errors.ts";
-import { closestMatch } from "../model/nearest.ts";
+import { closestMatch } from "../model/closest-match.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 

@@ -6,9 +6,9 @@ import { DavitError } from "../model/errors.ts";
 import type { Service } from "../model/records.ts";
 import type { Rollout, RolloutRequest } from "../model/rollout.ts";
 import type { State } from "../model/world.ts";
-import { isPausable } from "../plan/rollout/begin.ts";
+import { isPausable } from "../plan/rollout/start-and-pause.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet } from "./draft.ts";
+import { checkIndex, ChangeSet } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { revertToVersion, serviceEvent, type ServiceRef } from "./services.ts";
 

@@ -4,14 +4,14 @@
 import { DavitError } from "../model/errors.ts";
 import type { Secret } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
-import { type IncomingSecret, validateSecretName, validateSecretVariables } from "./check-secrets.ts";
+import { type IncomingSecret, validateSecretName, validateSecretVariables } from "./checks/check-secrets.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
-import { ChangeSet } from "./draft.ts";
-import { throwIfInvalid } from "./fault.ts";
+import { ChangeSet } from "./change-set.ts";
+import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { isEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
 import { applySpec, restartDependents, serviceEvent } from "./services.ts";
-import { secretNamed, storeSecret, secretValueLookup, withSecretValues } from "./stack-secrets.ts";
+import { secretNamed, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
 import { specOf } from "./versions.ts";
 
 /**

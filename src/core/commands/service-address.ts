@@ -6,7 +6,7 @@ import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { nextServiceAddress, parseCidr } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
-import type { ChangeSet } from "./draft.ts";
+import type { ChangeSet } from "./change-set.ts";
 
 /**
  * True if a service needs a virtual address. Jobs, services outside davit's network and services with endpoint mode

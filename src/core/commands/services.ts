@@ -9,15 +9,15 @@ import { specHashes } from "../model/spec-hash.ts";
 import type { ServicePatch } from "../../contract/services.ts";
 import { withoutSleep, desiredReplicas } from "../model/scale.ts";
 import type { State } from "../model/world.ts";
-import { dependentsToRestart } from "./check-dependencies.ts";
-import { definitePortConflict, checkReplicas, checkService } from "./check-spec.ts";
+import { dependentsToRestart } from "./checks/check-dependencies.ts";
+import { definitePortConflict, checkReplicas, checkService } from "./checks/check-spec.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
-import { describeMode, describeSpecChange, joinDifferences } from "./describe-change.ts";
-import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./draft.ts";
+import { describeMode, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
+import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { releaseAddress } from "./service-address.ts";
-import { retryFailedRollout } from "./try-again.ts";
+import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
 
 /** `ref` is a name, ID or ID prefix. `ifMatch` is the index that the caller expects, if any. */

@@ -6,7 +6,7 @@ import { DavitError } from "../model/errors.ts";
 import type { UserToken } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { ChangeSet } from "./draft.ts";
+import { ChangeSet } from "./change-set.ts";
 import { findByNameOrId } from "./resolve.ts";
 
 /** The default lifetime. Every token expires. */

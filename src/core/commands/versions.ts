@@ -7,7 +7,7 @@ import type { ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import { type State, versionKey } from "../model/world.ts";
 import type { CommandContext } from "./command.ts";
-import type { ChangeSet } from "./draft.ts";
+import type { ChangeSet } from "./change-set.ts";
 
 /** Returns the stored versions of a service, oldest first. */
 export function versionsOf(state: State, serviceId: string): readonly ServiceVersion[] {

@@ -2,9 +2,9 @@
 // them as problem+json, and the CLI prints them as two lines. Codes are part of the public interface: add new ones, but
 // never rename one.
 
-import type { ErrorCode, ErrorKind } from "../../contract/words.ts";
+import type { ErrorCode, ErrorKind } from "../../contract/constants.ts";
 
-export type { ErrorCode, ErrorKind } from "../../contract/words.ts";
+export type { ErrorCode, ErrorKind } from "../../contract/constants.ts";
 
 /**
  * One of several problems in an error. `at` is its position in a file; `where` names the key, preflight check or

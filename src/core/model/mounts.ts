@@ -10,7 +10,7 @@ export type {
   TmpfsMount,
   VolumeMount,
 } from "../../contract/container.ts";
-export { MAX_CONFIG_BYTES } from "../../contract/words.ts";
+export { MAX_CONFIG_BYTES } from "../../contract/constants.ts";
 
 /** Size limit for all configs of one stack, because they are sent in one request and stored in one commit. */
 export const MAX_STACK_CONFIG_BYTES = 8 * 1024 * 1024;

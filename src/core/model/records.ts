@@ -4,13 +4,13 @@
 //   TaskStatus, NodeStatus                 the sessions with agents (observed)
 // `index` is on desired records only: it grows with each change of the desired record, never by observations (it is the ETag). Pure.
 
-import type { TaskState } from "../../contract/words.ts";
+import type { TaskState } from "../../contract/constants.ts";
 import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
-import type { QuarantinedAddress } from "./freed-address.ts";
+import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
 import type { JobRun, JobState } from "./job.ts";
-import type { RemovedNode, VolumeDeletion } from "./left-on-hosts.ts";
+import type { RemovedNode, VolumeDeletion } from "./host-leftovers.ts";
 import type { MeshEndpoint } from "./mesh-endpoint.ts";
 import type { ConfigFile } from "./mounts.ts";
 import type { Move } from "./move.ts";
@@ -29,7 +29,7 @@ import type {
   VolumeSpec,
 } from "./service-spec.ts";
 import type { VolumeBackup } from "./volume-backup.ts";
-import type { VolumeReplica } from "./volume-copy.ts";
+import type { VolumeReplica } from "./volume-replica.ts";
 import type { VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 
@@ -132,7 +132,7 @@ export const VERSION_HISTORY_LIMIT = 10;
 
 // --- tasks
 
-export { TASK_STATES, type TaskState } from "../../contract/words.ts";
+export { TASK_STATES, type TaskState } from "../../contract/constants.ts";
 
 export type DesiredState = "running" | "shutdown" | "remove";
 

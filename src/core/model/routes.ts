@@ -6,7 +6,7 @@ import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { IngressSpec } from "./ingress.ts";
 import type { PortProtocol, ServiceLink } from "./service-spec.ts";
-import type { DocumentVersion } from "./work.ts";
+import type { DocumentVersion } from "./assignments.ts";
 
 /** Configures the mesh, over which nodes reach each other's containers. One section, with the key "mesh". */
 export type MeshRoutes = {

@@ -10,7 +10,7 @@ export {
   DEPENDENCY_CONDITIONS,
   HEALTH_TIMING_FIELDS,
   PLACEMENT_STRATEGIES,
-} from "../../contract/words.ts";
+} from "../../contract/constants.ts";
 
 export const MAX_PRIORITY = 1_000;
 /**

@@ -3,7 +3,7 @@
 
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
-import type { VolumeDeletion } from "../model/left-on-hosts.ts";
+import type { VolumeDeletion } from "../model/host-leftovers.ts";
 import type { Node, NodeStatus, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { isPinnedVolume, type ResourceAmounts } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";

@@ -3,7 +3,7 @@
 // takes time proportional to pattern length times value length at worst. Pure.
 
 import { assertNever } from "../model/invariant.ts";
-import { closestMatch } from "../model/nearest.ts";
+import { closestMatch } from "../model/closest-match.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
 import { type Constraint, CONSTRAINT_OPERATORS, type ConstraintOperator } from "../model/service-spec.ts";
 import { parseCidr } from "../model/subnets.ts";

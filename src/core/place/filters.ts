@@ -7,7 +7,7 @@ import { engineCondition } from "../facts/nodes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_FOLDERS, unknownToAgent } from "../protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_FOLDERS, unknownToAgent } from "../protocol/agent-features.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
 import { describeUnmet, meetsConstraint, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
 import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";

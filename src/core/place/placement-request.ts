@@ -1,6 +1,6 @@
 // Defines a placement request: a task's template, its slot, and the nodes to use or avoid, as plain data. Pure.
 
-import { mountedName } from "../facts/replica-volumes.ts";
+import { mountedName } from "../facts/per-replica-volumes.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { ServiceMode, TaskTemplate } from "../model/service-spec.ts";

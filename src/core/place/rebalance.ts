@@ -3,7 +3,7 @@
 // the placement. It also finds services whose tasks all run on one node and would fail together, although another node
 // is eligible. Pure.
 
-import { declaredName } from "../facts/replica-volumes.ts";
+import { declaredName } from "../facts/per-replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";

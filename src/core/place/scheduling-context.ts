@@ -5,7 +5,7 @@ import { engineCondition, isLost } from "../facts/nodes.ts";
 import { isOnLeavingNode, isOnLostNode } from "../facts/tasks.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { ServiceId } from "../model/ids.ts";
-import type { VolumeDeletion } from "../model/left-on-hosts.ts";
+import type { VolumeDeletion } from "../model/host-leftovers.ts";
 import type { Task } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import type { PlacementSpec } from "../model/service-spec.ts";

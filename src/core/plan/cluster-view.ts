@@ -5,7 +5,7 @@
 import { unmetDependency, serviceNamed } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
 import { engineCondition, isAnyNodeSilent, isLost, nodesBehind } from "../facts/nodes.ts";
-import { missingPerReplicaVolumes } from "../facts/replica-volumes.ts";
+import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
 import {
   taskReplacementDelayMs,
   hasTaskLease,
@@ -22,7 +22,7 @@ import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "..
 import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask } from "../place/scheduling-context.ts";
 import { eligibleNodes } from "../place/filters.ts";
-import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/agent-features.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
 import {
   planPreemption,

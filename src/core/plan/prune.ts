@@ -9,7 +9,7 @@ import type { ServiceId } from "../model/ids.ts";
 import { TASK_HISTORY_LIMIT, type Task } from "../model/records.ts";
 import { secretValuesOf } from "../model/secret.ts";
 import type { State, World } from "../model/world.ts";
-import { mountedConfigs } from "../work/work-of.ts";
+import { mountedConfigs } from "../assignments/assignments.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
 

@@ -2,8 +2,8 @@
 // so a mismatch does not compile. Agents of earlier releases serve the same requests, so only add endpoints and
 // optional fields, and never change existing ones.
 
-import type { PeerMeasurement } from "../mesh/judge-peer.ts";
-import type { NodeTrafficStats } from "../model/ingress-figures.ts";
+import type { PeerMeasurement } from "../mesh/evaluate-peer.ts";
+import type { NodeTrafficStats } from "../model/traffic-stats.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
 import type { ImageOffer, KeepImagesResponse, KeepImagesRequest, ImageOfferResponse } from "./image-calls.ts";
 

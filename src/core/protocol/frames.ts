@@ -7,7 +7,7 @@ import type { EpochChain } from "../model/lease.ts";
 import type { ConditionName } from "../model/node-conditions.ts";
 import type { NodeStatus, TaskStatus } from "../model/records.ts";
 import type { RoutesDelta } from "../model/routes.ts";
-import type { AssignmentsDelta, DocumentVersion } from "../model/work.ts";
+import type { AssignmentsDelta, DocumentVersion } from "../model/assignments.ts";
 import type { NodeMetrics } from "../model/world.ts";
 
 /**

@@ -10,13 +10,13 @@ import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { isJobMode, type ServiceMode } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
-import type { TaskAssignment } from "../model/work.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
 import { versionKey } from "../model/world.ts";
-import { templateValues } from "../work/work-of.ts";
+import { templateValues } from "../assignments/assignments.ts";
 import { adoptNetworks, adoptVolumes } from "./adopt-volumes.ts";
 import type { AdoptionDraft } from "./draft.ts";
-import type { AssignedTask } from "./found-container.ts";
-import { reconstructSpec, genericIdsOf } from "./found-spec.ts";
+import type { AssignedTask } from "./reconstruct-container.ts";
+import { reconstructSpec, genericIdsOf } from "./reconstruct-spec.ts";
 import type { FoundTask } from "./reports.ts";
 
 const ADOPTION_REASON = "found on the nodes when the coordinator was restored";

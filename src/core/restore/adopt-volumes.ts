@@ -1,14 +1,14 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
 // moved since the backup. No task may start on stale data. Also adopts networks that are missing from the backup. Pure.
 
-import { putPin } from "../commands/node-data.ts";
+import { putPin } from "../commands/volumes/node-data.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Network, Service, Volume } from "../model/records.ts";
 import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
 import { isPinnedVolume } from "../model/service-spec.ts";
-import type { TaskAssignment, VolumeAssignment } from "../model/work.ts";
+import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import type { AdoptionDraft } from "./draft.ts";
-import { declaredVolumeName } from "./found-container.ts";
+import { declaredVolumeName } from "./reconstruct-container.ts";
 import type { FoundTask } from "./reports.ts";
 
 /** `tasks` are all running tasks of the service. */

@@ -2,11 +2,11 @@
 // tasks. Information about other nodes counts only if a majority agrees, so that one broken or hostile node cannot
 // change services elsewhere. Pure.
 
-import type { NodeStateReport } from "../model/held-report.ts";
+import type { NodeStateReport } from "../model/node-state-report.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, TaskStatus } from "../model/records.ts";
 import type { RoutesSection } from "../model/routes.ts";
-import type { TaskAssignment } from "../model/work.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
 import type { State } from "../model/world.ts";
 
 /** The reports of the nodes that responded. */

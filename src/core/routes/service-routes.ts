@@ -14,7 +14,7 @@ import {
   type ServiceSpec,
 } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { isEndpoint, endpointStatesOf } from "./standing.ts";
+import { isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
 
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 

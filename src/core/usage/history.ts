@@ -2,7 +2,7 @@
 // two hours, and five-minute means for a day. The caller passes in the time.
 
 import type { UsageMetrics, UsageHistoryView, UsageView } from "../../contract/usage.ts";
-import { METRIC_NAMES, roundMetric, sumMetrics } from "./figures.ts";
+import { METRIC_NAMES, roundMetric, sumMetrics } from "./metrics.ts";
 
 export const MINUTE_MS = 60_000;
 /** The series key for the sum over all nodes. Nodes and services use their IDs as keys. */

@@ -5,7 +5,7 @@ import { taskName } from "../facts/tasks.ts";
 import type { Node } from "../model/records.ts";
 import type { Counters, UsageReading } from "../model/usage-counters.ts";
 import type { State } from "../model/world.ts";
-import { metricsBetween, sumMetrics } from "./figures.ts";
+import { metricsBetween, sumMetrics } from "./metrics.ts";
 import { tasksIn } from "./reading.ts";
 
 type ReadingPair = { readonly node: Node; readonly before: UsageReading; readonly after: UsageReading };

@@ -8,7 +8,7 @@ import { textOfFile } from "../../compose/tree/disk.ts";
 import type { DeployView } from "../../contract/stacks.ts";
 import { MAX_UPLOAD_BYTES, type Upload } from "../protocol.ts";
 import { toastStore, useSubmission } from "./dialog.tsx";
-import { Badge, pluralize, FailureNotice, Heading } from "./parts.tsx";
+import { Badge, pluralize, FailureNotice, Heading } from "./components.tsx";
 import { call } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";

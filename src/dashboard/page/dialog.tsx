@@ -4,7 +4,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../protocol.ts";
-import { FailureNotice } from "./parts.tsx";
+import { FailureNotice } from "./components.tsx";
 import { Store, useStore } from "./store.ts";
 
 const TOAST_MS = 5_000;

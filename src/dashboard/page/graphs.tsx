@@ -7,7 +7,7 @@ import UPlot from "uplot";
 import { formatBytes } from "../../cli/render/units.ts";
 import { type MetricName, pointsOf, type Point, appendPoint } from "../model/series.ts";
 import { usageStore, useQuery } from "./live.ts";
-import { pluralize, percent, LoadingOrFailure } from "./parts.tsx";
+import { pluralize, percent, LoadingOrFailure } from "./components.tsx";
 import { useStore } from "./store.ts";
 
 /** The y-axis reaches at least `minAxisMax`, so that noise looks flat. */

@@ -6,7 +6,7 @@ import type { JobView } from "../../contract/jobs.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { runStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
-import { Logs } from "./lazy-parts.ts";
+import { Logs } from "./lazy-components.ts";
 import { mayChange, useQuery } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import {
@@ -19,7 +19,7 @@ import {
   type PageProps,
   LoadingOrFailure,
   RelativeTime,
-} from "./parts.tsx";
+} from "./components.tsx";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskTable } from "./tasks.tsx";

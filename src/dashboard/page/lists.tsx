@@ -17,7 +17,7 @@ import {
   type PageProps,
   LoadingOrFailure,
   RelativeTime,
-} from "./parts.tsx";
+} from "./components.tsx";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskLinks } from "./tasks.tsx";

@@ -6,7 +6,7 @@ import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { LogLine, LogNote, TaskView } from "../../contract/tasks.ts";
 import { clusterStore, hasShell, useStream } from "./live.ts";
-import { pluralize, FailureNotice, href, useFilter } from "./parts.tsx";
+import { pluralize, FailureNotice, href, useFilter } from "./components.tsx";
 import type { StreamEvent } from "./socket.ts";
 
 const TAIL_LINES = 200;

@@ -8,7 +8,7 @@ import { Audit, Certificates, Events, Volumes } from "./lists.tsx";
 import { clusterStore, isAdmin, keepWatching, connectionErrorStore, usageStore, versionStore } from "./live.ts";
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
-import { actorName, FailureNotice, href, lazy, NotFound, type PageProps } from "./parts.tsx";
+import { actorName, FailureNotice, href, lazy, NotFound, type PageProps } from "./components.tsx";
 import { Service } from "./service.tsx";
 import { logIn } from "./socket.ts";
 import { Store, useStore } from "./store.ts";

@@ -8,7 +8,7 @@ import { type Cluster, problemsOf } from "../model/cluster.ts";
 import { isPaused, problemTone, taskStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
 import { mayChange } from "./live.ts";
-import { Bar, href, Link, useShowMore, RelativeTime } from "./parts.tsx";
+import { Bar, href, Link, useShowMore, RelativeTime } from "./components.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
 import { callApi } from "./socket.ts";
 import { TaskLinks } from "./tasks.tsx";

@@ -21,7 +21,7 @@ import {
   useFilter,
   useShowMore,
   RelativeTime,
-} from "./parts.tsx";
+} from "./components.tsx";
 
 const INITIAL_CARD_COUNT = 120;
 /** How long a card mentions the service's last update. */

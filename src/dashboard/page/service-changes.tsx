@@ -6,8 +6,8 @@ import { isFunction } from "../../core/model/function.ts";
 import { differences } from "../model/differences.ts";
 import type { Change } from "./dialog.tsx";
 import { clusterStore, useQuery } from "./live.ts";
-import { changedPairs, PairFields } from "./pairs.tsx";
-import { LoadingOrFailure } from "./parts.tsx";
+import { changedPairs, PairFields } from "./pair-fields.tsx";
+import { LoadingOrFailure } from "./components.tsx";
 import { callApi } from "./socket.ts";
 
 const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";

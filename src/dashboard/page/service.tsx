@@ -10,7 +10,7 @@ import type { Cluster } from "../model/cluster.ts";
 import { flattenSettings } from "../model/differences.ts";
 import { serviceStatus } from "../model/status.ts";
 import { ChangeButton } from "./dialog.tsx";
-import { Graphs, Logs } from "./lazy-parts.ts";
+import { Graphs, Logs } from "./lazy-components.ts";
 import { mayChange, useQuery } from "./live.ts";
 import { NodeButtons } from "./nodes.tsx";
 import { Notices } from "./notices.tsx";
@@ -27,7 +27,7 @@ import {
   Tabs,
   LoadingOrFailure,
   RelativeTime,
-} from "./parts.tsx";
+} from "./components.tsx";
 import {
   changeCommand,
   changeEnvironment,

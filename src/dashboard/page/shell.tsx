@@ -4,7 +4,7 @@
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../protocol.ts";
-import { FailureNotice } from "./parts.tsx";
+import { FailureNotice } from "./components.tsx";
 import { call } from "./socket.ts";
 import type { TerminalWindow } from "./terminal-frame.ts";
 

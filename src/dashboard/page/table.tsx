@@ -1,7 +1,7 @@
 // Renders the filterable table that all lists use. On a phone, each row becomes a card.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useFilter, useShowMore } from "./parts.tsx";
+import { useFilter, useShowMore } from "./components.tsx";
 
 const INITIAL_ROW_COUNT = 50;
 /** Shorter tables get no filter, because reading them is faster. */

@@ -6,7 +6,7 @@ import { formatBytes, shortImage } from "../../cli/render/units.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { taskStatus } from "../model/status.ts";
-import { Logs, Shell } from "./lazy-parts.ts";
+import { Logs, Shell } from "./lazy-components.ts";
 import { clusterStore, hasShell, usageStore, useQuery } from "./live.ts";
 import {
   Badge,
@@ -20,7 +20,7 @@ import {
   Tabs,
   LoadingOrFailure,
   RelativeTime,
-} from "./parts.tsx";
+} from "./components.tsx";
 import { Table } from "./table.tsx";
 
 export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VNode | null {

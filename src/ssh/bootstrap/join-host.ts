@@ -10,7 +10,7 @@ import { dialSocket } from "../dial.ts";
 import { openFrameStream } from "../frame-stream.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
 import { SshHostShell } from "../host-shell.ts";
-import { listVolumes } from "../host-volumes.ts";
+import { listVolumes } from "../volumes/host-volumes.ts";
 import { ensureAccess } from "./access.ts";
 import { ensureBinary, ensureFiles, ensureRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";

@@ -5,7 +5,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { type HostFacts, parseFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
-import { checkPreflight } from "./judge-preflight.ts";
+import { checkPreflight } from "./check-preflight.ts";
 import { formerIdOf, hasLeftovers } from "./leftovers.ts";
 import { PREFLIGHT_SCRIPT } from "./preflight-script.ts";
 

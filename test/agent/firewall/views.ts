@@ -3,9 +3,9 @@
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "../../../src/core/model/routes.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
-import type { HostFacts } from "../../../workers/agent/network/firewall/facts.ts";
+import type { HostFacts } from "../../../workers/agent/network/firewall/rule-inputs.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 
 export const FACTS: HostFacts = {

@@ -2,9 +2,9 @@
 // counters are lost when it exits.
 
 import { beforeEach, describe, expect, test } from "vitest";
-import type { IngressController } from "../../../workers/agent/network/ingress/ingress-part.ts";
+import type { IngressController } from "../../../workers/agent/network/ingress/ingress-controller.ts";
 import type { FakeProxy } from "./fake-proxy.ts";
-import { IngressHost, endpoint, route, view } from "./part-world.ts";
+import { IngressHost, endpoint, route, view } from "./controller-fixture.ts";
 
 describe("ingress traffic statistics", () => {
   let host: IngressHost;

@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { createHasher } from "../../../src/system/hasher.ts";
-import { EMPTY_POOL, planBackendPool, SPARE_BACKENDS } from "../../../workers/agent/network/ingress/layout.ts";
+import { EMPTY_POOL, planBackendPool, SPARE_BACKENDS } from "../../../workers/agent/network/ingress/backend-pool.ts";
 import { quoteWord } from "../../../workers/agent/network/ingress/quote.ts";
 import {
   backendInput,
@@ -19,7 +19,7 @@ import {
   globalSettingsFor,
   renderConfig,
 } from "../../../workers/agent/network/ingress/render-config.ts";
-import type { ProxyRoute } from "../../../workers/agent/network/ingress/wanted.ts";
+import type { ProxyRoute } from "../../../workers/agent/network/ingress/proxy-config.ts";
 import { FULL_ROUTE } from "../../fakes/full-route.ts";
 import { DIRECTORY } from "./fake-proxy.ts";
 

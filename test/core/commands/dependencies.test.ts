@@ -1,11 +1,11 @@
 // Tests which depends_on entries a deploy rejects, and which services are restarted when a dependency gets new tasks.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { restartService, updateService } from "../../../src/core/commands/services.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Dependency, ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { withExposed } from "../../../src/core/work/awaited-ports.ts";
+import { withExposed } from "../../../src/core/assignments/awaited-ports.ts";
 import { JOB, template } from "../../fakes/world-model.ts";
 import { serviceOf, type ServiceChanges, stackOf } from "../../fakes/stacks.ts";
 import { deploy, serve } from "../../api/serving.ts";

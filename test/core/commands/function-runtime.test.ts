@@ -1,7 +1,7 @@
 // Tests functions during a cluster upgrade: which nodes run them, and when a new runtime replaces their tasks.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { updateService } from "../../../src/core/commands/services.ts";
 import { syncFunctionRuntime } from "../../../src/core/commands/function-runtime.ts";
 import { FUNCTION_IMAGE } from "../../../src/core/model/function.ts";

@@ -8,9 +8,9 @@ import {
   renewCertificate,
   setMaintenance,
 } from "../../../src/core/commands/certificates.ts";
-import { findIngressConflicts, validateIngress } from "../../../src/core/commands/check-ingress.ts";
+import { findIngressConflicts, validateIngress } from "../../../src/core/commands/checks/check-ingress.ts";
 import type { CommandContext } from "../../../src/core/commands/command.ts";
-import { joinDifferences, describeSpecChange } from "../../../src/core/commands/describe-change.ts";
+import { joinDifferences, describeSpecChange } from "../../../src/core/commands/stacks/describe-change.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, emptyState, type MutableState } from "../../../src/core/model/world.ts";

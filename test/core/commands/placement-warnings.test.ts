@@ -1,7 +1,7 @@
 // Tests the warnings of a deploy whose placement requirements no node meets. Such a deploy is still accepted.
 
 import { describe, expect, test } from "vitest";
-import { placementWarnings } from "../../../src/core/commands/placement-warnings.ts";
+import { placementWarnings } from "../../../src/core/commands/checks/placement-warnings.ts";
 import type { Constraint, PlacementSpec, ResourceAmounts } from "../../../src/core/model/service-spec.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 import { serviceOf } from "../../fakes/stacks.ts";

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { assignPublishedPorts } from "../../../src/core/commands/published-ports.ts";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { publishedPortsOf } from "../../../src/core/model/published-port.ts";
 import type { DavitError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";

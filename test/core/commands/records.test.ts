@@ -4,13 +4,13 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type Command, withAudit } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
 import { parseRegistryHost } from "../../../src/core/commands/registries.ts";
 import { findByNameOrId, resolveTask } from "../../../src/core/commands/resolve.ts";
 import { restartService, rollbackService, scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { createToken, revokeToken } from "../../../src/core/commands/tokens.ts";
-import { removeVolume } from "../../../src/core/commands/volumes.ts";
+import { removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { deepEqual } from "../../../src/core/model/canonical.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";

@@ -3,14 +3,14 @@
 
 import { expect } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeNode } from "../../../src/core/commands/nodes.ts";
-import { forgetData } from "../../../src/core/commands/volumes.ts";
+import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { recordCreatedVolumes } from "../../../src/core/work/volumes-made.ts";
+import { recordCreatedVolumes } from "../../../src/core/assignments/created-volumes.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { WorldModel } from "../../fakes/world-model.ts";

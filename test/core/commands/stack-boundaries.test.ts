@@ -3,10 +3,10 @@
 
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
-import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/deploy-stack.ts";
-import { repositoryStage } from "../../../src/core/commands/due-backups.ts";
+import { type DeployResult, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { repositoryStage } from "../../../src/core/commands/volumes/due-backups.ts";
 import { putSecret } from "../../../src/core/commands/secrets.ts";
-import { restoreVolume } from "../../../src/core/commands/volume-backups.ts";
+import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import type { StackSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";

@@ -2,8 +2,8 @@
 // be misinterpreted there. Invalid strings stored by an earlier release are not sent to nodes.
 
 import { describe, expect, test } from "vitest";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
-import { findIgnoredSettings } from "../../../src/core/commands/left-out.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { findIgnoredSettings } from "../../../src/core/commands/checks/ignored-settings.ts";
 import type { DavitError } from "../../../src/core/model/errors.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { bindablePorts } from "../../../src/core/model/published-port.ts";

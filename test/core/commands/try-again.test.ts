@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";

@@ -7,7 +7,7 @@ import {
   certificatesRemoved,
   certificateIssued,
   challengeStarted,
-} from "../../../src/core/ingress/changes.ts";
+} from "../../../src/core/ingress/certificate-changes.ts";
 import { planCertificates, renewalAt, retryDelayMs } from "../../../src/core/ingress/plan-certificates.ts";
 import type { Certificate } from "../../../src/core/model/certificate.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";

@@ -4,7 +4,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { Node, Task } from "../../../src/core/model/records.ts";
-import { taskAssignment } from "../../../src/core/work/work-of.ts";
+import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
 let world: WorldModel;

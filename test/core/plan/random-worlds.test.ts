@@ -9,7 +9,7 @@ import type { Service, Task } from "../../../src/core/model/records.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 import { assertThat } from "./invariants.ts";
-import { anyEvent, RandomScenario, type ScenarioEvent } from "./story.ts";
+import { anyEvent, RandomScenario, type ScenarioEvent } from "./random-scenario.ts";
 
 /** Asserts the conditions that must hold after the events have stopped. */
 function assertConverged({ model }: RandomScenario): void {

@@ -3,16 +3,16 @@
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { NodeStateReport } from "../../../src/core/model/held-report.ts";
+import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
 import { adopt, type Adoption } from "../../../src/core/restore/adopt.ts";
 import { meshRoutes, networkRoutes } from "../../../src/core/routes/cluster-routes.ts";
 import { serviceRoutes } from "../../../src/core/routes/service-routes.ts";
-import { taskAssignment } from "../../../src/core/work/work-of.ts";
+import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
-import { SeededRandom } from "../../sim/kernel/chance.ts";
+import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);

@@ -11,7 +11,7 @@ import {
   renderBackendBody,
   renderServers,
 } from "../../../workers/agent/network/ingress/render-backend.ts";
-import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/running.ts";
+import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/parse-runtime.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 

@@ -10,7 +10,7 @@ import type { TaskView } from "../../../src/contract/tasks.ts";
 import { capture } from "../capture.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
-import { describeEntry, LoadClient } from "../ledger.ts";
+import { describeEntry, LoadClient } from "../load-client.ts";
 import { originImage, pushOrigin } from "../network/origin-image.ts";
 import { type CommandResult, mustRun } from "../run-command.ts";
 import { LabStack, type ServiceText } from "../stack.ts";

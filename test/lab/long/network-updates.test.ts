@@ -9,7 +9,7 @@ import type { RolloutDetailView } from "../../../src/contract/rollouts.ts";
 import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { type CallResult, GrpcCaller } from "../grpc-caller.ts";
 import { testLab } from "../lab.ts";
-import { describeEntry, type Entry, LoadClient } from "../ledger.ts";
+import { describeEntry, type Entry, LoadClient } from "../load-client.ts";
 import { originImage, pushOrigin } from "../network/origin-image.ts";
 import { LabStack } from "../stack.ts";
 import { pushTalker } from "../talker-image.ts";

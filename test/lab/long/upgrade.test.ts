@@ -11,7 +11,7 @@ import type { NodeView } from "../../../src/contract/nodes.ts";
 import type { VersionView } from "../../../src/contract/system.ts";
 import { BINARY, cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
-import { describeEntry, LoadClient } from "../ledger.ts";
+import { describeEntry, LoadClient } from "../load-client.ts";
 import { buildOldVersion } from "../old-version.ts";
 import { type CommandOptions, type CommandResult, runCommand } from "../run-command.ts";
 import { pushTalker } from "../talker-image.ts";

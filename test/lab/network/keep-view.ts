@@ -9,12 +9,12 @@ import { DockerEngine } from "../../../workers/agent/engine/docker-engine.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 import { configureLog, createLog } from "../../../src/system/log.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
-import { FirewallController } from "../../../workers/agent/network/firewall/firewall-part.ts";
+import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
 import { LinuxHost } from "../../../workers/agent/network/firewall/linux-host.ts";
-import { LinuxBridgePorts } from "../../../workers/agent/network/firewall/linux-ports.ts";
-import { AntiSpoofing } from "../../../workers/agent/network/firewall/port-guard.ts";
+import { LinuxBridgePorts } from "../../../workers/agent/network/firewall/linux-bridge-ports.ts";
+import { AntiSpoofing } from "../../../workers/agent/network/firewall/anti-spoofing.ts";
 import { ensureMeshKey } from "../../../workers/agent/network/mesh-key.ts";
-import { MeshController } from "../../../workers/agent/network/mesh/mesh-part.ts";
+import { MeshController } from "../../../workers/agent/network/mesh/mesh-controller.ts";
 import { EndpointResolver, resolveHostName } from "../../../workers/agent/network/mesh/underlay.ts";
 import { runOnHost } from "../../../workers/agent/network/run-command.ts";
 

@@ -11,7 +11,7 @@ import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
-import { BaseObserver } from "../world/universe.ts";
+import { BaseObserver } from "../world/simulation.ts";
 import type { EngineChecks } from "./engine-checks.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

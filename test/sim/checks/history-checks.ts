@@ -4,11 +4,11 @@
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import type { Change } from "../../../src/core/model/records.ts";
-import type { DocumentVersion } from "../../../src/core/model/work.ts";
+import type { DocumentVersion } from "../../../src/core/model/assignments.ts";
 import type { Commit } from "../../../src/ports/store.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
-import { BaseObserver, type Simulation } from "../world/universe.ts";
+import { BaseObserver, type Simulation } from "../world/simulation.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 const POSITION = /^\{"position":\{"epoch":(\d+),"generation":(\d+)\}/;

@@ -12,7 +12,7 @@ import type { Commit } from "../../../src/ports/store.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
-import { BaseObserver } from "../world/universe.ts";
+import { BaseObserver } from "../world/simulation.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 /** The maximum error over one lease of two clocks that each drift by 2000 ppm, plus rounding to milliseconds. */

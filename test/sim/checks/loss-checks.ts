@@ -4,7 +4,7 @@
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import { desiredReplicas } from "../../../src/core/model/scale.ts";
 import { versionKey, type World } from "../../../src/core/model/world.ts";
-import type { DeadlineRule } from "./lasting-check.ts";
+import type { DeadlineRule } from "./deadline-check.ts";
 import { isDownWithEngine } from "./node-gone.ts";
 import { isFinished } from "./slot-facts.ts";
 

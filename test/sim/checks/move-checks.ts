@@ -8,7 +8,7 @@ import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChange, copyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
 import type { Commit } from "../../../src/ports/store.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
-import { BaseObserver } from "../world/universe.ts";
+import { BaseObserver } from "../world/simulation.ts";
 import { isNodeGone, isTaskGone } from "./node-gone.ts";
 import type { ViolationRecorder } from "./violation.ts";
 

@@ -10,7 +10,7 @@ import { applyChange, copyState, type MutableState, type State, versionKey } fro
 import type { Commit } from "../../../src/ports/store.ts";
 import { predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
-import { BaseObserver } from "../world/universe.ts";
+import { BaseObserver } from "../world/simulation.ts";
 import { isEngineDown, isNodeGone, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";

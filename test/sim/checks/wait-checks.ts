@@ -5,7 +5,7 @@ import { hasTerminated } from "../../../src/core/facts/tasks.ts";
 import type { Node, Task } from "../../../src/core/model/records.ts";
 import type { TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
-import type { DeadlineRule } from "./lasting-check.ts";
+import type { DeadlineRule } from "./deadline-check.ts";
 import { isEngineDown } from "./node-gone.ts";
 
 /** Six seconds for other nodes to connect, a plan, a commit, and a stall in between. */

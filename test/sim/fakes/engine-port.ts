@@ -2,7 +2,7 @@
 // and sometimes hangs. The daemon completes a call even if the caller has died.
 
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeAssignment } from "../../../src/core/model/work.ts";
+import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import {
   type ContainerEngine,
   type EngineContainer,

@@ -3,7 +3,7 @@
 
 import type { ContainerRequest, EngineEvent, EngineNetwork } from "../../../src/ports/container-engine.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
-import type { SeededRandom } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import { Lifetime, type Scheduler } from "../kernel/scheduler.ts";
 

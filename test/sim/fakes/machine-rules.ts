@@ -3,7 +3,7 @@
 
 import type { EndpointState } from "../../../src/core/model/routes.ts";
 import type { NetworkController } from "../../../src/ports/node-network.ts";
-import type { SeededRandom } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
 /** A real kernel needs about this long for a small rule change. */

@@ -1,7 +1,7 @@
 // Simulates the network between machines: which paths work, and how long messages take. Links can be cut in one or both
 // directions, and listeners are notified of changes.
 
-import type { SeededRandom } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Scheduler } from "../kernel/scheduler.ts";
 
 /** A machine as the network sees it. */

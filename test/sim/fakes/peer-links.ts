@@ -5,7 +5,7 @@ import type { PeerFrame } from "../../../src/core/protocol/peer-frames.ts";
 import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
 import type { Host } from "../world/host.ts";
-import type { Simulation } from "../world/universe.ts";
+import type { Simulation } from "../world/simulation.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 const ANSWER_TIMEOUT_MS = 400;

@@ -8,7 +8,7 @@ import type { AuditEntry, DavitEvent } from "../../../src/core/model/records.ts"
 import { applyChanges, copyState, emptyState, type MutableState } from "../../../src/core/model/world.ts";
 import type { Commit, CommitResult, Precondition, LoadedState, Store } from "../../../src/ports/store.ts";
 import { combineRefusals, type Refusal } from "../../../src/core/model/refusals.ts";
-import type { SeededRandom } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
 /** The number of events, and of audit entries, that the real store keeps. */

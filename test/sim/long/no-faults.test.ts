@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { template } from "../../fakes/world-model.ts";

@@ -2,7 +2,7 @@
 // is checked by `npm run sim:mutants`, which takes minutes.
 
 import { describe, expect, test } from "vitest";
-import { FAULTS } from "../story/faults.ts";
+import { FAULTS } from "../workload/faults.ts";
 import type { Mutant } from "./mutant.ts";
 import { MUTANTS } from "./mutants.ts";
 import { mutate, readCode } from "./place.ts";

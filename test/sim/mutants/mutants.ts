@@ -4,7 +4,7 @@
 
 import { AT_MOST_ONE_MUTANTS } from "./at-most-one-mutants.ts";
 import { JOB_MUTANTS } from "./job-mutants.ts";
-import { MOVE_MUTANTS } from "./moves.ts";
+import { MOVE_MUTANTS } from "./move-mutants.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import type { Mutant } from "./mutant.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";

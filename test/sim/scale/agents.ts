@@ -5,7 +5,7 @@
 
 import { createServer, type Socket } from "node:net";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskAssignment, AssignmentsDelta, DocumentVersion } from "../../../src/core/model/work.ts";
+import type { TaskAssignment, AssignmentsDelta, DocumentVersion } from "../../../src/core/model/assignments.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
 import { encodeFrame, FrameDecoder } from "../../../src/core/protocol/codec.ts";
 import {

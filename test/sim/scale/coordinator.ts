@@ -12,7 +12,7 @@ import { assembleCoordinator, initializeState } from "../../../src/coordinator/a
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
 import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
 import type { CommandContext } from "../../../src/core/commands/command.ts";
-import { deployStack } from "../../../src/core/commands/deploy-stack.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { asId, ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
 import type { Change, Node } from "../../../src/core/model/records.ts";
 import type { ControlStream } from "../../../src/ports/node-session.ts";

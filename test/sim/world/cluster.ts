@@ -5,12 +5,12 @@ import type { Change } from "../../../src/core/model/records.ts";
 import { meshAddress, nextSubnet, parseCidr } from "../../../src/core/model/subnets.ts";
 import { applyChanges, type State } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
-import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../../src/core/protocol/unknown-to-agent.ts";
+import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../../src/core/protocol/agent-features.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, publicKey } from "../fakes/trust.ts";
 import { CoordinatorMachine, type RunningCoordinator } from "./coordinator-machine.ts";
 import { Host } from "./host.ts";
-import { CLUSTER_ID, Simulation } from "./universe.ts";
+import { CLUSTER_ID, Simulation } from "./simulation.ts";
 
 const POOL = "10.210.0.0/16";
 const FIRST_KEY = "issuer-first";

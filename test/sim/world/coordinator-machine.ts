@@ -17,12 +17,12 @@ import { Connection } from "../fakes/connection.ts";
 import type { NetworkMachine } from "../fakes/network.ts";
 import { SimStore, type StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
-import type { SeededRandom } from "../kernel/chance.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
 import { HostClock } from "../kernel/host-clock.ts";
-import { CrashPoints } from "../kernel/moments.ts";
+import { CrashPoints } from "../kernel/crash-points.ts";
 import { Lifetime } from "../kernel/scheduler.ts";
 import type { Host } from "./host.ts";
-import type { Simulation } from "./universe.ts";
+import type { Simulation } from "./simulation.ts";
 
 const RESTART_MS = 1_000;
 /** The coordinator always detects a pause longer than this, and then restarts all leases. */

@@ -14,7 +14,7 @@ import type {
   VolumeMount,
 } from "../../../src/core/model/mounts.ts";
 import type { ContainerSpec, HealthTimingField, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ConfigPaths, ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { omitUndefined, runtimeConfig } from "./runtime-config.ts";
 

@@ -2,7 +2,7 @@
 // calls. The planner makes all decisions.
 
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeAssignment } from "../../../src/core/model/work.ts";
+import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import {
   type ConfigPaths,
   type ContainerEngine,

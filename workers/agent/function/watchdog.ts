@@ -3,7 +3,7 @@
 // other replicas and kill them too.
 
 import { readdirSync, readFileSync, readlinkSync, writeSync } from "node:fs";
-import { parseCallers, findKillReason, type KillReason } from "./verdict.ts";
+import { parseCallers, findKillReason, type KillReason } from "./kill-reason.ts";
 import { heartbeatIntervalMs, Vitals, type WatchdogInput } from "./vitals.ts";
 
 /** The check interval while requests are being handled. A program can fill about 10 MB of memory in this time. */

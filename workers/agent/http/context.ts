@@ -1,6 +1,6 @@
 // Defines the dependencies of the request handlers on the agent's HTTP socket (the bulk socket).
 
-import type { NodeTrafficStats } from "../../../src/core/model/ingress-figures.ts";
+import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { NodeImages } from "../images/node-images.ts";

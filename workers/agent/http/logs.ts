@@ -5,7 +5,7 @@ import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { isFunction } from "../../../src/core/model/function.ts";
 import { asId } from "../../../src/core/model/ids.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { exitReason } from "../plan/reasons.ts";

@@ -1,6 +1,6 @@
 // Measures the network path from this node to a peer, at the coordinator's request.
 
-import type { PeerMeasurement } from "../../../src/core/mesh/judge-peer.ts";
+import type { PeerMeasurement } from "../../../src/core/mesh/evaluate-peer.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";

@@ -6,7 +6,7 @@
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/work.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";

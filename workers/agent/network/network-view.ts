@@ -13,7 +13,7 @@ import type {
 } from "../../../src/core/model/routes.ts";
 import { assertNever } from "../../../src/core/model/invariant.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
-import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/work.ts";
+import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 
 /** Returns undefined until the node has both its assignments and its routes, and the routes list it in the mesh. */

@@ -10,9 +10,9 @@ import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerLinks } from "../../../src/ports/peer-links.ts";
 import type { Signer, Verifier } from "../../../src/ports/signer.ts";
-import { HealthReceiver } from "./listening-to-peers.ts";
-import { PeerHealth } from "./peer-words.ts";
-import { HealthPublisher } from "./speaking-to-peers.ts";
+import { HealthReceiver } from "./health-receiver.ts";
+import { PeerHealth } from "./peer-health.ts";
+import { HealthPublisher } from "./health-publisher.ts";
 
 /** How often an agent reports its ready tasks when nothing changes. */
 export const PEER_INTERVAL_MS = 500;

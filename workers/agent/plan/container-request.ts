@@ -1,7 +1,7 @@
 // Builds the name and labels of an attempt's container. The labels let the agent identify its containers even if it has
 // lost its state.
 
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";

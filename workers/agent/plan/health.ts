@@ -1,8 +1,8 @@
 // Evaluates the health of a running container, and decides whether the agent must probe it. A task without a health
 // check is ready when it listens on its ports. Has no side effects.
 
-import { firstProtocolWithProbe } from "../../../src/core/protocol/unknown-to-agent.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import { firstProtocolWithProbe } from "../../../src/core/protocol/agent-features.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**

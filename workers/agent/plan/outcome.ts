@@ -1,7 +1,7 @@
 // Applies the outcome of an operation to a task's run record. If Docker was unreachable, nothing changes and the
 // operation is planned again. Has no side effects.
 
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
 import { advance, markStartFailed, endAttempt, isEnded } from "./transitions.ts";

@@ -2,7 +2,7 @@
 // its drain time is over. It gets no new connections, because every node has already removed it from its routes. Has no
 // side effects.
 
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**

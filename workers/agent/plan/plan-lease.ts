@@ -2,7 +2,7 @@
 // if another operation for the task is in progress. It is not started without a lease, or shortly before the lease
 // expires. Has no side effects.
 
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { stop } from "./task-operations.ts";
 import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 

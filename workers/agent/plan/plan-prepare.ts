@@ -8,10 +8,10 @@ import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { ConfigMount, Mount } from "../../../src/core/model/mounts.ts";
 import { secretUses } from "../../../src/core/model/secret.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import type { VolumeAssignment, TaskAssignment } from "../../../src/core/model/work.ts";
+import type { VolumeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import { ADDRESS_LABEL } from "./container-request.ts";
-import { mayStartNow } from "./turn.ts";
+import { mayStartNow } from "./start-order.ts";
 import { BRIDGE, isUp, type Operation, type PlanInput, type TaskRun } from "./types.ts";
 
 /** The delay before the bridge is inspected again, after a failed inspection or a mismatch. */

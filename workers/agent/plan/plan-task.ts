@@ -6,12 +6,12 @@ import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/facts/restarts.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { containerRequest } from "./container-request.ts";
-import { initialRun } from "./found-run.ts";
+import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
 import { planDrain } from "./plan-drain.ts";
-import { mayStartNow } from "./turn.ts";
+import { mayStartNow } from "./start-order.ts";
 import {
   leaseWaitReason,
   afterLeaseRenewal,

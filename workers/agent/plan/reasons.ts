@@ -1,6 +1,6 @@
 // Builds the messages that explain to users why an attempt ended or could not start.
 
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { PortOwner, ObservedContainer } from "./types.ts";
 
 const SIGNALS: Readonly<Record<number, string>> = {

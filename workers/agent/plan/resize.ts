@@ -3,7 +3,7 @@
 
 import { canonicalJson } from "../../../src/core/model/canonical.ts";
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { advance } from "./transitions.ts";
 import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskSubject } from "./types.ts";
 

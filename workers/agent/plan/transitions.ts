@@ -3,8 +3,8 @@
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
-import { stateRank } from "../../../src/core/work/merge-status.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { stateRank } from "../../../src/core/assignments/merge-status.ts";
 import { decideRetry, MAX_RETRIES_KEPT } from "./restart.ts";
 import type { TaskRun } from "./types.ts";
 

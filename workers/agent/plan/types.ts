@@ -3,7 +3,12 @@
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { HealthSpec, Hook, ResourceSpec } from "../../../src/core/model/service-spec.ts";
-import type { ReadinessPorts, NodeAssignment, TaskAssignment, VolumeAssignment } from "../../../src/core/model/work.ts";
+import type {
+  ReadinessPorts,
+  NodeAssignment,
+  TaskAssignment,
+  VolumeAssignment,
+} from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest, EngineContainer, SentSignal } from "../../../src/ports/container-engine.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 

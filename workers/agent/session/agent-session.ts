@@ -6,7 +6,7 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { RoutesDelta } from "../../../src/core/model/routes.ts";
-import type { AssignmentsDelta } from "../../../src/core/model/work.ts";
+import type { AssignmentsDelta } from "../../../src/core/model/assignments.ts";
 import {
   type StoredStateRequest,
   type CoordinatorFrame,
@@ -17,9 +17,9 @@ import {
   type RoutesFrame,
 } from "../../../src/core/protocol/frames.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
-import { ConfigFetcher } from "../held/config-fetcher.ts";
+import { ConfigFetcher } from "../state/config-fetcher.ts";
 import { checkOpening } from "./check-token.ts";
-import { StateReporter } from "./held-text.ts";
+import { StateReporter } from "./state-reporter.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
 
 /** The minimum interval between `observe` frames. The first change is sent immediately, and later ones are batched. */

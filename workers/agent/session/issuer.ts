@@ -3,10 +3,10 @@
 // restart. The issuer's time is the last authenticated timestamp plus the boot time elapsed since, so a jump of the
 // node's wall clock cannot disconnect the node.
 
-import { SerialQueue } from "../../../src/core/model/one-by-one.ts";
+import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
-import type { AgentDisk } from "../held/disk.ts";
-import { readState } from "../held/read-state.ts";
+import type { AgentDisk } from "../state/disk.ts";
+import { readState } from "../state/read-state.ts";
 
 const ISSUERS_FILE = "issuers.json";
 

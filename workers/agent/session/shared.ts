@@ -6,11 +6,11 @@ import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "../../.
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { Verifier } from "../../../src/ports/signer.ts";
-import type { RoutesStore } from "../held/held-routes.ts";
-import type { AssignmentStore } from "../held/held-work.ts";
-import type { EpochStore } from "./epoch-keeper.ts";
+import type { RoutesStore } from "../state/routes-store.ts";
+import type { AssignmentStore } from "../state/assignment-store.ts";
+import type { EpochStore } from "./epoch-store.ts";
 import type { IssuerKeys, IssuerTime } from "./issuer.ts";
-import type { LeaseStore } from "./lease-keeper.ts";
+import type { LeaseStore } from "./lease-store.ts";
 
 /** The methods with which the agent uses an open session. */
 export interface OpenSession {

@@ -4,7 +4,7 @@
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
-import type { LoginsAssignment } from "../../../src/core/model/work.ts";
+import type { LoginsAssignment } from "../../../src/core/model/assignments.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
   type ConfigPaths,
@@ -17,8 +17,8 @@ import { findBridgeMismatch } from "../engine/bridge-options.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
 import { registryOf } from "../engine/image-reference.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
-import type { ConfigStore } from "../held/config-store.ts";
-import type { SecretStore } from "../held/secret-store.ts";
+import type { ConfigStore } from "../state/config-store.ts";
+import type { SecretStore } from "../state/secret-store.ts";
 import { BRIDGE, type ImageFact, type Operation, type Outcome } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";

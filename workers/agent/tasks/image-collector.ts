@@ -8,8 +8,8 @@ import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
-import type { AgentDisk } from "../held/disk.ts";
-import { readState } from "../held/read-state.ts";
+import type { AgentDisk } from "../state/disk.ts";
+import { readState } from "../state/read-state.ts";
 import { diskBytes } from "../host/proc.ts";
 
 const IMAGE_USAGE_FILE = "images.json";

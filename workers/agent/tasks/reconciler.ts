@@ -5,20 +5,20 @@
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { TaskAssignment } from "../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { ConnectionCounter, NetworkState, ContainerNetwork } from "../../../src/ports/node-network.ts";
-import type { ConfigStore } from "../held/config-store.ts";
-import type { AssignmentStore } from "../held/held-work.ts";
-import type { SecretStore } from "../held/secret-store.ts";
-import type { RunStore } from "../held/run-store.ts";
+import type { ConfigStore } from "../state/config-store.ts";
+import type { AssignmentStore } from "../state/assignment-store.ts";
+import type { SecretStore } from "../state/secret-store.ts";
+import type { RunStore } from "../state/run-store.ts";
 import { imageAfterFailure, applyOutcome } from "../plan/outcome.ts";
 import { planAgent } from "../plan/plan-agent.ts";
 import { leaseWaitReason } from "../plan/plan-lease.ts";
 import { planOutage } from "../plan/plan-outage.ts";
-import { mayStartNow } from "../plan/turn.ts";
+import { mayStartNow } from "../plan/start-order.ts";
 import {
   type AgentPlan,
   describeOperation,
@@ -32,7 +32,7 @@ import {
 import type { EngineView } from "./engine-view.ts";
 import { execute, type ExecuteContext } from "./execute.ts";
 import type { Prober } from "./prober.ts";
-import { StatusRecorder } from "./recorder.ts";
+import { StatusRecorder } from "./status-recorder.ts";
 
 export type PoolLimits = Readonly<Record<Pool, number>>;
 

@@ -7,7 +7,7 @@ import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isWorking, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planBatch, planHandovers, type SlotProgress, slotProgress } from "./batch.ts";
-import { applyRequests, startRollout } from "./begin.ts";
+import { applyRequests, startRollout } from "./start-and-pause.ts";
 import { isProgressDeadlineExceeded, planFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planSwitched, planTrial } from "./trial.ts";

@@ -5,10 +5,10 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
 import type { Task } from "../../../../src/core/model/records.ts";
 import type { UpdatePolicy } from "../../../../src/core/model/update-policy.ts";
-import { endpointStatesOf } from "../../../../src/core/routes/standing.ts";
-import { taskAssignment } from "../../../../src/core/work/work-of.ts";
+import { endpointStatesOf } from "../../../../src/core/routes/endpoint-state.ts";
+import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
-import { one, running, three, versions } from "./changing.ts";
+import { one, running, three, versions } from "./rollout-fixtures.ts";
 
 const STOP_FIRST: Partial<UpdatePolicy> = { order: "stop-first" };
 

@@ -12,7 +12,7 @@ import {
   rollout,
   running,
   withSecondVersion,
-} from "./trying.ts";
+} from "./trial-fixtures.ts";
 
 describe("manually paused rollouts", () => {
   test("a paused rollout starts no more updates, stops its timers, and continues when it is resumed", () => {

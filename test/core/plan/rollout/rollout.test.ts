@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../../../src/core/model/ids.ts";
 import { updateStatusOf } from "../../../../src/core/plan/rollout/rollout.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
-import { ON_SSD, running, three, versions } from "./changing.ts";
+import { ON_SSD, running, three, versions } from "./rollout-fixtures.ts";
 
 function stateOf(world: WorldModel): string | undefined {
   return world.state.rollout.get("web")?.state;

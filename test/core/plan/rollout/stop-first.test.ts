@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
-import { ON_SSD, one, running, versions } from "./changing.ts";
+import { ON_SSD, one, running, versions } from "./rollout-fixtures.ts";
 
 describe("a stop-first update whose new task fits on no node", () => {
   /** Returns a cluster with a service whose new task fits on no node. */

@@ -15,7 +15,7 @@ import {
   running,
   withSecondVersion,
   weights,
-} from "./trying.ts";
+} from "./trial-fixtures.ts";
 
 describe("canaries", () => {
   test("canaries run next to the old tasks with the configured weight until a user promotes them", () => {

@@ -9,7 +9,7 @@ import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
 import { activeEndpoints } from "../firewall/balance.ts";
-import { gatewayOf } from "../firewall/facts.ts";
+import { gatewayOf } from "../firewall/rule-inputs.ts";
 
 /** A client that stays connected this long without sending data is assumed to wait for the server to send first. */
 const SILENT_CLIENT_WAIT_MS = 100;

@@ -2,7 +2,7 @@
 // of the last WireGuard handshake, and a ping to the host outside the mesh.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { PeerMeasurement } from "../../../../src/core/mesh/judge-peer.ts";
+import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
 import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";

@@ -2,7 +2,7 @@
 // names by the client's address, and musl, glibc and busybox apply search lists differently. Pure.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import type { TaskAssignment } from "../../../../src/core/model/work.ts";
+import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
 import { RESOLV_CONF } from "../../engine/create-body.ts";
 import { gatewayOf } from "./zone.ts";
 

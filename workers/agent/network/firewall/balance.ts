@@ -3,7 +3,7 @@
 // removing an endpoint therefore moves only its own clients, and all nodes choose alike. Pure.
 
 import type { Endpoint } from "../../../../src/core/model/routes.ts";
-import { greatestCommonDivisor } from "../../../../src/core/model/shares.ts";
+import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
 
 /** The number of hash buckets for client addresses. Weights are accurate to 1/128, and the map stays small. */
 const CLIENT_BUCKETS = 128;

@@ -1,7 +1,7 @@
 // Defines the host operations that the firewall controller needs. linux-host.ts implements them, and tests use a fake.
 
-import type { DockerFirewall } from "./engine-accept.ts";
-import type { NodeAddresses } from "./facts.ts";
+import type { DockerFirewall } from "./docker-firewall.ts";
+import type { NodeAddresses } from "./rule-inputs.ts";
 
 export interface FirewallHost {
   /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */

@@ -4,7 +4,7 @@
 
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
-import { setElements, networkSetName, objectName } from "./facts.ts";
+import { setElements, networkSetName, objectName } from "./rule-inputs.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
 
 export type Membership = {

@@ -4,9 +4,9 @@
 import { bindablePorts, isAnyAddress } from "../../../../src/core/model/published-port.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { PEER_MARK, tunnelMacAddress } from "../mesh/names.ts";
-import { planServiceChains } from "./doors.ts";
-import { setElements, hex, type HostFacts, type NodeAddresses, nodeAddresses } from "./facts.ts";
-import { finalChains, isolationChains } from "./guards.ts";
+import { planServiceChains } from "./service-chains.ts";
+import { setElements, hex, type HostFacts, type NodeAddresses, nodeAddresses } from "./rule-inputs.ts";
+import { finalChains, isolationChains } from "./isolation-rules.ts";
 import { planMembership } from "./membership.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";

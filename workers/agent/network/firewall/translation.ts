@@ -4,8 +4,8 @@
 
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelMacAddress } from "../mesh/names.ts";
-import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./doors.ts";
-import { hex, CLUSTER_LINKS, type NodeAddresses } from "./facts.ts";
+import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts";
+import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
 
 const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;

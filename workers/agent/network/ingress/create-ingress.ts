@@ -6,7 +6,7 @@ import type { Log } from "../../../../src/ports/log.ts";
 import { createPortOwnerLookup } from "../../host/listening.ts";
 import type { HostCommand } from "../run-command.ts";
 import { createIngressFiles } from "./ingress-files.ts";
-import { IngressController } from "./ingress-part.ts";
+import { IngressController } from "./ingress-controller.ts";
 import { createProxySocket } from "./proxy-socket.ts";
 import { ProxyUnit, UNIT_DIRECTORY } from "./proxy-unit.ts";
 import type { IngressPaths } from "./render-config.ts";

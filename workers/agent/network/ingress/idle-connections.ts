@@ -2,7 +2,7 @@
 // for its open connections before it stops, so they would delay it.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
-import type { SerialQueue } from "../../../../src/core/model/one-by-one.ts";
+import type { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { RunningProxy } from "./running-proxy.ts";

@@ -3,7 +3,7 @@
 // HTTPS), +m (maintenance), +l (access log) and +t (TLS passthrough by SNI). Pure.
 
 import { CHALLENGE_PATH } from "./render-config.ts";
-import type { ProxyConfig, ProxyRoute } from "./wanted.ts";
+import type { ProxyConfig, ProxyRoute } from "./proxy-config.ts";
 
 /** The entries of a map, sorted by key. */
 export type ProxyMap = ReadonlyMap<string, string>;

@@ -2,8 +2,8 @@
 // enabled before old ones are disabled, and a disabled server finishes its open requests. Pure.
 
 import { HTTPS_BACKEND } from "./render-config.ts";
-import type { Connections, RunningServers, ServerSlot } from "./running.ts";
-import type { ProxyServer } from "./wanted.ts";
+import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
+import type { ProxyServer } from "./proxy-config.ts";
 
 export type ServerCommands = {
   readonly backend: string;

@@ -8,7 +8,7 @@ import {
   needsReload,
 } from "../../../../src/core/model/ingress.ts";
 import { quoteFormat, quoteWord } from "./quote.ts";
-import type { ProxyRoute, ProxyServer } from "./wanted.ts";
+import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
 
 /**
  * Tests whether a request's route has one of the flags in maps.ts. A substring match is safe, because no backend or

@@ -1,7 +1,7 @@
 // Renders the complete HAProxy configuration file, for HAProxy 2.4 (Ubuntu 22.04) and later. The file always includes
 // the current servers, so the proxy can be restarted without the agent's help. Pure.
 
-import type { GlobalSettings, BackendPool } from "./layout.ts";
+import type { GlobalSettings, BackendPool } from "./backend-pool.ts";
 import {
   backendInput,
   DEFAULT_BACKEND_INPUT,
@@ -10,7 +10,7 @@ import {
   renderUsers,
   ROUTE_HAS_FLAG,
 } from "./render-backend.ts";
-import type { ProxyRoute } from "./wanted.ts";
+import type { ProxyRoute } from "./proxy-config.ts";
 
 export type IngressPaths = {
   /**

@@ -3,7 +3,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
-import type { BackendPool } from "./layout.ts";
+import type { BackendPool } from "./backend-pool.ts";
 import { backendOfMapValue, challengesMap, type ProxyMap, routesMap } from "./maps.ts";
 import { planServers, planIdleClose, planDeregistration, type ServerCommands } from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
@@ -20,8 +20,8 @@ import {
   parseWorkers,
   type RunningServers,
   type Workers,
-} from "./running.ts";
-import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./wanted.ts";
+} from "./parse-runtime.ts";
+import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./proxy-config.ts";
 
 /** HAProxy reads a command and its payload into one 16 KiB buffer. */
 const MAX_PAYLOAD_BYTES = 12_000;

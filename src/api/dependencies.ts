@@ -1,0 +1,36 @@
+// Defines the dependencies of the API handlers: the backend, the application's options, the request limits and the
+// idempotency cache.
+
+import type { Clock } from "../ports/clock.ts";
+import type { Log } from "../ports/log.ts";
+import type { Signer, Verifier } from "../ports/signer.ts";
+import type { Backend } from "./backend.ts";
+import type { IdempotencyCache } from "./idempotency-cache.ts";
+import type { NodeStreamLimits } from "./limits.ts";
+import type { OpenStreams } from "./open-streams.ts";
+import type { RequestBodyReader } from "./request-body.ts";
+
+export type ApiOptions = {
+  /** The version that the API reports. Default: the version in package.json. */
+  readonly version?: string;
+  readonly signer: Signer;
+  readonly verifier: Verifier;
+  readonly log: Log;
+  readonly clock: Pick<Clock, "after">;
+  /**
+   * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any name for it.
+   */
+  readonly allowAnyHost?: boolean;
+  /** Interval between keep-alive comments on event streams. Default: 15 s. */
+  readonly keepAliveMs?: number;
+};
+
+/** The dependencies that every handler receives. */
+export type ApiDependencies = {
+  readonly backend: Backend;
+  readonly options: ApiOptions;
+  readonly streams: OpenStreams;
+  readonly nodeStreamLimits: NodeStreamLimits;
+  readonly bodyReader: RequestBodyReader;
+  readonly idempotencyCache: IdempotencyCache;
+};

@@ -1,0 +1,221 @@
+// Handles the API endpoints that export, import and move the data of a volume. Data travels as a tar archive of any
+// size and is streamed to keep memory use low.
+
+import type { Command } from "../../core/commands/command.ts";
+import { ifUnchanged } from "../../core/commands/if-match.ts";
+import { checkIndex, ChangeSet, type IfMatch } from "../../core/commands/change-set.ts";
+import { findByNameOrId } from "../../core/commands/resolve.ts";
+import {
+  resolveDataSource,
+  type ImportInput,
+  resolveImportTarget,
+  importVolume,
+  moveVolume,
+} from "../../core/commands/volumes/volume-transfers.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { Volume } from "../../core/model/records.ts";
+import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
+import type { State, World } from "../../core/model/world.ts";
+import { type ArchiveContents, validateTarStream } from "../../core/protocol/tar-validation.ts";
+import type * as contract from "../../contract/volumes.ts";
+import type { Backend } from "../backend.ts";
+import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../bind.ts";
+import type { Actor } from "../context.ts";
+import type { ApiDependencies } from "../dependencies.ts";
+import { volumeView } from "./volume-views.ts";
+
+type VolumeLocation = Pick<ImportInput, "ref" | "node">;
+
+type DataHandlers = Pick<
+  Handlers<typeof contract>,
+  "GET /v1/volumes/{ref}/data" | "PUT /v1/volumes/{ref}/data" | "POST /v1/volumes/{ref}/move"
+>;
+
+export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
+  const { backend } = deps;
+  return {
+    "GET /v1/volumes/{ref}/data": ({ params, query, actor, c }) =>
+      exportVolume(deps, actor, { ref: params.ref, ...query }, c.req.method === "HEAD"),
+    "PUT /v1/volumes/{ref}/data": async ({ params, query, actor, ifMatch, c }) => {
+      const { allowEmpty = false, ...location } = query;
+      const { volume, imported } = await receiveVolume(
+        deps,
+        { actor, ifMatch, allowEmpty, archive: c.req.raw.body },
+        { ref: params.ref, ...location },
+      );
+      return { ...volumeView(backend.world().state, volume), imported };
+    },
+    "POST /v1/volumes/{ref}/move": async ({ params, body, actor, ifMatch }) => {
+      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      requireStackAccess(deps, actor, "volume.move", stack);
+      const move = moveVolume({ ref: id, node: body.node, worldOf: worldOf(backend) });
+      const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
+      for (const transfer of backend.dryRun(withTransfersAsResult(command))) await backend.checkMove(transfer);
+      const { result } = await mutate(deps, actor, "volume.move", command);
+      return volumeView(backend.world().state, result);
+    },
+  };
+}
+
+/** Wraps a command so that its result is the list of volume transfers that it starts. */
+function withTransfersAsResult(command: Command<unknown>): Command<readonly VolumeTransfer[]> {
+  return (state, context) => {
+    const outcome = command(state, context);
+    const result = outcome.changes.flatMap((change) =>
+      change.kind === "volumeTransfer" && change.op === "put" ? [change.record] : [],
+    );
+    return { ...outcome, result };
+  };
+}
+
+/** Returns a function that combines the current world with the state that a command sees. */
+function worldOf(backend: Backend): (state: State) => World {
+  return (state) => ({ ...backend.world(), state });
+}
+
+/** Responds only after the first bytes have arrived, so that an early failure becomes a normal error response. */
+async function exportVolume(
+  deps: ApiDependencies,
+  actor: Actor,
+  location: VolumeLocation,
+  isHead: boolean,
+): Promise<Response> {
+  const { backend, nodeStreamLimits } = deps;
+  const { volume, node } = resolveDataSource(backend.world().state, { ...location, worldOf: worldOf(backend) });
+  requireStackAccess(deps, actor, "volume.export", volume.stack);
+  const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
+  if (isHead) return new Response(null, { headers });
+  await writeAuditEntry(deps, actor, "volume.export", volume.name, `from ${node.name}`);
+  const release = nodeStreamLimits.acquire(actor, node);
+  const chunks = readVolume(backend, node.id, volume);
+  try {
+    const first = await chunks.next();
+    return new Response(toReadableStream(first, chunks, release), { headers });
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+/**
+ * Reads a volume and records a failure as a cluster event, because a response that has already started cannot carry an
+ * error.
+ */
+async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
+  try {
+    yield* backend.readVolume(nodeId, volume);
+  } catch (error) {
+    const { id, name } = volume;
+    const message = `cannot export ${name}: ${reasonOf(error)}`;
+    const draft = new ChangeSet();
+    draft.event({ type: "volume.export_failed", subject: { kind: "volume", id, name }, message });
+    await backend.mutate(() => draft.finish(undefined)).catch(() => undefined);
+    throw error;
+  }
+}
+
+function toReadableStream(
+  first: IteratorResult<Uint8Array, void>,
+  chunks: AsyncGenerator<Uint8Array, void>,
+  onEnd: () => void,
+): ReadableStream<Uint8Array> {
+  let firstChunk: Promise<IteratorResult<Uint8Array, void>> | undefined = Promise.resolve(first);
+  return new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      try {
+        const { done, value } = await (firstChunk ?? chunks.next());
+        firstChunk = undefined;
+        if (done !== true) return controller.enqueue(value);
+        onEnd();
+        controller.close();
+      } catch (error) {
+        onEnd();
+        controller.error(error);
+      }
+    },
+    async cancel() {
+      onEnd();
+      await chunks.return();
+    },
+  });
+}
+
+type Upload = {
+  readonly actor: Actor;
+  readonly ifMatch: IfMatch | undefined;
+  readonly allowEmpty: boolean;
+  readonly archive: ReadableStream<Uint8Array> | null;
+};
+
+type ImportResult = ArchiveContents & { readonly replacedFiles: number };
+
+/** Resolves when all data has arrived on the node. The data replaces the volume's content afterwards. */
+async function receiveVolume(
+  deps: ApiDependencies,
+  upload: Upload,
+  location: VolumeLocation,
+): Promise<{ readonly volume: Volume; readonly imported: ImportResult }> {
+  const { actor, ifMatch } = upload;
+  const { backend, nodeStreamLimits, streams } = deps;
+  const requestedVolume = findByNameOrId("volume", backend.world().state.volume.values(), location.ref);
+  requireStackAccess(deps, actor, "volume.import", requestedVolume.stack);
+  checkIndex(`volume ${requestedVolume.name}`, requestedVolume, ifMatch);
+  const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: worldOf(backend) };
+  const { volume, node } = resolveImportTarget(backend.world().state, input);
+  const release = nodeStreamLimits.acquire(actor, node);
+  const imported = await unpack(backend, node.id, volume, upload).finally(release);
+  try {
+    // An upload can take long, and the token may have expired or been revoked meanwhile.
+    const authError = streams.tokenErrorOf(actor);
+    if (authError !== undefined) throw authError;
+    const command = ifUnchanged(
+      `volume ${volume.name}`,
+      ifMatch,
+      (state) => state.volume.get(volume.id),
+      importVolume(input),
+    );
+    return { volume: (await mutate(deps, actor, "volume.import", command)).result, imported };
+  } catch (error) {
+    await backend.discardVolume(node.id, volume);
+    throw error;
+  }
+}
+
+async function unpack(
+  backend: Backend,
+  nodeId: NodeId,
+  volume: Volume,
+  { archive, allowEmpty }: Upload,
+): Promise<ImportResult> {
+  const errorPrefix = `cannot import ${volume.name}`;
+  let contents: ArchiveContents = { files: 0 };
+  const validatedArchive = validateTarStream(errorPrefix, readChunks(errorPrefix, archive), (archiveContents) => {
+    contents = archiveContents;
+    if (archiveContents.files > 0 || allowEmpty) return;
+    throw new DavitError("invalid_input", `${errorPrefix}: the archive has no files, so nothing was changed`, {
+      wayOut:
+        "check the path or volume name in the command that writes the archive. To empty the volume, add --allow-empty (API: allowEmpty=1)",
+    });
+  });
+  const replacedFiles = await backend.receiveVolume(nodeId, volume, validatedArchive);
+  return { ...contents, replacedFiles };
+}
+
+async function* readChunks(
+  errorPrefix: string,
+  archive: ReadableStream<Uint8Array> | null,
+): AsyncGenerator<Uint8Array> {
+  try {
+    if (archive !== null) yield* archive;
+  } catch (cause) {
+    throw new DavitError(
+      "invalid_input",
+      `${errorPrefix}: the connection ended before the archive did: ${reasonOf(cause)}`,
+      {
+        wayOut: "run the command again: nothing was changed",
+        cause,
+      },
+    );
+  }
+}

@@ -1,0 +1,135 @@
+// Builds the API views of volumes and networks.
+
+import { mountsVolume } from "../../core/commands/volumes/volume-users.ts";
+import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
+import { volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
+import { transferOf } from "../../core/facts/volume-transfers.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
+import type { Network, Volume } from "../../core/model/records.ts";
+import type { State, World } from "../../core/model/world.ts";
+import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import type { ApiDependencies } from "../dependencies.ts";
+import { iso, optionalField } from "../view-helpers.ts";
+import { volumeBackupView } from "./volume-backups.ts";
+
+export function volumeView(state: State, volume: Volume): VolumeView {
+  const { id, name, stack, driver, external, index, replica, replacedIn } = volume;
+  const { nodeIds: ids = [] } = state.volumePin.get(id) ?? {};
+  const staleNodeIds = staleDataNodesOf(state, volume);
+  const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
+  const removedNodes = removedNodeIds.map((nodeId) => state.removedNode.get(nodeId)?.name ?? nodeId);
+  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  const replicas = perReplicaVolumesOf(state, volume).map((replicaVolume) => replicaVolume.name);
+  return {
+    id,
+    name,
+    ...optionalField("stack", stack),
+    driver,
+    external,
+    ...(replicas.length === 0 ? {} : { replicas }),
+    ...optionalField("replica", replica?.slot),
+    ...optionalField("folder", volume.folder?.path),
+    nodes: ids.flatMap((nodeId) => state.node.get(nodeId)?.name ?? []),
+    ...(removedNodes.length === 0 ? {} : { removedNodes }),
+    ...(staleNodeIds.length === 0 ? {} : { oldOn: staleNodeIds.map((nodeId) => nodeName(state, nodeId)) }),
+    ...(replacedIn === undefined ? {} : { replaced: { volume: replacedIn, at: iso(volume.createdAtMs) } }),
+    ...optionalField("copy", replicaView(state, volume)),
+    ...optionalField("transfer", transferView(state, volume)),
+    ...optionalField("backup", volumeBackupView(state, volume)),
+    services: services.map((service) => service.name).sort(),
+    index,
+  };
+}
+
+function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
+  const replica = volumeReplicaOf(state, id);
+  if (replica === undefined) return undefined;
+  const { nodeId, atMs, failure } = replica;
+  return {
+    node: nodeName(state, nodeId),
+    ...(atMs === undefined ? {} : { at: iso(atMs) }),
+    ...optionalField("message", failure),
+  };
+}
+
+function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
+  const transfer = transferOf(state, id);
+  if (transfer === undefined) return undefined;
+  const { from, to, isHeld = false, failure } = transfer;
+  return {
+    ...(from === undefined ? {} : { from: nodeName(state, from) }),
+    to: nodeName(state, to),
+    isHeld,
+    ...optionalField("message", failure),
+  };
+}
+
+/**
+ * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
+ */
+export async function volumeSizes(
+  { backend }: ApiDependencies,
+  volumes: readonly Volume[],
+): Promise<readonly VolumeSizeView[]> {
+  const { state } = backend.world();
+  const volumeNamesByNode = new Map<NodeId, string[]>();
+  for (const { id, name } of volumes) {
+    const { nodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+    for (const nodeId of [...nodeIds, ...staleNodeIds])
+      if (state.node.has(nodeId)) volumeNamesByNode.set(nodeId, [...(volumeNamesByNode.get(nodeId) ?? []), name]);
+  }
+  const queries = [...volumeNamesByNode].map(async ([nodeId, names]): Promise<readonly VolumeSizeView[]> => {
+    const node = nodeName(state, nodeId);
+    try {
+      const sizes = await backend.volumeSizes(nodeId, names);
+      return names.map((volume) => {
+        const size = sizes.get(volume);
+        return { volume, node, ...(size === undefined ? { message: "it was not counted in time" } : { bytes: size }) };
+      });
+    } catch (error) {
+      return names.map((volume) => ({ volume, node, message: reasonOf(error) }));
+    }
+  });
+  const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>
+    `${a.volume} ${a.node}` < `${b.volume} ${b.node}` ? -1 : 1;
+  return (await Promise.all(queries)).flat().sort(compare);
+}
+
+/**
+ * Lists the pending deletions of volume data. A node that is not known to have data is omitted, unless the deletion
+ * failed there.
+ */
+export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
+  return [...world.state.volumeDeletion.values()]
+    .flatMap(({ id: volume, stack, askedAtMs, copies }) => {
+      const relevantTargets = copies.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
+      const nodes = relevantTargets.map((target) => ({
+        node: nodeName(world.state, target.nodeId),
+        message: deletionDelayReason(world, volume, target),
+      }));
+      if (nodes.length === 0) return [];
+      const keptField = volumeExists(world.state, volume) ? ({ isKept: true } as const) : {};
+      return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: iso(askedAtMs), nodes }];
+    })
+    .sort((a, b) => (a.volume < b.volume ? -1 : 1));
+}
+
+function deletionDelayReason(world: World, volume: string, target: PendingDataDeletion): string {
+  switch (deletionBlocker(world, volume, target)) {
+    case "removed":
+      return "the node was removed: it is deleted when the host joins again";
+    case "down":
+      return "the node is down: it is deleted when the node is back";
+    case "used":
+      return "";
+    case undefined:
+      return target.failure ?? "";
+  }
+}
+
+export function networkView({ id, name, stack, driver, external }: Network): NetworkView {
+  return { id, name, ...optionalField("stack", stack), driver, external };
+}

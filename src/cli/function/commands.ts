@@ -1,0 +1,190 @@
+// Defines the `davit function` commands: deploy, dev, ls, logs and rm. Functions are services, so `davit service` and
+// `davit rollout` cover everything else.
+
+import { resolve } from "node:path";
+import { buildCommand } from "@stricli/core";
+import { DavitError } from "../../core/model/errors.ts";
+import { FUNCTION_PORT, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { manyRefs, createCompleter, oneRef } from "../refs.ts";
+import { renderTable } from "../render/table.ts";
+import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "../service/logs.ts";
+import { deployStack } from "../stack/commands.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { listFunctions, findFunction, servicesOf } from "./find.ts";
+import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS, functionStackName } from "./flags.ts";
+import { loadFunction } from "./load.ts";
+
+const FILE_ARGUMENT = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");
+const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
+
+type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
+
+const deploy = buildCommand<DeployFlags, [string], CliContext>({
+  docs: {
+    brief: "deploy or update a function from a source file",
+    fullDescription:
+      "Bundles the file with its npm packages and runs it as a service. The flags describe the whole function, so repeat them with each update. Here --host is the function's host name. To choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy.",
+  },
+  parameters: {
+    positional: FILE_ARGUMENT,
+    aliases: { e: "env" },
+    flags: {
+      ...FUNCTION_FLAGS,
+      ...WAIT_FLAGS,
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func(flags, file) {
+    const path = resolve(this.cwd, file);
+    const name = resolveFunctionName(path, flags.name);
+    const loaded = await loadFunction(this, { name, path, flags });
+    await checkSafeToDeploy(this, name, flags);
+    await deployStack(this, loaded, flags);
+    if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
+  },
+});
+
+/**
+ * Rejects a deployment that would remove other services, or that would make the function unreachable because flags such
+ * as --host were forgotten.
+ */
+async function checkSafeToDeploy(context: CliContext, name: string, flags: FunctionFlags): Promise<void> {
+  const client = await context.client();
+  const stack = functionStackName(name);
+  const serviceName = `${stack}_${name}`;
+  const services = await client("GET /v1/services", { stack });
+  const unrelatedService = services.find(
+    (service) => !isFunction(service) || ![serviceName, `${serviceName}${SCHEDULED_SUFFIX}`].includes(service.name),
+  );
+  if (unrelatedService !== undefined)
+    throw new DavitError(
+      "conflict",
+      `cannot deploy ${name}: that would replace the stack ${stack} with its service ${unrelatedService.name}`,
+      {
+        wayOut: "choose another name with --name",
+      },
+    );
+  if ((flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
+  throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
+    wayOut: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,
+  });
+}
+
+async function printAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {
+  const routes = await (await context.client())("GET /v1/ingress");
+  for (const { service, host, path, certificate, trouble } of routes) {
+    if (service !== `${functionStackName(name)}_${name}`) continue;
+    printResult(context, `https://${host}${path}`);
+    if (certificate !== "valid")
+      printInfo(
+        context,
+        `the certificate for ${host} is not there yet${trouble === undefined ? "" : ` (${trouble})`}. The name must point to a node; see davit certificate ls`,
+      );
+  }
+  if (publish !== undefined) printResult(context, `HTTP on port ${publish} of every node`);
+}
+
+type DevFlags = Pick<FunctionFlags, keyof typeof RUN_FLAGS> & { readonly port: number; readonly scheduled: boolean };
+
+const dev = buildCommand<DevFlags, [string], CliContext>({
+  docs: { brief: "run a function on this machine, and reload it when its files change" },
+  parameters: {
+    positional: FILE_ARGUMENT,
+    aliases: { e: "env" },
+    flags: {
+      port: {
+        kind: "parsed",
+        parse: parsePort,
+        default: String(FUNCTION_PORT),
+        placeholder: "PORT",
+        brief: "port on 127.0.0.1; 0 takes a free one",
+      },
+      ...RUN_FLAGS,
+      scheduled: { kind: "boolean", brief: "call its scheduled handler once, and exit", default: false },
+    },
+  },
+  async func(flags, file) {
+    const { runFunctionLocally: develop } = await import("./dev.ts");
+    await develop(this, { name: "dev", path: resolve(this.cwd, file), flags }, flags.port, flags.scheduled);
+  },
+});
+
+function parsePort(text: string): number {
+  if (/^\d{1,5}$/.test(text) && Number(text) <= 65_535) return Number(text);
+  throw new DavitError("invalid_input", `'${text}' is not a port from 0 to 65535`);
+}
+
+const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the functions" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const functions = await listFunctions(await this.client());
+    if (json) return printJson(this, functions);
+    if (functions.length === 0)
+      return printResult(
+        this,
+        "there are no functions yet; create one with davit function deploy hello.ts --host hello.example.org",
+      );
+    const rows = functions.map(({ name, service, job, urls }) => [
+      name,
+      service.asleep === true ? "asleep" : `${service.healthy}/${service.desired}`,
+      String(service.version),
+      [...urls, ...service.ports.map(({ published }) => `port ${published.from}`)].join(", "),
+      service.name,
+      job?.name ?? "",
+    ]);
+    printResult(this, renderTable(["NAME", "HEALTHY", "VERSION", "ADDRESS", "SERVICE", "JOB"], rows));
+  },
+});
+
+const logs = buildCommand<LogFlags, [string], CliContext>({
+  docs: { brief: "show the logs of a function and of its last scheduled run" },
+  parameters: {
+    positional: oneRef("FUNCTION", "name of the function", functionNames),
+    aliases: LOG_ALIASES,
+    flags: LOG_FLAGS,
+  },
+  async func(flags, ref) {
+    const client = await this.client();
+    const functionView = findFunction(await listFunctions(client), ref);
+    const runs =
+      functionView.job === undefined
+        ? []
+        : await client("GET /v1/services/{ref}/tasks", { ref: functionView.job.id, all: true });
+    // Skip a job without runs: its message "no task has run yet" would seem to be about the function itself.
+    const services = runs.length > 0 || flags.follow ? servicesOf(functionView) : [functionView.service];
+    await Promise.all(
+      services.map(({ id }) =>
+        printLogs(this, flags, async (_, query, signal) => client.serviceLogs(id, query, signal)),
+      ),
+    );
+  },
+});
+
+const rm = buildCommand<Omit<WaitFlags, "waitMonitor">, string[], CliContext>({
+  docs: { brief: "remove functions with their schedules" },
+  parameters: {
+    positional: manyRefs("FUNCTION", "names of functions", functionNames),
+    flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
+  },
+  async func(flags, ...refs) {
+    const client = await this.client();
+    const allFunctions = await listFunctions(client);
+    const functions = [...new Set(refs.map((ref) => findFunction(allFunctions, ref)))];
+    for (const functionView of functions) {
+      const services = servicesOf(functionView);
+      const stack = functionStackName(functionView.name);
+      const isWholeStack =
+        functionView.service.stack === stack &&
+        (await client("GET /v1/services", { stack })).length === services.length;
+      if (isWholeStack) await client("DELETE /v1/stacks/{name}", { name: stack, volumes: false });
+      else for (const { id } of services.toReversed()) await client("DELETE /v1/services/{ref}", { ref: id });
+      printResult(this, `- function ${functionView.name}: its tasks stop`);
+    }
+    await waitUnlessDetached(this, functions.flatMap(servicesOf), { ...flags, waitMonitor: false });
+  },
+});
+
+export const FUNCTION_COMMANDS: Commands = { deploy, dev, ls, logs, rm };

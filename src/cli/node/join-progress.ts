@@ -1,0 +1,100 @@
+// Prints the progress of hosts that join at the same time. On a terminal, the running steps are updated in place below
+// the finished ones. Otherwise it prints one line per finished step, and a periodic line for slow steps.
+
+import type { JoinProgress } from "../../contract/nodes.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { sanitize } from "../render/sanitize.ts";
+import { type Paint, paintFor } from "../render/color.ts";
+import { LiveLines } from "../render/live.ts";
+import { formatDuration } from "../render/units.ts";
+
+/** The duration of shorter steps is not printed. */
+const MIN_SHOWN_DURATION_MS = 100;
+/** Without a terminal, the interval between progress lines for a slow step. */
+const PROGRESS_INTERVAL_MS = 10_000;
+
+/** `lastPrintedMs` is the step's elapsed time when its last progress line was printed. */
+type RunningStep = { readonly line: string; readonly lastPrintedMs: number };
+
+export class JoinProgressPrinter {
+  readonly #context: CliContext;
+  readonly #liveLines: LiveLines;
+  readonly #paint: Paint;
+  /** The running steps, by host and step name. A host can run several at once. */
+  readonly #runningSteps = new Map<string, Map<string, RunningStep>>();
+  /** Lines buffered while a prompt is on the terminal. Undefined if there is no prompt. */
+  #bufferedLines: string[] | undefined;
+
+  constructor(context: CliContext) {
+    this.#context = context;
+    this.#paint = paintFor(context.hasColor.stderr);
+    this.#liveLines = new LiveLines({
+      write: (text) => context.terminal.write("stderr", new TextEncoder().encode(text)),
+      size: () => context.terminal.size(),
+    });
+  }
+
+  /**
+   * Records and prints the progress of a step. With `skipResultLine`, the step's result is not printed, because it is
+   * reported later or elsewhere.
+   */
+  step(target: string, progress: JoinProgress, skipResultLine = false): void {
+    const { state, step, message, elapsedMs } = progress;
+    const running = this.#runningSteps.get(target) ?? new Map<string, RunningStep>();
+    this.#runningSteps.set(target, running);
+    if (state === "started") {
+      const line = `${target}  ${step}: ${sanitize(message)} …`;
+      const lastPrintedMs = running.get(step)?.lastPrintedMs ?? 0;
+      const isProgressLineDue = !this.#context.isTerminal && elapsedMs - lastPrintedMs >= PROGRESS_INTERVAL_MS;
+      running.set(step, { line, lastPrintedMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
+      if (isProgressLineDue) this.printLine(line);
+      return this.#draw();
+    }
+    running.delete(step);
+    if (skipResultLine) return this.#draw();
+    const durationSuffix = elapsedMs >= MIN_SHOWN_DURATION_MS ? ` (${formatDuration(elapsedMs)})` : "";
+    const description = `${state === "skipped" ? "nothing to do: " : ""}${sanitize(message)}${durationSuffix}`;
+    const tone = state === "failed" ? "bad" : state === "skipped" ? "quiet" : "good";
+    this.printLine(`${target}  ${this.#paint(tone, state === "failed" ? `${step} failed` : step)}: ${description}`);
+  }
+
+  /** Removes the host's running steps from the display. */
+  endHost(target: string): void {
+    this.#runningSteps.delete(target);
+    this.#draw();
+  }
+
+  /** Clears the live lines. */
+  close(): void {
+    if (this.#context.isTerminal) this.#liveLines.clear();
+  }
+
+  /** Prints a permanent line. */
+  printLine(line: string): void {
+    if (this.#bufferedLines !== undefined) this.#bufferedLines.push(line);
+    else if (this.#context.isTerminal) this.#liveLines.print(line, this.#runningLines());
+    else printInfo(this.#context, line);
+  }
+
+  #draw(): void {
+    if (this.#context.isTerminal && this.#bufferedLines === undefined) this.#liveLines.show(this.#runningLines());
+  }
+
+  #runningLines(): readonly string[] {
+    return [...this.#runningSteps.values()].flatMap((running) => [...running.values()].map(({ line }) => line));
+  }
+
+  /** Pauses output while `ask` prompts the user. Lines from that time are printed afterwards. */
+  async withOutputPaused<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+    this.close();
+    const bufferedLines: string[] = [];
+    this.#bufferedLines = bufferedLines;
+    try {
+      return await ask();
+    } finally {
+      this.#bufferedLines = undefined;
+      for (const line of bufferedLines) this.printLine(line);
+      this.#draw();
+    }
+  }
+}

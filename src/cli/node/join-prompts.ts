@@ -1,0 +1,87 @@
+// Prompts the user for input that can fix a failed join: a sudo password, a key's passphrase, or permission to take
+// over a host of another cluster. Shows one prompt at a time, even when several hosts join at once. An unlocked key is
+// reused for the other hosts.
+
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { JoinRequest } from "../../contract/nodes.ts";
+import type { LockedKey } from "../../ssh/config/resolve.ts";
+import { SerialQueue } from "../../core/model/serial-queue.ts";
+import { askYesNo, type CliContext, printInfo } from "../context.ts";
+import type { JoinProgressPrinter } from "./join-progress.ts";
+
+const MAX_PASSPHRASE_ATTEMPTS = 3;
+
+export class JoinPrompts {
+  readonly #context: CliContext;
+  readonly #printer: JoinProgressPrinter;
+  /** Decrypted private keys by path. The value is undefined if the user gave no valid passphrase. */
+  readonly #unlockedKeys = new Map<string, string | undefined>();
+  readonly #queue = new SerialQueue();
+
+  constructor(context: CliContext, printer: JoinProgressPrinter) {
+    this.#context = context;
+    this.#printer = printer;
+  }
+
+  /**
+   * Returns the request to retry with, or undefined if there is no terminal, no prompt can fix the error, or the user
+   * gives no answer.
+   */
+  async promptForRetry(
+    request: JoinRequest,
+    lockedKeys: readonly LockedKey[],
+    error: unknown,
+  ): Promise<JoinRequest | undefined> {
+    if (!(error instanceof DavitError) || !this.#context.canAsk) return undefined;
+    const kinds = new Set([error, ...error.details].map(({ kind }) => kind));
+    if (kinds.has("abandoned_node") && request.takeOver !== true)
+      return await this.runExclusive(() => this.#confirmTakeOver(request, error));
+    if (kinds.has("sudo_password_needed") || kinds.has("sudo_password_wrong"))
+      return await this.runExclusive(() => this.#askSudoPassword(request, kinds.has("sudo_password_wrong")));
+    if ((kinds.has("no_ssh_key") || kinds.has("ssh_keys_refused")) && lockedKeys.length > 0)
+      return await this.runExclusive(() => this.#addUnlockedKeys(request, lockedKeys));
+    return undefined;
+  }
+
+  /** Runs one prompt at a time, and pauses progress output meanwhile. */
+  runExclusive<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+    return this.#queue.run(() => this.#printer.withOutputPaused(ask));
+  }
+
+  async #confirmTakeOver(request: JoinRequest, error: DavitError): Promise<JoinRequest | undefined> {
+    const question = `${error.message}\nDoes that cluster no longer exist? Its containers on the host are removed, its volumes stay.`;
+    return (await askYesNo(this.#context, question)) ? { ...request, takeOver: true } : undefined;
+  }
+
+  async #askSudoPassword(request: JoinRequest, wasWrong: boolean): Promise<JoinRequest | undefined> {
+    const retryPrefix = wasWrong ? "that was not it; " : "";
+    const question = `${retryPrefix}sudo password of ${request.user} on ${request.host}: `;
+    const sudoPassword = await this.#context.ask(question, { hidden: true });
+    return sudoPassword === undefined || sudoPassword === "" ? undefined : { ...request, sudoPassword };
+  }
+
+  /** Adds the keys that the user unlocks to the request. Returns undefined if no key was added. */
+  async #addUnlockedKeys(request: JoinRequest, lockedKeys: readonly LockedKey[]): Promise<JoinRequest | undefined> {
+    const newKeys: string[] = [];
+    for (const key of lockedKeys) {
+      if (!this.#unlockedKeys.has(key.path)) this.#unlockedKeys.set(key.path, await this.#unlockWithPrompt(key));
+      const text = this.#unlockedKeys.get(key.path);
+      if (text !== undefined && !request.identities.includes(text)) newKeys.push(text);
+    }
+    return newKeys.length === 0 ? undefined : { ...request, identities: [...newKeys, ...request.identities] };
+  }
+
+  async #unlockWithPrompt({ path, text }: LockedKey): Promise<string | undefined> {
+    const { unlockKey } = await import("../../ssh/config/unlock.ts");
+    for (let attempt = 0; attempt < MAX_PASSPHRASE_ATTEMPTS; attempt++) {
+      const passphrase = await this.#context.ask(`passphrase of ${path} (empty: go on without it): `, { hidden: true });
+      if (passphrase === undefined || passphrase === "") return undefined;
+      try {
+        return unlockKey(path, text, passphrase);
+      } catch (error) {
+        printInfo(this.#context, reasonOf(error));
+      }
+    }
+    return undefined;
+  }
+}

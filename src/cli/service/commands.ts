@@ -1,0 +1,361 @@
+// Defines the `davit service` commands, except `logs` and `exec`, which have their own files.
+
+import { buildCommand } from "@stricli/core";
+import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "../../contract/services.ts";
+import { retainedDataNote } from "../../core/commands/volumes/per-replica-volumes.ts";
+import { sharedVolumeWarning } from "../../core/commands/volumes/shared-volumes.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import {
+  ALWAYS_JSON_FLAG,
+  type CliContext,
+  type Commands,
+  JSON_FLAG,
+  printInfo,
+  printResult,
+  printJson,
+} from "../context.ts";
+import { parseVariables } from "../labels.ts";
+import { manyRefs, oneRef, serviceNames, serviceScalePrefixes } from "../refs.ts";
+import { truncate, renderTable } from "../render/table.ts";
+import { printTasks } from "../render/tasks.ts";
+import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
+import { shortId, shortImage } from "../render/units.ts";
+import { type AwaitedService, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { serviceLogs } from "./logs.ts";
+import { serviceExec } from "./exec.ts";
+
+type LsFlags = { readonly stack?: string; readonly json: boolean };
+
+/** davit service ls */
+const serviceLs = buildCommand<LsFlags, [], CliContext>({
+  docs: { brief: "list the services" },
+  parameters: {
+    flags: {
+      stack: STACK_FLAG,
+      json: JSON_FLAG,
+    },
+  },
+  async func({ stack, json }) {
+    const client = await this.client();
+    const services = await client("GET /v1/services", stack === undefined ? {} : { stack });
+    if (json) return printJson(this, services);
+    if (services.length === 0)
+      return await printEmptyList(
+        this,
+        stack,
+        "services",
+        "there are no services yet; create some with davit deploy -f compose.yaml",
+      );
+    printResult(this, renderServices(services));
+  },
+});
+
+export function renderServices(services: readonly ServiceView[]): string {
+  const rows = services.map((service) => [
+    shortId(service.id),
+    service.name,
+    service.mode.kind,
+    `${service.healthy}/${service.desired}`,
+    shortImage(service.image),
+    service.ports.map(formatPort).join(" "),
+    service.updateStatus?.state ?? "",
+    truncate([...(service.asleep === true ? ["scaled down: no connections"] : []), ...service.waiting].join("; "), 80),
+  ]);
+  return renderTable(["ID", "NAME", "MODE", "HEALTHY", "IMAGE", "PORTS", "UPDATE", "WAITING"], rows);
+}
+
+function formatPort({ published: { from, to }, target, protocol }: ServiceView["ports"][number]): string {
+  return `${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
+}
+
+/** davit service ps SERVICE…: lists the tasks of services. With --all it includes ended tasks. */
+const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }, string[], CliContext>({
+  docs: { brief: "list the tasks of services" },
+  parameters: {
+    positional: manyRefs("SERVICE", "names or IDs", serviceNames),
+    flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
+  },
+  async func({ all, json }, ...refs) {
+    const client = await this.client();
+    const tasks = (await Promise.all(refs.map((ref) => client("GET /v1/services/{ref}/tasks", { ref, all })))).flat();
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
+  },
+});
+
+/** davit service inspect SERVICE: prints the service's full details as JSON. */
+const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
+  docs: { brief: "show a service as JSON, with its specification, versions and tasks" },
+  parameters: {
+    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    flags: { json: ALWAYS_JSON_FLAG },
+  },
+  async func(_flags, ref) {
+    const client = await this.client();
+    printJson(this, await client("GET /v1/services/{ref}", { ref }));
+  },
+});
+
+/** davit service scale web=6 api=2 */
+const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
+  docs: { brief: "change the number of replicas" },
+  parameters: {
+    positional: manyRefs("SERVICE=N", "service and number of replicas, such as web=6", serviceScalePrefixes),
+    flags: WAIT_FLAGS,
+  },
+  async func(flags, ...scaleArgs) {
+    const targets = scaleArgs.map(parseScaleArgument);
+    const duplicate = targets.find(({ ref }, index) => targets.findIndex((other) => other.ref === ref) !== index);
+    if (duplicate !== undefined)
+      throw new DavitError("invalid_input", `${duplicate.ref} is given twice: write one number of replicas for it`);
+    const client = await this.client();
+    const services: AwaitedService[] = [];
+    for (const { ref, replicas } of targets) {
+      const service = await client("POST /v1/services/{ref}/scale", { ref, body: { replicas } });
+      printResult(this, `${service.name} is scaled to ${replicas}`);
+      const { spec } = await client("GET /v1/services/{ref}", { ref: service.id });
+      const warning = sharedVolumeWarning(spec);
+      if (warning !== undefined) printInfo(this, `warning: ${warning}`);
+      const keptDataMessage = retainedDataNote(spec, await client("GET /v1/volumes"));
+      if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
+      services.push(service);
+    }
+    await waitUnlessDetached(this, services, flags);
+  },
+});
+
+function parseScaleArgument(text: string): { readonly ref: string; readonly replicas: number } {
+  const match = /^([^=]+)=(\d{1,6})$/.exec(text);
+  if (match?.[1] === undefined)
+    throw new DavitError(
+      "invalid_input",
+      `'${text}' has no number of replicas: write ${text.split("=")[0] || "web"}=3`,
+    );
+  return { ref: match[1], replicas: Number(match[2]) };
+}
+
+type UpdateFlags = WaitFlags & {
+  readonly force: boolean;
+  readonly image?: string;
+  readonly envAdd?: readonly string[];
+  readonly envRm?: readonly string[];
+};
+
+/**
+ * davit service update: changes one service without its Compose file. The next deployment of the file reverts the
+ * change, and shows that in its plan.
+ */
+const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
+  docs: { brief: "change a service's image or environment, or replace its tasks" },
+  parameters: {
+    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    flags: {
+      ...WAIT_FLAGS,
+      force: { kind: "boolean", brief: "replace the tasks even if nothing has changed", default: false },
+      image: { kind: "parsed", parse: String, optional: true, brief: "new image", placeholder: "IMAGE" },
+      envAdd: {
+        kind: "parsed",
+        parse: String,
+        variadic: true,
+        optional: true,
+        brief: "set an environment variable",
+        placeholder: "K=V",
+      },
+      envRm: {
+        kind: "parsed",
+        parse: String,
+        variadic: true,
+        optional: true,
+        brief: "remove an environment variable",
+        placeholder: "K",
+      },
+    },
+  },
+  async func(flags, ref) {
+    const env = parseVariables(flags.envAdd ?? [], flags.envRm ?? []);
+    const patch: ServicePatch = {
+      ...(flags.force ? { force: true } : {}),
+      ...(flags.image === undefined ? {} : { image: flags.image }),
+      ...(Object.keys(env).length === 0 ? {} : { env }),
+    };
+    if (Object.keys(patch).length === 0)
+      throw new DavitError("invalid_input", "nothing to change: give --image, --env-add, --env-rm or --force");
+    const client = await this.client();
+    const before = await client("GET /v1/services/{ref}", { ref });
+    const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
+    if (service.index === before.index)
+      printResult(this, `nothing to change: ${service.name} is already like this (version ${service.version})`);
+    else if (flags.force && Object.keys(patch).length === 1)
+      printResult(this, `replacing the tasks of ${service.name}`);
+    else printResult(this, `${service.name} is updating to version ${service.version}`);
+    await waitUnlessDetached(this, [service], flags);
+  },
+});
+
+type RollbackFlags = WaitFlags & { readonly to?: number };
+
+/** davit service rollback [--to N] */
+const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
+  docs: { brief: "return to the previous version, or to an earlier one" },
+  parameters: {
+    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    flags: {
+      ...WAIT_FLAGS,
+      to: {
+        kind: "parsed",
+        parse: parseVersion,
+        optional: true,
+        brief: "number of the version (davit rollout history lists them)",
+        placeholder: "N",
+      },
+    },
+  },
+  async func(flags, ref) {
+    const client = await this.client();
+    const service = await client("POST /v1/services/{ref}/rollback", {
+      ref,
+      body: flags.to === undefined ? {} : { to: flags.to },
+    });
+    printResult(this, `${service.name} returns to version ${service.version}`);
+    await waitUnlessDetached(this, [service], flags);
+  },
+});
+
+function parseVersion(text: string): number {
+  if (!/^[1-9]\d{0,8}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not the number of a version`);
+  return Number(text);
+}
+
+/** davit service restart SERVICE: replaces all tasks with new ones of the same version, following the update policy. */
+const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
+  docs: { brief: "replace a service's tasks one after the other, following its update_config" },
+  parameters: { positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames), flags: WAIT_FLAGS },
+  async func(flags, ref) {
+    const client = await this.client();
+    const service = await client("POST /v1/services/{ref}/restart", { ref });
+    printResult(this, `restarting ${service.name}`);
+    await waitUnlessDetached(this, [service], flags);
+  },
+});
+
+const MAX_LISTED_TASKS = 5;
+
+/** davit service explain SERVICE: shows for every node whether it can run a task of the service, and why. */
+const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliContext>({
+  docs: {
+    brief: "show for each node whether it can run a service's task, and why",
+    fullDescription:
+      "Shows where the scheduler would place the service's waiting task, or one more task if none is waiting. Nodes that can run it come first, the best one at the top. Each has several scores, the most important at the left. Lower is better.",
+  },
+  parameters: {
+    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    flags: { json: JSON_FLAG },
+  },
+  async func({ json }, ref) {
+    const client = await this.client();
+    const explanation = await client("GET /v1/services/{ref}/explain", { ref });
+    if (json) printJson(this, explanation);
+    else printResult(this, renderExplanation(explanation));
+  },
+});
+
+function renderExplanation({ summary, waiting, nodes }: ServiceExplainView): string {
+  const reasons = waiting.map(({ reason, tasks }) => {
+    const names = `${tasks.slice(0, MAX_LISTED_TASKS).join(", ")}${tasks.length > MAX_LISTED_TASKS ? ", …" : ""}`;
+    return `${tasks.length} ${tasks.length === 1 ? "task waits" : "tasks wait"}: ${reason} (${names})`;
+  });
+  const [first] = waiting;
+  // The summary describes only one task, so a reason that all waiting tasks share replaces it.
+  const isSharedReason = waiting.length === 1 && first !== undefined && summary.endsWith(first.reason);
+  const lines = isSharedReason
+    ? first.tasks.length > 1
+      ? reasons
+      : [summary]
+    : [summary, ...reasons.map((line) => `  ${line}`)];
+  if (nodes.length === 0) return lines.join("\n");
+  const rows = nodes.map((node) => [
+    node.node,
+    String(node.tasks),
+    formatEligibility(node),
+    truncate(formatScores(node), 100),
+  ]);
+  return [...lines, "", renderTable(["NODE", "TASKS", "RESULT", "SCORES"], rows)].join("\n");
+}
+
+function formatEligibility({ takes: isEligible, rank, reason }: NodeExplainView): string {
+  if (!isEligible) return reason;
+  return rank === undefined ? "eligible" : `eligible, rank ${rank}`;
+}
+
+function formatScores({ scores }: NodeExplainView): string {
+  return scores.map(({ name, value }) => `${name} ${value}`).join(", ");
+}
+
+/** davit service maintenance on|off SERVICE */
+const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", string], CliContext>({
+  docs: { brief: "switch the maintenance page of a service's ingress routes on or off" },
+  parameters: {
+    positional: {
+      kind: "tuple",
+      parameters: [
+        { parse: parseOnOff, placeholder: "on|off", brief: "on or off", proposeCompletions: () => ["on", "off"] },
+        {
+          parse: String,
+          placeholder: "SERVICE",
+          brief: "name, ID or start of the ID",
+          proposeCompletions: serviceNames,
+        },
+      ],
+    },
+    flags: {},
+  },
+  async func(_flags, mode, ref) {
+    const client = await this.client();
+    const service = await client("POST /v1/services/{ref}/maintenance", { ref, body: { on: mode === "on" } });
+    printResult(
+      this,
+      mode === "on" ? `${service.name} answers with its maintenance page` : `${service.name} answers requests again`,
+    );
+  },
+});
+
+function parseOnOff(text: string): "on" | "off" {
+  if (text === "on" || text === "off") return text;
+  throw new DavitError("invalid_input", `'${text}' is neither on nor off`);
+}
+
+type RmFlags = Omit<WaitFlags, "waitMonitor">;
+
+/** davit service rm SERVICE… */
+const serviceRm = buildCommand<RmFlags, string[], CliContext>({
+  docs: { brief: "remove services; their volumes stay" },
+  parameters: {
+    positional: manyRefs("SERVICE", "names or IDs", serviceNames),
+    flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
+  },
+  async func(flags, ...refs) {
+    const client = await this.client();
+    const services: AwaitedService[] = [];
+    for (const ref of refs) {
+      const service = await client("DELETE /v1/services/{ref}", { ref });
+      printResult(this, `removing ${service.name}`);
+      services.push(service);
+    }
+    await waitUnlessDetached(this, services, { ...flags, waitMonitor: false });
+  },
+});
+
+export const SERVICE_COMMANDS: Commands = {
+  ls: serviceLs,
+  ps: servicePs,
+  inspect: serviceInspect,
+  logs: serviceLogs,
+  scale: serviceScale,
+  update: serviceUpdate,
+  rollback: serviceRollback,
+  restart: serviceRestart,
+  explain: serviceExplain,
+  maintenance: serviceMaintenance,
+  exec: serviceExec,
+  rm: serviceRm,
+};

@@ -1,0 +1,230 @@
+// Defines `davit deploy` and the `davit stack` commands.
+
+import { buildCommand } from "@stricli/core";
+import type { DeployView } from "../../contract/stacks.ts";
+import type { MapNode } from "../../compose/tree/node.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { StackSpec } from "../../core/model/service-spec.ts";
+import { COMPOSE_FLAGS, type ComposeFlags, loadCompose, readCompose } from "../compose-files.ts";
+import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { EXIT } from "../exit-codes.ts";
+import { requireFunctionSupport } from "../function/find.ts";
+import { manyRefs, oneRef, stackNames } from "../refs.ts";
+import { renderTable } from "../render/table.ts";
+import { printTasks } from "../render/tasks.ts";
+import { isDetached } from "../poll.ts";
+import { waitForDeletions } from "../volume/commands.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { withSourceLocations } from "./error-locations.ts";
+import { buildImages } from "./build.ts";
+import { withoutUnsupportedFields } from "./older-coordinator.ts";
+import { readSecrets } from "./secrets.ts";
+
+type DeployFlags = ComposeFlags &
+  WaitFlags & { readonly build: boolean; readonly dryRun: boolean; readonly json: boolean };
+
+/** davit deploy: reads Compose files, shows the plan, applies it, and waits until all services are healthy. */
+export const deploy = buildCommand<DeployFlags, [], CliContext>({
+  docs: {
+    brief: "deploy or update a stack from Compose files",
+    fullDescription:
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and those that are no longer in the files are removed: --dry-run shows it all. Without --name the stack is called like the directory. Ctrl-C stops the waiting, not the deployment.",
+  },
+  parameters: {
+    aliases: { f: "file" },
+    flags: {
+      ...COMPOSE_FLAGS,
+      ...WAIT_FLAGS,
+      build: {
+        kind: "boolean",
+        brief: "build images with this machine's Docker first, and send them to the cluster or their registry",
+        default: false,
+      },
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      json: JSON_FLAG,
+    },
+  },
+  async func(flags) {
+    const {
+      stack: loadedStack,
+      merged,
+      builds,
+      secrets,
+    } = await readCompose(this, flags, async () => {
+      const client = await this.client();
+      const volumes = await client("GET /v1/volumes");
+      return (name, folder, declared) =>
+        volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declared));
+    });
+    const stack = await buildImages(this, loadedStack, builds, flags);
+    const secretValues = await readSecrets(this, secrets);
+    await deployStack(
+      this,
+      { stack: secretValues.length === 0 ? stack : { ...stack, secrets: secretValues }, merged },
+      flags,
+    );
+  },
+});
+
+/** Deploys a stack, prints the plan, and waits for its services. */
+export async function deployStack(
+  context: CliContext,
+  { stack, merged }: { readonly stack: StackSpec; readonly merged: MapNode },
+  flags: WaitFlags & Pick<DeployFlags, "dryRun" | "json">,
+): Promise<void> {
+  const client = await context.client();
+  await requireFunctionSupport(client, stack);
+  const servicesBefore = await client("GET /v1/services", { stack: stack.name });
+  if (stack.services.length === 0) await reportNoActiveServices(context, stack, merged, servicesBefore.length > 0);
+  const body = await withoutUnsupportedFields(client, stack);
+  const plan = await client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun: flags.dryRun }).catch(
+    (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
+  );
+  if (flags.json) printJson(context, plan);
+  else printResult(context, renderPlan(plan));
+  for (const warning of plan.warnings) printInfo(context, `warning: ${warning}`);
+  if (flags.dryRun) return;
+  // Also wait for the removal of services that are no longer in the file.
+  const servicesAfter = await client("GET /v1/services", { stack: stack.name });
+  const services = new Map([...servicesBefore, ...servicesAfter].map((service) => [service.id, service]));
+  await waitUnlessDetached(context, [...services.values()], flags);
+}
+
+/**
+ * Handles a stack without active services, where "nothing to change" would look like a success. Throws if no service is
+ * deployed; otherwise warns that the deployed services are removed.
+ */
+async function reportNoActiveServices(
+  context: CliContext,
+  { name }: StackSpec,
+  merged: MapNode,
+  hasServices: boolean,
+): Promise<void> {
+  const { neededProfiles } = await import("../../compose/profiles.ts");
+  const reason = `no service is active: ${neededProfiles(merged)}`;
+  if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
+  printInfo(context, `warning: ${reason}. This removes the stack's services`);
+}
+
+const STEP_SYMBOLS = { create: "+", update: "~", remove: "-", unchanged: "=" } as const;
+
+/** Renders the plan of a deployment, one line per step. */
+function renderPlan(plan: DeployView): string {
+  const lines = plan.steps.map(
+    ({ kind, subject, description }) =>
+      `${STEP_SYMBOLS[kind]} ${subject.kind} ${subject.name}${description === "" ? "" : `: ${description}`}`,
+  );
+  const changes = plan.steps.filter((step) => step.kind !== "unchanged").length;
+  const summary =
+    changes === 0
+      ? `${plan.stack}: nothing to change`
+      : `${plan.stack}: ${changes} ${changes === 1 ? "change" : "changes"}${plan.dryRun ? " (dry run: nothing was done)" : ""}`;
+  return [summary, ...lines.map((line) => `  ${line}`)].join("\n");
+}
+
+/** davit stack ls */
+const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the stacks" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const client = await this.client();
+    const stacks = await client("GET /v1/stacks");
+    if (json) return printJson(this, stacks);
+    if (stacks.length === 0)
+      return printResult(this, "there are no stacks yet; create one with davit deploy -f compose.yaml");
+    printResult(
+      this,
+      renderTable(
+        ["NAME", "SERVICES", "HEALTHY", "STATE"],
+        stacks.map((stack) => [stack.name, String(stack.services), `${stack.healthy}/${stack.desired}`, stack.state]),
+      ),
+    );
+  },
+});
+
+/** davit stack ps STACK: lists the stack's tasks. */
+const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, [string], CliContext>({
+  docs: { brief: "list a stack's tasks" },
+  parameters: {
+    positional: oneRef("STACK", "name of the stack", stackNames),
+    flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
+  },
+  async func({ all, json }, stack) {
+    const client = await this.client();
+    await client("GET /v1/stacks/{name}", { name: stack });
+    const tasks = await client("GET /v1/tasks", { stack, all });
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
+  },
+});
+
+type RmFlags = Omit<WaitFlags, "waitMonitor"> & { readonly volumes: boolean };
+
+/**
+ * davit stack rm STACK…: stops and removes the stack's services, and waits until they are removed. Volumes are kept
+ * unless --volumes is given.
+ */
+const stackRm = buildCommand<RmFlags, string[], CliContext>({
+  docs: { brief: "remove stacks; their volumes stay, unless you use --volumes" },
+  parameters: {
+    positional: manyRefs("STACK", "names of stacks", stackNames),
+    flags: {
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
+      volumes: {
+        kind: "boolean",
+        brief: "also remove their volumes, and delete the data on all nodes",
+        default: false,
+      },
+    },
+  },
+  async func(flags, ...stacks) {
+    const client = await this.client();
+    for (const [index, stack] of stacks.entries()) {
+      if (isDetached(this)) return printInfo(this, `not removed: ${stacks.slice(index).join(", ")}`);
+      const services = await client("GET /v1/services", { stack });
+      const plan = await client("DELETE /v1/stacks/{name}", { name: stack, volumes: flags.volumes });
+      printResult(this, renderPlan(plan));
+      for (const warning of plan.warnings) printInfo(this, warning);
+      await waitUnlessDetached(this, services, { ...flags, waitMonitor: false });
+      if (flags.volumes && !flags.detach && !isDetached(this))
+        await waitForDeletions(this, (deletion) => deletion.stack === stack, flags.timeout);
+    }
+  },
+});
+
+type ConfigFlags = ComposeFlags & { readonly json: boolean; readonly explain: boolean };
+
+/** davit stack config: prints the merged Compose file with all variables replaced. Needs no coordinator. */
+const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
+  docs: { brief: "print the merged Compose configuration, or all errors in it" },
+  parameters: {
+    aliases: { f: "file" },
+    flags: {
+      ...COMPOSE_FLAGS,
+      explain: { kind: "boolean", brief: "show where each value comes from", default: false },
+      json: { ...JSON_FLAG, brief: "print the specification that davit would deploy, problems and warnings as JSON" },
+    },
+  },
+  async func(flags) {
+    if (flags.json) return printConfigAsJson(this, flags);
+    const { stack, merged } = await readCompose(this, flags);
+    const { renderCompose, renderExplained } = await import("../../compose/render.ts");
+    const render = flags.explain ? renderExplained : renderCompose;
+    this.process.stdout.write(render(merged, stack.name));
+  },
+});
+
+/** With --json, problems are part of the result, so that an editor or a pipeline can show them at their lines. */
+async function printConfigAsJson(context: CliContext, flags: ConfigFlags): Promise<void> {
+  const { stack, problems, warnings } = await loadCompose(context, flags);
+  const flatten = (list: typeof problems) => list.map(({ at, path, message }) => ({ ...at, path, message }));
+  printJson(context, {
+    ...(stack === undefined ? {} : { stack }),
+    problems: flatten(problems),
+    warnings: flatten(warnings),
+  });
+  if (stack === undefined) context.process.exitCode = EXIT.usage;
+}
+
+export const STACK_COMMANDS: Commands = { ls: stackLs, ps: stackPs, rm: stackRm, config: stackConfig };

@@ -1,0 +1,191 @@
+// Defines the cluster-wide commands: up, ps, rebalance, events and version.
+
+import { buildCommand } from "@stricli/core";
+import packageJson from "../../../package.json" with { type: "json" };
+import type { EventView, VersionView } from "../../contract/system.ts";
+import type { RebalanceView } from "../../contract/tasks.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
+import { renderTable } from "../render/table.ts";
+import { printTasks } from "../render/tasks.ts";
+import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+
+/** davit up: defined here only for the help. The binary starts the coordinator before the command line is parsed. */
+export const up = buildCommand<Record<never, never>, [], CliContext>({
+  docs: {
+    brief: "start the coordinator (davit's server); to start a Compose file, use davit deploy",
+    fullDescription: "Runs until it gets SIGTERM or Ctrl-C. Its options: davit up --help",
+  },
+  parameters: {},
+  func() {
+    throw new DavitError("invalid_input", "up must be the first argument", {
+      wayOut: "write davit up, then its options",
+    });
+  },
+});
+
+type PsFlags = { readonly all: boolean; readonly node?: string; readonly json: boolean };
+
+/** davit ps: lists the tasks of the whole cluster. */
+export const ps = buildCommand<PsFlags, [], CliContext>({
+  docs: { brief: "list the tasks of all services; a task is one container" },
+  parameters: {
+    flags: {
+      all: { kind: "boolean", brief: "include stopped tasks", default: false },
+      node: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "show only tasks on this node",
+        placeholder: "NODE",
+      },
+      json: JSON_FLAG,
+    },
+  },
+  async func({ all, node, json }) {
+    const client = await this.client();
+    const tasks = await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) });
+    if (json) printJson(this, tasks);
+    else printTasks(this, tasks);
+  },
+});
+
+type RebalanceFlags = Omit<WaitFlags, "waitMonitor"> & {
+  readonly dryRun: boolean;
+  readonly yes: boolean;
+  readonly json: boolean;
+};
+
+/** davit rebalance: shows which tasks would be better placed on another node, and moves them after confirmation. */
+export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
+  docs: {
+    brief: "spread running tasks more evenly over the nodes",
+    fullDescription:
+      "Moves running tasks so that they are spread more evenly. Shows the plan first and asks. Each replacement starts on its new node before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Constraints, affinities and volumes are respected. Ctrl-C stops the waiting; the moves continue, even if the coordinator restarts.",
+  },
+  parameters: {
+    flags: {
+      dryRun: { kind: "boolean", brief: "show the plan, change nothing", default: false },
+      yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
+      json: JSON_FLAG,
+    },
+    aliases: { y: "yes" },
+  },
+  func: runRebalance,
+});
+
+async function runRebalance(this: CliContext, flags: RebalanceFlags): Promise<void> {
+  const client = await this.client();
+  const plan = await client("POST /v1/rebalance", { dryRun: true, body: {} });
+  if (flags.dryRun && flags.json) return printJson(this, plan);
+  if (!flags.json) printResult(this, renderPlan(plan));
+  if (flags.dryRun || plan.moves.length === 0) return flags.json ? printJson(this, plan) : undefined;
+  if (!flags.yes && !(await confirmMoves(this))) return printInfo(this, "nothing was moved");
+  const result = await client("POST /v1/rebalance", {
+    body: { moves: plan.moves.map(({ taskId, nodeId }) => ({ taskId, nodeId })) },
+  });
+  if (flags.json) printJson(this, result);
+  const services = new Map(result.moves.map((move) => [move.serviceId, { id: move.serviceId, name: move.service }]));
+  await waitUnlessDetached(this, [...services.values()], { ...flags, waitMonitor: false });
+}
+
+async function confirmMoves(context: CliContext): Promise<boolean> {
+  return await askConfirmation(
+    context,
+    "Move them?",
+    "review the plan with --dry-run, then run the command again with --yes",
+  );
+}
+
+function renderPlan({ moves, stays: unmovedServices }: RebalanceView): string {
+  const rows = moves.map(({ task, from, to, why: reason }) => [task, from, to, reason]);
+  const lines =
+    moves.length === 0 ? ["nothing to move: the tasks are already where the scheduler would place them"] : [];
+  if (moves.length > 0) lines.push(renderTable(["TASK", "FROM", "TO", "WHY"], rows));
+  return [...lines, ...unmovedServices.map(({ service, reason }) => `${service} stays: ${reason}`)].join("\n");
+}
+
+type EventFlags = { readonly follow: boolean; readonly since?: number; readonly type?: string; readonly json: boolean };
+
+/** davit events: prints past events, and with -f also follows new ones. */
+export const events = buildCommand<EventFlags, [], CliContext>({
+  docs: { brief: "show the events of the cluster" },
+  parameters: {
+    aliases: { f: "follow" },
+    flags: {
+      follow: { kind: "boolean", brief: "follow new events until Ctrl-C", default: false },
+      since: {
+        kind: "parsed",
+        parse: parseSequence,
+        optional: true,
+        brief: "show only events after this event number",
+        placeholder: "SEQ",
+      },
+      type: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "show only event types with this prefix, such as node.",
+        placeholder: "TYPE",
+      },
+      json: { kind: "boolean", brief: "print each event as JSON", default: false },
+    },
+  },
+  func: showEvents,
+});
+
+async function showEvents(this: CliContext, flags: EventFlags): Promise<void> {
+  const client = await this.client();
+  const abort = new AbortController();
+  const removeInterruptListener = this.onInterrupt(() => abort.abort());
+  const options = {
+    ...(flags.follow ? { reconnect: true } : { past: true as const }),
+    ...(flags.since === undefined ? {} : { since: flags.since }),
+    ...(flags.type === undefined ? {} : { type: flags.type }),
+  };
+  try {
+    for await (const event of client.events(options, abort.signal))
+      printResult(this, flags.json ? toSafeJson(event) : renderEvent(event));
+  } catch (error) {
+    if (!abort.signal.aborted) throw error;
+  } finally {
+    removeInterruptListener();
+  }
+}
+
+function renderEvent({ seq, at, type, message }: EventView): string {
+  return `${seq}  ${at}  ${type}  ${toSingleLine(message)}`;
+}
+
+function parseSequence(text: string): number {
+  if (!/^\d{1,15}$/.test(text))
+    throw new DavitError("invalid_input", `'${text}' is not an event number, as in the first column of davit events`);
+  return Number(text);
+}
+
+/** davit version: prints the version of this program, and of the coordinator if it is reachable. */
+export const version = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "show the versions of this program and of the coordinator" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const coordinator = await this.client()
+      .then((client) => client("GET /v1/version"))
+      .catch(reasonOf);
+    if (json) {
+      return printJson(this, {
+        client: packageJson.version,
+        ...(typeof coordinator === "string" ? { problem: coordinator } : { coordinator }),
+      });
+    }
+    printResult(this, `davit ${packageJson.version}`);
+    if (typeof coordinator === "string") printInfo(this, `coordinator: ${coordinator}`);
+    else printResult(this, renderCoordinator(coordinator));
+  },
+});
+
+function renderCoordinator({ version: coordinatorVersion, clusterId, addressPool }: VersionView): string {
+  return `coordinator ${coordinatorVersion}, cluster ${clusterId}, containers have addresses in ${addressPool}`;
+}

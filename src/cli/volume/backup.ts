@@ -1,0 +1,190 @@
+// Defines `davit volume backup`, `snapshots` and `restore`, which back up a volume's data to a repository, list the
+// backups, and restore one.
+
+import { buildCommand } from "@stricli/core";
+import type { VolumeBackupView } from "../../contract/backups.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
+import { parseDuration } from "../durations.ts";
+import { waitForChange } from "../poll.ts";
+import { nodeNames, oneRef, volumeNames } from "../refs.ts";
+import { truncate, renderTable } from "../render/table.ts";
+import { formatAge } from "../render/units.ts";
+import { printOutcome, waitForTransfer } from "./data.ts";
+import { WAIT_FLAGS } from "../wait.ts";
+
+/** The maximum width of a failure message in a table. */
+const MAX_MESSAGE_COLUMNS = 60;
+
+const VOLUME_ARGUMENT = oneRef("VOLUME", "name, ID or start of the ID", volumeNames);
+const BACKUP_WAIT_FLAGS = {
+  detach: WAIT_FLAGS.detach,
+  timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
+} as const;
+const NODE_FLAG = {
+  kind: "parsed",
+  parse: String,
+  optional: true,
+  placeholder: "NODE",
+  proposeCompletions: nodeNames,
+} as const;
+
+type BackupWaitFlags = { readonly detach: boolean; readonly timeout: number };
+type BackupFlags = BackupWaitFlags & { readonly to?: string; readonly verify: boolean };
+
+/** davit volume backup VOLUME */
+export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
+  docs: {
+    brief: "back up a volume now, and wait until it is done",
+    fullDescription:
+      "Services keep running. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can name the place, a schedule, and commands to run before and after: see docs/volume-backups.md.",
+  },
+  parameters: {
+    positional: VOLUME_ARGUMENT,
+    flags: {
+      to: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief:
+          "where to: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups go there too",
+        placeholder: "PLACE",
+      },
+      verify: {
+        kind: "boolean",
+        brief: "make no backup: restore the newest one beside the volume, compare them, and delete the copy",
+        default: false,
+      },
+      ...BACKUP_WAIT_FLAGS,
+    },
+  },
+  async func({ to, verify, ...flags }, ref) {
+    const client = await this.client();
+    const requested = verify
+      ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
+      : await client("POST /v1/volumes/{ref}/backup", { ref, body: to === undefined ? {} : { repository: to } });
+    if (await waitForRun(this, ref, requested, flags))
+      await printOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id);
+  },
+});
+
+type RestoreFlags = BackupWaitFlags & { readonly snapshot?: string; readonly node?: string; readonly yes: boolean };
+
+/** davit volume restore VOLUME */
+export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
+  docs: {
+    brief: "replace the data of a volume with a backup",
+    fullDescription:
+      "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another one, with the backup.",
+  },
+  parameters: {
+    positional: VOLUME_ARGUMENT,
+    flags: {
+      snapshot: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "ID of the backup (default: the newest)",
+        placeholder: "ID",
+      },
+      node: { ...NODE_FLAG, brief: "node to restore it to (default: the one that has the volume)" },
+      yes: { kind: "boolean", brief: "do not ask", default: false },
+      ...BACKUP_WAIT_FLAGS,
+    },
+    aliases: { y: "yes" },
+  },
+  async func({ snapshot, node, yes, ...flags }, ref) {
+    if (
+      !yes &&
+      !(await askConfirmation(
+        this,
+        `Replace the present data of ${ref} with a backup?`,
+        "run the command again with --yes",
+      ))
+    )
+      return printInfo(this, "nothing was changed");
+    const client = await this.client();
+    const body = { ...(snapshot === undefined ? {} : { snapshot }), ...(node === undefined ? {} : { node }) };
+    const requested = await client("POST /v1/volumes/{ref}/restore", { ref, body });
+    if (await waitForRun(this, ref, requested, flags))
+      await waitForTransfer(this, await client("GET /v1/volumes/{ref}", { ref }), flags);
+  },
+});
+
+/** davit volume snapshots [VOLUME] */
+export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?], CliContext>({
+  docs: { brief: "list the backups of a volume, or of all volumes" },
+  parameters: {
+    positional: {
+      kind: "tuple",
+      parameters: [{ ...VOLUME_ARGUMENT.parameters[0], optional: true }],
+    },
+    flags: { json: JSON_FLAG },
+  },
+  async func({ json }, ref) {
+    const client = await this.client();
+    const volumes =
+      ref === undefined
+        ? (await client("GET /v1/volumes")).filter(({ backup }) => backup?.lastAt !== undefined)
+        : [await client("GET /v1/volumes/{ref}", { ref })];
+    const snapshots = [];
+    for (const { id, name } of volumes)
+      for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id }))
+        snapshots.push({ volume: name, ...snapshot });
+    if (json) return printJson(this, snapshots);
+    if (snapshots.length === 0)
+      return printResult(this, "there are no backups yet: make one with davit volume backup VOLUME");
+    const nowMs = this.nowMs();
+    const tableRows = snapshots.map(({ volume, id, at, isIncomplete }) => [
+      volume,
+      id,
+      at.replace(/\.\d+Z$/, "Z"),
+      `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
+    ]);
+    printResult(this, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], tableRows));
+  },
+});
+
+/**
+ * Waits until the requested backup, verification or restore has ended, and throws if it failed. Returns false if it
+ * continues in the background (--detach or Ctrl-C).
+ */
+async function waitForRun(
+  context: CliContext,
+  ref: string,
+  requested: VolumeBackupView,
+  flags: BackupWaitFlags,
+): Promise<boolean> {
+  if (flags.detach) {
+    printResult(context, `this continues in the background; davit volume inspect ${ref} shows the progress`);
+    return false;
+  }
+  const client = await context.client();
+  const hasRunEnded = ({ run }: VolumeBackupView): boolean => run === undefined || run.id !== requested.run?.id;
+  const backup = await waitForChange<VolumeBackupView>(context, {
+    read: async () => (await client("GET /v1/volumes/{ref}", { ref })).backup ?? {},
+    isDone: hasRunEnded,
+    describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
+    timeoutMs: flags.timeout,
+    operation: "this",
+    progressCommand: `davit volume inspect ${ref}`,
+  });
+  if (backup === undefined) return false;
+  if (!hasRunEnded(backup))
+    throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it is not over yet`, {
+      wayOut: `it continues in the background: davit volume inspect ${ref}`,
+    });
+  const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
+  if (failure !== undefined) throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`);
+  return true;
+}
+
+/** Formats a table cell with the age of the last backup and any problem. */
+export function renderBackup({ lastAt, failures = [], run }: VolumeBackupView, nowMs: number): string {
+  const [failure] = failures;
+  const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
+  if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next one waits"}`;
+  return failure === undefined
+    ? age
+    : `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;
+}

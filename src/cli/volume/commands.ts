@@ -1,0 +1,290 @@
+// Defines the `davit volume` commands that list, inspect, remove, prune, forget and promote volumes, and reports data
+// that is still waiting for deletion.
+
+import { buildCommand } from "@stricli/core";
+import { listIfSupported } from "../../client/client.ts";
+import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import {
+  askYesNo,
+  ALWAYS_JSON_FLAG,
+  type CliContext,
+  type Commands,
+  askConfirmation,
+  JSON_FLAG,
+  printInfo,
+  printResult,
+  printJson,
+} from "../context.ts";
+import { waitForChange } from "../poll.ts";
+import { manyRefs, oneRef, volumeNames } from "../refs.ts";
+import { renderTable } from "../render/table.ts";
+import { formatAge, formatBytes } from "../render/units.ts";
+import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
+import { volumeExport, volumeImport, volumeMove } from "./data.ts";
+import { WAIT_FLAGS } from "../wait.ts";
+
+/** davit volume ls */
+const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
+  docs: { brief: "list the volumes, with the nodes that have their data, and its size" },
+  parameters: { flags: { json: JSON_FLAG } },
+  async func({ json }) {
+    const client = await this.client();
+    const volumes = await client("GET /v1/volumes");
+    const sizes = volumes.length === 0 ? [] : await listIfSupported(client("GET /v1/volume-sizes"));
+    if (json)
+      return printJson(
+        this,
+        volumes.map((volume) => withSizes(volume, sizes)),
+      );
+    if (volumes.length === 0)
+      printResult(this, "there are no volumes yet: davit creates them for the services of Compose files");
+    else printResult(this, renderVolumes(volumes, sizes, this.nowMs()));
+    for (const { name, copy } of volumes)
+      if (copy?.message !== undefined)
+        printInfo(this, `the copy of ${name} on ${copy.node} is not renewed: ${copy.message}`);
+    for (const line of renderDeletions(await listIfSupported(client("GET /v1/volume-deletions"))))
+      printInfo(this, line);
+  },
+});
+
+function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
+  const rows = volumes.map(
+    ({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup, replaced }) => {
+      const replicaNodes = copy === undefined ? [] : [copy.node];
+      const locations = [
+        ...nodes,
+        ...removedNodes.map((node) => `${node} (removed)`),
+        ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
+        ...oldOn.map((node) => `${node} (old copy)`),
+      ];
+      const sizeCells = [...nodes, ...replicaNodes, ...oldOn].map((node) => renderSize(sizes, name, node));
+      return [
+        name,
+        driver,
+        locations.join(", ") || "-",
+        sizeCells.join(", ") || "-",
+        services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${formatAge(replaced.at, nowMs)} ago)`),
+        backup === undefined ? "" : renderBackup(backup, nowMs),
+      ];
+    },
+  );
+  return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
+}
+
+function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {
+  return replica?.at === undefined ? "first copy under way" : `copy, ${formatAge(replica.at, nowMs)} old`;
+}
+
+function renderSize(sizes: readonly VolumeSizeView[], volume: string, node: string): string {
+  const size = sizes.find((entry) => entry.volume === volume && entry.node === node)?.bytes;
+  return size === undefined ? "?" : formatBytes(size);
+}
+
+/** Adds the size of the data on each node to the API's view of a volume. */
+function withSizes(volume: VolumeView, sizes: readonly VolumeSizeView[]): VolumeView & { readonly sizes: object } {
+  const volumeSizes = sizes.filter((size) => size.volume === volume.name);
+  return { ...volume, sizes: volumeSizes.map(({ volume: _volume, ...size }) => size) };
+}
+
+/** davit volume inspect VOLUME */
+const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
+  docs: { brief: "show one volume as JSON" },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: { json: ALWAYS_JSON_FLAG },
+  },
+  async func(_flags, ref) {
+    const client = await this.client();
+    const volume = await client("GET /v1/volumes/{ref}", { ref });
+    printJson(this, withSizes(volume, await listIfSupported(client("GET /v1/volume-sizes", { volume: volume.id }))));
+  },
+});
+
+type RmFlags = { readonly keepData: boolean; readonly detach: boolean; readonly timeout: number };
+
+/** davit volume rm VOLUME… */
+const volumeRm = buildCommand<RmFlags, string[], CliContext>({
+  docs: {
+    brief: "remove volumes that no service uses, and delete their data",
+    fullDescription:
+      "Deletes the data on all nodes. If a node is down, its data is deleted when it is back. The data of external volumes always stays.",
+  },
+  parameters: {
+    positional: manyRefs("VOLUME", "names or IDs", volumeNames),
+    flags: {
+      keepData: {
+        kind: "boolean",
+        brief: "remove the volume from davit, but keep its files on the nodes",
+        default: false,
+      },
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
+    },
+  },
+  async func({ keepData, detach, timeout }, ...refs) {
+    const client = await this.client();
+    const removed = new Set<string>();
+    for (const ref of refs) {
+      const { id, name, external } = await client("GET /v1/volumes/{ref}", { ref });
+      const keepsData = keepData || external;
+      await client("DELETE /v1/volumes/{ref}", { ref: id, data: !keepsData });
+      printResult(this, `removed volume ${name}${keepsData ? "; its data stays" : ""}`);
+      removed.add(name);
+    }
+    if (!keepData && !detach) await waitForDeletions(this, ({ volume }) => removed.has(volume), timeout);
+  },
+});
+
+type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly yes: boolean };
+
+/** davit volume prune */
+const volumePrune = buildCommand<PruneFlags, [], CliContext>({
+  docs: {
+    brief: "delete old copies of data; with --all also volumes that no service uses",
+    fullDescription:
+      "Deletes old copies that davit volume move and davit volume forget have left on nodes, and the data that davit volume import and davit volume restore have replaced. The command lists what it will delete, and asks.",
+  },
+  parameters: {
+    flags: {
+      all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
+      yes: { kind: "boolean", brief: "do not ask", default: false },
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
+    },
+    aliases: { a: "all", y: "yes" },
+  },
+  async func({ all, yes, detach, timeout }) {
+    const client = await this.client();
+    const volumes = await client("GET /v1/volumes");
+    const unused = volumes.filter(
+      ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
+    );
+    const withStaleData = volumes.filter((volume) => volume.oldOn !== undefined && !unused.includes(volume));
+    if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
+    const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
+    for (const { name, oldOn = [] } of withStaleData)
+      for (const node of oldOn) printResult(this, `old copy of ${name} on ${node}: ${renderSize(sizes, name, node)}`);
+    for (const { name, nodes } of unused) {
+      const locations = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
+      printResult(this, `volume ${name}: ${locations.join(", ") || "no data"}`);
+    }
+    if (
+      !yes &&
+      !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
+    )
+      return printInfo(this, "nothing was changed");
+    for (const { id } of withStaleData) await client("DELETE /v1/volumes/{ref}/old-copies", { ref: id });
+    for (const { id } of unused) await client("DELETE /v1/volumes/{ref}", { ref: id, data: true });
+    const names = new Set([...withStaleData, ...unused].map(({ name }) => name));
+    if (!detach) await waitForDeletions(this, ({ volume }) => names.has(volume), timeout);
+  },
+});
+
+/**
+ * davit volume forget VOLUME: abandons the volume's data on its current node, so that its services can start on another
+ * node.
+ */
+const volumeForget = buildCommand<{ readonly node?: string }, [string], CliContext>({
+  docs: {
+    brief: "start the services of a volume without its data, or with the data on another node",
+    fullDescription:
+      "Use it if the node with the data does not come back. The services of the volume start on another node, with an EMPTY volume. With --node, they start on that node, with the data that it already has under the volume's name. The old data stays on its host, and is used again only if you name that node.",
+  },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: {
+      node: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "start the services on this node, with the data that it already has",
+        placeholder: "NODE",
+      },
+    },
+  },
+  async func({ node }, ref) {
+    const client = await this.client();
+    const { name } = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
+    printResult(
+      this,
+      node === undefined
+        ? `the services of ${name} start with an empty volume; the old data stays on its node`
+        : `${name} is used on ${node} from now on`,
+    );
+  },
+});
+
+/** Returns one line for each node that still has data waiting for deletion. */
+function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
+  return deletions.flatMap(({ volume, isKept, nodes }) =>
+    nodes.map(({ node, message }) => {
+      const description =
+        isKept === true ? `an old copy of volume ${volume} is still` : `removed volume ${volume} still has data`;
+      return `${description} on ${node}: ${message === "" ? "it is being deleted" : message}`;
+    }),
+  );
+}
+
+/**
+ * Waits until the matching data is deleted on all nodes where that is possible now, and prints the deletions that
+ * remain.
+ */
+export async function waitForDeletions(
+  context: CliContext,
+  matches: (deletion: VolumeDeletionView) => boolean,
+  timeoutMs: number,
+): Promise<void> {
+  const client = await context.client();
+  const remaining = await waitForChange<readonly VolumeDeletionView[]>(context, {
+    read: async () => (await listIfSupported(client("GET /v1/volume-deletions"))).filter(matches),
+    isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
+    timeoutMs,
+    operation: "the deletion",
+    progressCommand: "davit volume ls",
+  });
+  for (const line of renderDeletions(remaining ?? [])) printInfo(context, line);
+}
+
+/** davit volume promote VOLUME: starts the volume's services from its volume replica. */
+const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliContext>({
+  docs: {
+    brief: "start the services of a volume from its second copy, because its node is lost",
+    fullDescription:
+      "For volumes with x-davit.copies: 2. Says how old the copy is, and asks. What was written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume forget.",
+  },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: { yes: { kind: "boolean", brief: "do not ask", default: false } },
+    aliases: { y: "yes" },
+  },
+  async func({ yes }, ref) {
+    const client = await this.client();
+    const { id, name, copy, nodes } = await client("GET /v1/volumes/{ref}", { ref });
+    if (copy?.at !== undefined) {
+      const age = formatAge(copy.at, this.nowMs());
+      printInfo(
+        this,
+        `the copy of ${name} on ${copy.node} is ${age} old: what was written later is only on ${nodes.join()}`,
+      );
+      if (!yes && this.canAsk && !(await askYesNo(this, "Use the copy?")))
+        return printInfo(this, "nothing was changed");
+    }
+    const volume = await client("POST /v1/volumes/{ref}/promote", { ref: id });
+    printResult(this, `${name} is used on ${volume.nodes.join()} from now on`);
+  },
+});
+
+export const VOLUME_COMMANDS: Commands = {
+  ls: volumeLs,
+  inspect: volumeInspect,
+  rm: volumeRm,
+  prune: volumePrune,
+  export: volumeExport,
+  import: volumeImport,
+  move: volumeMove,
+  promote: volumePromote,
+  forget: volumeForget,
+  backup: volumeBackup,
+  snapshots: volumeSnapshots,
+  restore: volumeRestore,
+};

@@ -1,0 +1,200 @@
+// Defines `davit volume export`, `import` and `move`, which transfer volume data out of the cluster, into it, and
+// between its nodes.
+
+import { buildCommand } from "@stricli/core";
+import type { VolumeView } from "../../contract/volumes.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { type CliContext, printInfo, printResult } from "../context.ts";
+import { isDetached, waitForChange } from "../poll.ts";
+import { nodeNames, oneRef, volumeNames } from "../refs.ts";
+import { WAIT_FLAGS, waitUnlessDetached } from "../wait.ts";
+
+const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
+const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
+const TARGET_NODE_FLAG = {
+  ...NODE_FLAG,
+  brief: "node to write the data to; needed unless exactly one node has data of this volume",
+};
+
+type NodeFlags = { readonly node?: string };
+
+/** davit volume export VOLUME > FILE */
+export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
+  docs: {
+    brief: "write the data of a volume to standard output, as a tar archive",
+    fullDescription:
+      "Example: davit volume export shop_data > data.tar. Services keep running. If all files must be from the same moment, stop the services that write to the volume, or use the database's own dump.",
+  },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: { node: SOURCE_NODE_FLAG },
+  },
+  async func(flags, ref) {
+    const { pipeOut } = this;
+    if (pipeOut === undefined)
+      throw new DavitError("invalid_input", `cannot export ${ref}: standard output is a terminal`, {
+        wayOut: `write to a file: davit volume export ${ref} > data.tar`,
+      });
+    const client = await this.client();
+    const startedMs = this.nowMs();
+    try {
+      for await (const chunk of client.exportVolume(ref, flags)) await pipeOut(chunk);
+    } catch (error) {
+      // The reader closed the pipe early, which is not an error.
+      if (error instanceof Error && "code" in error && error.code === "EPIPE") return;
+      throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
+    }
+  },
+});
+
+/**
+ * Finds out why an export failed. Once the response has started, the coordinator can only abort it, so it reports the
+ * reason in an event.
+ */
+async function findExportFailure(context: CliContext, ref: string, sinceMs: number): Promise<DavitError | undefined> {
+  const client = await context.client();
+  const { id } = await client("GET /v1/volumes/{ref}", { ref });
+  let message: string | undefined;
+  for await (const event of client.events({ past: true, type: "volume.export_failed" }))
+    if (event.subject.id === id && Date.parse(event.at) >= sinceMs) message = event.message;
+  if (message === undefined) return undefined;
+  return new DavitError("unavailable", message, {
+    wayOut: "do not use the archive: it is incomplete. Remove the cause, then export again",
+  });
+}
+
+type TransferWaitFlags = { readonly detach: boolean; readonly timeout: number };
+const TRANSFER_WAIT_FLAGS = {
+  detach: WAIT_FLAGS.detach,
+  timeout: { ...WAIT_FLAGS.timeout, brief: "how long to wait until the services are healthy again" },
+} as const;
+
+/** davit volume import VOLUME < FILE */
+export const volumeImport = buildCommand<
+  NodeFlags & TransferWaitFlags & { readonly allowEmpty: boolean },
+  [string],
+  CliContext
+>({
+  docs: {
+    brief: "replace the data of a volume with a tar archive from standard input",
+    fullDescription:
+      "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. The previous data stays as a volume of its own until davit volume prune. If the transfer is interrupted, or the archive has no files, nothing changes.",
+  },
+  parameters: {
+    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    flags: {
+      node: TARGET_NODE_FLAG,
+      allowEmpty: {
+        kind: "boolean",
+        default: false,
+        brief: "accept an archive without files, which empties the volume",
+      },
+      ...TRANSFER_WAIT_FLAGS,
+    },
+  },
+  async func({ node, allowEmpty, ...waitFlags }, ref) {
+    const { pipeIn } = this;
+    if (pipeIn === undefined)
+      throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
+        wayOut: `read from a file: davit volume import ${ref} < data.tar`,
+      });
+    const client = await this.client();
+    const { decompressed } = await import("../../images/streams.ts");
+    const query = { allowEmpty, ...(node === undefined ? {} : { node }) };
+    const volume = await client.importVolume(ref, query, decompressed(pipeIn()));
+    printImportSummary(this, volume);
+    await waitForTransfer(this, volume, waitFlags);
+  },
+});
+
+function printImportSummary(context: CliContext, { name, imported }: VolumeView): void {
+  if (imported === undefined) return;
+  const { files, replacedFiles, leadingFolder } = imported;
+  const formatFileCount = (count: number): string => `${count} ${count === 1 ? "file" : "files"}`;
+  printInfo(
+    context,
+    `${name}: replacing ${formatFileCount(replacedFiles)} with ${formatFileCount(files)} from the archive`,
+  );
+  if (leadingFolder === undefined) return;
+  printInfo(
+    context,
+    `warning: all files of the archive are in the folder ${leadingFolder}, so they will be in ${leadingFolder}/ inside the volume\n  to put them at the top of the volume, import the output of: tar -c -C FOLDER .`,
+  );
+}
+
+/** davit volume move VOLUME [NODE] */
+export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], CliContext>({
+  docs: {
+    brief: "move a volume and its services to another node",
+    fullDescription:
+      "Most of the data is copied while the services run. Then they stop, the rest is copied and compared, and they start on the new node. Volumes that one service mounts move together. An interrupted move continues automatically. To cancel a move, move the volume to the node that has the data now. The old copy stays until davit volume prune.",
+  },
+  parameters: {
+    positional: {
+      kind: "tuple",
+      parameters: [
+        ...oneRef("VOLUME", "name, ID or start of the ID", volumeNames).parameters,
+        { ...oneRef("NODE", "the new node; default: the best one", nodeNames).parameters[0], optional: true },
+      ],
+    },
+    flags: TRANSFER_WAIT_FLAGS,
+  },
+  async func(waitFlags, ref, node) {
+    const client = await this.client();
+    const volume = await client("POST /v1/volumes/{ref}/move", { ref, body: node === undefined ? {} : { node } });
+    if (volume.transfer === undefined) return printResult(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
+    await waitForTransfer(this, volume, waitFlags);
+  },
+});
+
+/**
+ * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
+ * --detach or after Ctrl-C, which stops only the waiting.
+ */
+export async function waitForTransfer(
+  context: CliContext,
+  { id, name }: VolumeView,
+  flags: TransferWaitFlags,
+): Promise<boolean> {
+  if (flags.detach) {
+    printResult(context, `${name}: this continues in the background; davit volume inspect ${name} shows the progress`);
+    return false;
+  }
+  const client = await context.client();
+  const transferred = await waitForChange(context, {
+    read: () => client("GET /v1/volumes/{ref}", { ref: id }),
+    isDone: ({ transfer }) => transfer === undefined,
+    describe: describeTransfer,
+    // The transfer has no timeout; --timeout applies only to the services.
+    timeoutMs: Infinity,
+    operation: "this",
+    progressCommand: `davit volume inspect ${name}`,
+  });
+  if (transferred === undefined) return false;
+  await printOutcome(context, id);
+  const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
+  const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
+  await waitUnlessDetached(context, usingServices, { ...flags, waitMonitor: false });
+  return !isDetached(context);
+}
+
+function describeTransfer({ name, services = [], transfer }: VolumeView): string {
+  const serviceList = services.join(", ") || "nothing";
+  const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
+  const status =
+    transfer?.isHeld === true
+      ? `${name}: ${serviceList} stopped until the data is in place ${route}`
+      : `${name}: copying ${route} while ${serviceList} runs`;
+  return transfer?.message === undefined ? status : `${status}; the last try failed: ${transfer.message}`;
+}
+
+/** Prints the outcome from the volume's last event. Throws `conflict` if the transfer ended without completing. */
+export async function printOutcome(context: CliContext, id: string): Promise<void> {
+  const client = await context.client();
+  let lastEvent: { readonly type: string; readonly message: string } | undefined;
+  for await (const event of client.events({ past: true, type: "volume." }))
+    if (event.subject.id === id && event.type !== "volume.export_failed") lastEvent = event;
+  if (lastEvent?.type === "volume.transfer_ended")
+    throw new DavitError("conflict", lastEvent.message, { wayOut: "its services continue with the previous data" });
+  printResult(context, lastEvent?.message ?? "done");
+}

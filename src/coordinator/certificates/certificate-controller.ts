@@ -1,0 +1,234 @@
+// Issues a certificate for every host name in a route, and renews it before it expires. The internal CA issues
+// immediately, while ACME orders run one at a time. A pure function decides which certificates are due. Results are
+// stored, so the work continues after a restart.
+
+import {
+  classifyCertificate,
+  certificateFailed,
+  certificatesRemoved,
+  certificateIssued,
+  challengeStarted,
+  type SealedCertificate,
+} from "../../core/ingress/certificate-changes.ts";
+import { type CertificateNeed, planCertificates } from "../../core/ingress/plan-certificates.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { AcmeAccount, Authority, Certificate } from "../../core/model/certificate.ts";
+import type { Change } from "../../core/model/records.ts";
+import {
+  type CertificateIssuer,
+  type CertificateFactory,
+  type DnsHook,
+  IssueRefusedError,
+  type Proof,
+  type RenewalAdvice,
+} from "../../ports/certificate-issuer.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+const DAY_MS = 86_400_000;
+const CA_LIFETIME_MS = 3_650 * DAY_MS;
+const INTERNAL_CERTIFICATE_LIFETIME_MS = 90 * DAY_MS;
+/** How long to wait for all nodes to serve a challenge before validation starts anyway. */
+const CHALLENGE_PROPAGATION_TIMEOUT_MS = 10_000;
+const POLL_INTERVAL_MS = 100;
+/** Delay after a failed run, for example because the disk was full. */
+const RETRY_MS = 30_000;
+/** Timers cannot handle very long delays, and regular wake-ups also catch clock jumps. */
+const MAX_SLEEP_MS = 3_600_000;
+
+/**
+ * Delay before asking again if the ACME server gave no renewal advice. `MIN_ADVICE_INTERVAL_MS` is the shortest
+ * interval in any case.
+ */
+const ADVICE_RETRY_MS = 6 * 3_600_000;
+const MIN_ADVICE_INTERVAL_MS = 600_000;
+
+type CachedAdvice = {
+  /** Identifies the certificate that the advice applies to. */
+  readonly notBeforeMs: number | undefined;
+  readonly window: RenewalAdvice | undefined;
+  readonly fetchedAtMs: number;
+  readonly expiresAtMs: number;
+};
+
+export type CertificateControllerInput = {
+  readonly issuer: CertificateIssuer;
+  readonly maker: CertificateFactory;
+  readonly dnsHook?: DnsHook | undefined;
+  readonly seal: (text: string) => string;
+  readonly unseal: (sealed: string) => string;
+  /** Maps a name to a stable number from 0 to 1. */
+  readonly jitterOf: (name: string) => number;
+  /** Returns the names of the connected nodes that have not yet applied the routes of a revision. */
+  readonly laggingNodes: (revision: number) => readonly string[];
+  /** Returns the errors that keep nodes from serving HTTP, keyed by node name. */
+  readonly networkErrors: () => ReadonlyMap<string, string>;
+};
+
+export class CertificateController extends Controller {
+  readonly #input: CertificateControllerInput;
+  /**
+   * The ACME server's renewal advice, keyed by certificate name. It is kept only in memory and fetched again after a
+   * restart.
+   */
+  readonly #advice = new Map<string, CachedAdvice>();
+
+  constructor(context: ControllerContext, input: CertificateControllerInput) {
+    super(context, { name: "certificates", wakeOn: affectsCertificates, retryMs: RETRY_MS });
+    this.#input = input;
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock } = this.context;
+    const { jitterOf } = this.#input;
+    const { toObtain, toDelete, nextCheckAtMs } = planCertificates(queue.state, clock.nowMs(), jitterOf, (record) =>
+      this.#adviceFor(record),
+    );
+    if (toDelete.length > 0) await queue.commit((state) => certificatesRemoved(state, toDelete));
+    for (const need of toObtain.filter(({ source }) => source === "internal")) await this.#issueInternal(need);
+    const [first] = toObtain.filter(({ source }) => source === "acme");
+    // Run one order at a time, because public ACME servers have rate limits.
+    if (first !== undefined) this.jobs.run("order", () => this.#issueAcme(first));
+    for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
+    const needingAdvice = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
+    if (needingAdvice.length > 0) this.jobs.run("renewal advice", () => this.#refreshAdvice(needingAdvice));
+    return nextCheckAtMs === undefined ? undefined : Math.min(Math.max(nextCheckAtMs - clock.nowMs(), 0), MAX_SLEEP_MS);
+  }
+
+  #adviceFor({ id, notBeforeMs }: Certificate): RenewalAdvice | undefined {
+    const advice = this.#advice.get(id);
+    return advice?.notBeforeMs === notBeforeMs ? advice?.window : undefined;
+  }
+
+  /**
+   * Fetches renewal advice for these certificates. A failed request is retried later, and renewal also works without
+   * advice.
+   */
+  async #refreshAdvice(records: readonly Certificate[]): Promise<undefined> {
+    for (const record of records) if (!this.isStopped) await this.#fetchAdvice(record);
+  }
+
+  #needsAdvice({ id, source, sealedPem, notBeforeMs }: Certificate): boolean {
+    const cached = this.#advice.get(id);
+    const nowMs = this.context.clock.nowMs();
+    // This also applies to a new certificate, so that a server that always advises renewal cannot cause endless orders.
+    if (cached !== undefined && nowMs < cached.fetchedAtMs + MIN_ADVICE_INTERVAL_MS) return false;
+    const isFresh = cached?.notBeforeMs === notBeforeMs && nowMs < (cached?.expiresAtMs ?? 0);
+    return source === "acme" && sealedPem !== undefined && !isFresh;
+  }
+
+  async #fetchAdvice({ id, sealedPem = "", notBeforeMs }: Certificate): Promise<void> {
+    const { clock, log } = this.context;
+    const { issuer, unseal } = this.#input;
+    let window: RenewalAdvice | undefined;
+    try {
+      window = await issuer.renewal(unseal(sealedPem));
+    } catch (error) {
+      log.info("no advice on a certificate's renewal", { host: id, reason: reasonOf(error) });
+    }
+    const validForMs = Math.max(window?.goodForMs ?? ADVICE_RETRY_MS, MIN_ADVICE_INTERVAL_MS);
+    this.#advice.set(id, { notBeforeMs, window, fetchedAtMs: clock.nowMs(), expiresAtMs: clock.nowMs() + validForMs });
+  }
+
+  /** Issues a certificate from the cluster's internal CA. */
+  async #issueInternal(need: CertificateNeed): Promise<void> {
+    const { queue, clock } = this.context;
+    const { maker, seal, unseal } = this.#input;
+    const authority = await this.#ensureAuthority();
+    const keyPem = maker.newKey();
+    const chainPem = maker.newCertificate({
+      hosts: [need.name],
+      keyPem,
+      authority: { certificatePem: authority.certificatePem, keyPem: unseal(authority.sealedKey) },
+      nowMs: clock.nowMs(),
+      lifetimeMs: INTERNAL_CERTIFICATE_LIFETIME_MS,
+    });
+    const sealed: SealedCertificate = { ...maker.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
+    await queue.commit((state) => certificateIssued(state, need, sealed));
+  }
+
+  async #ensureAuthority(): Promise<Authority> {
+    const { queue, clock } = this.context;
+    const { maker, seal } = this.#input;
+    const existing = queue.state.authority.get("internal");
+    if (existing !== undefined) return existing;
+    const keyPem = maker.newKey();
+    const [cluster] = queue.state.cluster.values();
+    const name = `davit ${cluster?.name ?? "cluster"} ${cluster?.id.slice(0, 8) ?? ""}`.trim();
+    const record: Authority = {
+      id: "internal",
+      certificatePem: maker.newAuthority(name, keyPem, clock.nowMs(), CA_LIFETIME_MS),
+      sealedKey: seal(keyPem),
+      notAfterMs: clock.nowMs() + CA_LIFETIME_MS,
+    };
+    await queue.commit(() => ({ changes: [{ op: "put", kind: "authority", record }], result: undefined }));
+    return record;
+  }
+
+  async #issueAcme(need: CertificateNeed): Promise<undefined> {
+    const { queue, clock, log } = this.context;
+    const { issuer, maker, seal, unseal } = this.#input;
+    const { directoryUrl } = issuer;
+    const account = queue.state.acmeAccount.get(directoryUrl);
+    const accountKey = account === undefined ? maker.newKey() : unseal(account.sealedKey);
+    const cleanups: (() => Promise<void>)[] = [];
+    const previous = queue.state.certificate.get(need.name);
+    const replaces =
+      previous?.source === "acme" && previous.sealedPem !== undefined ? { replaces: unseal(previous.sealedPem) } : {};
+    let hint = "";
+    try {
+      const keyPem = maker.newKey();
+      const chainPem = await issuer.issue({
+        host: need.name,
+        keyPem,
+        ...replaces,
+        account: {
+          keyPem: accountKey,
+          ...(account === undefined ? {} : { url: account.url }),
+          registered: async (url) => {
+            const record: AcmeAccount = { id: directoryUrl, url, sealedKey: seal(accountKey) };
+            await queue.commit(() => ({ changes: [{ op: "put", kind: "acmeAccount", record }], result: undefined }));
+          },
+        },
+        prove: async (proof) => {
+          hint = await this.#publishChallenge(need, proof, cleanups);
+        },
+      });
+      const sealed: SealedCertificate = { ...maker.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
+      await queue.commit((state) => certificateIssued(state, need, sealed));
+      log.info("a certificate was issued", { host: need.name });
+    } catch (error) {
+      const reason = `${reasonOf(error)}${hint}`;
+      log.warn("no certificate", { host: need.name, reason });
+      const waitMs = error instanceof IssueRefusedError ? error.retryAfterMs : undefined;
+      await queue.commit((state) => certificateFailed(state, need, reason, clock.nowMs(), waitMs));
+    } finally {
+      for (const cleanup of cleanups)
+        await cleanup().catch((error: unknown) => log.warn("take a proof away", { reason: reasonOf(error) }));
+    }
+  }
+
+  /**
+   * Publishes the challenge response and resolves when the ACME server can validate it. Returns text about problems on
+   * nodes, to append to an error message.
+   */
+  async #publishChallenge(need: CertificateNeed, proof: Proof, cleanups: (() => Promise<void>)[]): Promise<string> {
+    const { queue, clock } = this.context;
+    const { laggingNodes, networkErrors, dnsHook } = this.#input;
+    if (proof.kind === "dns") {
+      cleanups.push(async () => dnsHook?.("cleanup", proof.name, proof.value));
+      await dnsHook?.("present", proof.name, proof.value);
+      return "";
+    }
+    const { revision } = await queue.commit((state) => challengeStarted(state, need, proof));
+    const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
+    while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
+    const laggingMessages = laggingNodes(revision).map((node) => `${node} has not taken over what to answer`);
+    const errorMessages = [...networkErrors()].map(([node, reason]) => `${node}: ${reason}`);
+    return [...laggingMessages, ...errorMessages].map((message) => `; on ${message}`).join("");
+  }
+}
+
+function affectsCertificates(change: Change): boolean {
+  if (change.kind === "certificate") return change.op === "delete" || classifyCertificate(change.record) === "asked";
+  return change.kind === "service" || change.kind === "serviceVersion";
+}

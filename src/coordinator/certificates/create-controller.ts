@@ -1,0 +1,60 @@
+// Creates the certificate controller from the options of `davit up`: the ACME server, its CA file, and the DNS hook.
+
+import { readFileSync } from "node:fs";
+import { seal, unseal } from "../../auth/seal.ts";
+import { createAcmeIssuer } from "../../certificates/acme.ts";
+import { createDnsHook } from "../../certificates/dns-hook.ts";
+import { describePem } from "../../certificates/inspect.ts";
+import { newAuthority, newCertificate, newKey } from "../../certificates/x509.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { CertificateIssuer, CertificateFactory } from "../../ports/certificate-issuer.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Hasher } from "../../ports/hasher.ts";
+import type { ControllerContext } from "../controllers/controller.ts";
+import type { Coordinator } from "../coordinator.ts";
+import { CertificateController } from "./certificate-controller.ts";
+import type { UpOptions } from "../options.ts";
+
+const CERTIFICATE_MAKER: CertificateFactory = { newKey, newAuthority, newCertificate, describe: describePem };
+
+/** Throws `invalid_input` if a file in the options cannot be read. */
+export function createCertificateController(input: {
+  readonly options: UpOptions;
+  readonly context: ControllerContext;
+  readonly hasher: Hasher;
+  readonly coordinator: Coordinator;
+  readonly secretKey: Uint8Array;
+}): CertificateController {
+  const { options, context, hasher, coordinator, secretKey } = input;
+  return new CertificateController(context, {
+    issuer: acmeIssuer(options, context.clock),
+    maker: CERTIFICATE_MAKER,
+    dnsHook: options.acme.dnsHook === undefined ? undefined : createDnsHook(options.acme.dnsHook),
+    seal: (text) => seal(secretKey, text),
+    unseal: (sealed) => unseal(secretKey, sealed),
+    jitterOf: createJitter(hasher),
+    laggingNodes: (revision) => coordinator.laggingNodes(revision),
+    networkErrors: () => coordinator.networkErrors(),
+  });
+}
+
+function acmeIssuer({ acme }: UpOptions, clock: Clock): CertificateIssuer {
+  const { directoryUrl, email, caFile, dnsHook } = acme;
+  return createAcmeIssuer(
+    { directoryUrl, email, caPem: caFile === undefined ? undefined : readCa(caFile), byDns: dnsHook !== undefined },
+    clock,
+  );
+}
+
+function readCa(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch (cause) {
+    throw new DavitError("invalid_input", `cannot read ${path}, the file of --acme-ca: ${reasonOf(cause)}`, { cause });
+  }
+}
+
+/** Returns a function that maps a name to a stable number from 0 to 1. */
+export function createJitter(hasher: Hasher): (name: string) => number {
+  return (name) => Number.parseInt(hasher.hash(name).slice(0, 8), 16) / 0xffffffff;
+}

@@ -1,0 +1,99 @@
+// Builds a node's assignments as hashed sections from the committed state. Task sections are cached per record: records
+// are immutable, so an unchanged record yields an unchanged section.
+
+import type { NodeId } from "../../core/model/ids.ts";
+import type { ServiceVersion, Task } from "../../core/model/records.ts";
+import type { VolumePin } from "../../core/model/volume-pin.ts";
+import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
+import { type State, versionKey } from "../../core/model/world.ts";
+import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
+import { mountedConfigs, nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
+import type { Hasher } from "../../ports/hasher.ts";
+
+type Section = Assignments["sections"][string];
+type CacheEntry = {
+  readonly version: ServiceVersion | undefined;
+  readonly pins: readonly (VolumePin | undefined)[];
+  readonly section: Section;
+};
+
+export type AssignmentDocumentsInput = {
+  readonly hasher: Hasher;
+  /** Decrypts a registry password. */
+  readonly unseal: (sealed: string) => string;
+};
+
+export class AssignmentDocuments {
+  readonly #input: AssignmentDocumentsInput;
+  readonly #cache = new WeakMap<Task, CacheEntry>();
+
+  constructor(input: AssignmentDocumentsInput) {
+    this.#input = input;
+  }
+
+  /**
+   * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
+   * it.
+   */
+  sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): Assignments["sections"] {
+    const node = state.node.get(id);
+    if (node === undefined) return {};
+    const sections: Record<string, Section> = {
+      node: this.#hashed(nodeAssignment(state, node)),
+      logins: this.#loginsSection(state),
+    };
+    for (const taskId of taskIds) {
+      const task = state.task.get(taskId);
+      if (task !== undefined) sections[taskSectionKey(taskId)] = this.#taskSection(state, task);
+    }
+    return sections;
+  }
+
+  #taskSection(state: State, task: Task): Section {
+    const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
+    const pins = task.volumes.map((name) => pinOf(state, name));
+    const cached = this.#cache.get(task);
+    if (cached !== undefined && cached.version === version && cached.pins.every((pin, index) => pin === pins[index]))
+      return cached.section;
+    const assignment = taskAssignment(state, task);
+    const section = this.#hashed(task.desired === "running" ? assignment : stoppingAssignment(assignment));
+    this.#cache.set(task, { version, pins, section });
+    return section;
+  }
+
+  #hashed(content: AssignmentSection): Section {
+    return { hash: this.#input.hasher.hash(JSON.stringify(content)), content };
+  }
+
+  /** Hashes the encrypted logins, because a hash of the plain passwords would allow guessing them. */
+  #loginsSection(state: State): Section {
+    const sealed = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+    const logins: Record<string, LoginsAssignment["logins"][string]> = {};
+    for (const login of sealed)
+      logins[login.id] = { username: login.username, password: this.#input.unseal(login.sealedPassword) };
+    return { hash: this.#input.hasher.hash(JSON.stringify(sealed)), content: { kind: "logins", logins } };
+  }
+}
+
+function pinOf(state: State, volumeName: string): VolumePin | undefined {
+  for (const volume of state.volume.values()) if (volume.name === volumeName) return state.volumePin.get(volume.id);
+  return undefined;
+}
+
+/**
+ * Returns a config's content as Base64, but only if one of these tasks mounts the config or a volume that is
+ * initialised from it.
+ */
+export function configOf(state: State, taskIds: Iterable<string>, config: string): string | undefined {
+  const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(config) === true);
+  const names = new Set(volumes.map(({ name }) => name));
+  for (const taskId of taskIds) {
+    const task = state.task.get(taskId);
+    if (task === undefined) continue;
+    const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
+    if (version === undefined) continue;
+    if (task.volumes.some((name) => names.has(name)) || mountedConfigs([version.spec.template]).has(config))
+      return state.configFile.get(config)?.data;
+  }
+  return undefined;
+}

@@ -1,0 +1,143 @@
+// Sends a node's assignments over one session, as deltas against the agent's version. Small changes are sent
+// immediately. A large change is sent in parts, and each part waits until the agent has stored the previous one.
+
+import type { TaskId } from "../../core/model/ids.ts";
+import type { TaskStatus } from "../../core/model/records.ts";
+import { compareDocumentVersions, type Assignments, type DocumentVersion } from "../../core/model/assignments.ts";
+import {
+  MAX_SECTION_BYTES,
+  MAX_UNCONFIRMED_ASSIGNMENT_BYTES,
+  type Welcome,
+  type AssignmentsFrame,
+} from "../../core/protocol/frames.ts";
+import { describeSize, jsonBytes } from "../../core/protocol/sizes.ts";
+import { nextAssignmentsPart, type SizedSection } from "../../core/assignments/assignment-parts.ts";
+import type { Log } from "../../ports/log.ts";
+
+type Section = Assignments["sections"][string];
+
+export type AssignmentSenderInput = {
+  readonly epoch: number;
+  readonly log: Log;
+  readonly snapshot: () => { readonly revision: number; readonly sections: Assignments["sections"] };
+  readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
+  readonly isStreamFull: () => boolean;
+  readonly send: (frame: AssignmentsFrame) => void;
+};
+
+export class AssignmentSender {
+  readonly #input: AssignmentSenderInput;
+  /** The hash of each section that the agent will have once it has read everything sent. */
+  readonly #sentHashes: Map<string, string>;
+  readonly #sizes = new WeakMap<Section, number>();
+  /** The version that the agent will have once it has read everything sent. */
+  #position: DocumentVersion | undefined;
+  #target: DocumentVersion | undefined;
+  /** The version that the agent last reported. */
+  #received: DocumentVersion | undefined;
+  #unconfirmedBytes = 0;
+  /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
+  #isPending = false;
+  #problems: readonly string[] = [];
+
+  constructor(input: AssignmentSenderInput, { held, heldHashes }: Pick<Welcome, "held" | "heldHashes">) {
+    this.#input = input;
+    this.#position = held;
+    this.#sentHashes = new Map(Object.entries(heldHashes));
+  }
+
+  /** An agent with this version has all changes up to the last `sendChanges`. Undefined before the first call. */
+  get target(): DocumentVersion | undefined {
+    return this.#target;
+  }
+
+  /** One error message for each service whose tasks are too large to send. */
+  get problems(): readonly string[] {
+    return this.#problems;
+  }
+
+  /** Sends the sections that the agent lacks, or the next part of them. */
+  sendChanges(): void {
+    const { revision, sections } = this.#input.snapshot();
+    const missing = this.#missingSections(sections);
+    const drop = [...this.#sentHashes.keys()].filter((key) => sections[key] === undefined);
+    const base = this.#position;
+    if (base !== undefined && !this.#isPending && missing.length === 0 && drop.length === 0) {
+      this.#target = base;
+      return;
+    }
+    const target: DocumentVersion = { epoch: this.#input.epoch, generation: revision };
+    this.#target = target;
+    this.#isPending = true;
+    if (this.#unconfirmedBytes > MAX_UNCONFIRMED_ASSIGNMENT_BYTES || this.#input.isStreamFull()) return;
+    const { put, known, bytes, isLast } = nextAssignmentsPart(
+      missing,
+      base === undefined ? this.#input.statusOf : undefined,
+    );
+    // Only the last part advances the version, because the version states which changes the agent has in full.
+    const position = isLast ? target : (base ?? target);
+    if (!isLast && this.#isAgentAhead()) return this.resync();
+    const baseFields = base === undefined ? { known } : { base };
+    this.#input.send({ type: "work", delta: { ...position, ...baseFields, put, drop } });
+    for (const [key, section] of Object.entries(put)) this.#sentHashes.set(key, section.hash);
+    for (const key of drop) this.#sentHashes.delete(key);
+    this.#position = position;
+    this.#isPending = !isLast;
+    this.#unconfirmedBytes += bytes;
+  }
+
+  /**
+   * Records the version that the agent has stored. Parts share one version, so the report may refer to an earlier part.
+   * `sendChanges` therefore also checks whether the stream is full. If it is, the report for the buffered frame resumes
+   * sending.
+   */
+  confirm(received: DocumentVersion): void {
+    this.#received = received;
+    if (this.#position === undefined || compareDocumentVersions(received, this.#position) < 0) return;
+    this.#unconfirmedBytes = 0;
+    if (this.#isPending) this.sendChanges();
+  }
+
+  /** Resends all sections. Called when the agent cannot apply a delta. */
+  resync(): void {
+    this.#sentHashes.clear();
+    this.#position = undefined;
+    this.#unconfirmedBytes = 0;
+    this.sendChanges();
+  }
+
+  /**
+   * True if the agent received newer assignments from a previous session. It would then ignore a part without replying.
+   */
+  #isAgentAhead(): boolean {
+    if (this.#received === undefined || this.#position === undefined) return false;
+    return compareDocumentVersions(this.#received, this.#position) > 0;
+  }
+
+  /**
+   * Returns the sections that the agent lacks, except oversized ones. An oversized section would close the session and
+   * block all others.
+   */
+  #missingSections(sections: Assignments["sections"]): readonly SizedSection[] {
+    const missing = Object.entries(sections)
+      .filter(([key, { hash }]) => this.#sentHashes.get(key) !== hash)
+      .map(([key, section]): SizedSection => ({ key, section, bytes: this.#sizeOf(section) }));
+    const problems = new Set(missing.filter(({ bytes }) => bytes > MAX_SECTION_BYTES).map(describeTooLarge));
+    for (const problem of problems) if (!this.#problems.includes(problem)) this.#input.log.error(problem);
+    this.#problems = [...problems];
+    return missing.filter(({ bytes }) => bytes <= MAX_SECTION_BYTES);
+  }
+
+  #sizeOf(section: Section): number {
+    const bytes = this.#sizes.get(section) ?? jsonBytes(section);
+    this.#sizes.set(section, bytes);
+    return bytes;
+  }
+}
+
+function describeTooLarge({ key, section: { content }, bytes }: SizedSection): string {
+  const size = describeSize(bytes);
+  if (content.kind !== "task") return `cannot send the ${key}: ${size} are more than a node accepts`;
+  const name = content.serviceName;
+  return `cannot send the tasks of ${name}: ${size} are more than a node accepts. Deploy a smaller specification, or run davit service rm ${name}`;
+}

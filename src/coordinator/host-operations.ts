@@ -1,0 +1,146 @@
+// Sets up the coordinator's operations on hosts, over SSH and through agents: joins, upgrades, removals, volume and
+// image handling, and calls such as logs and exec.
+
+import { clusterOf } from "../core/facts/nodes.ts";
+import { invariant } from "../core/model/invariant.ts";
+import type { Node } from "../core/model/records.ts";
+import type { State } from "../core/model/world.ts";
+import type { Clock } from "../ports/clock.ts";
+import type { HostCommands } from "../ports/host-shell.ts";
+import type { Log } from "../ports/log.ts";
+import type { Random } from "../ports/random.ts";
+import { HandshakeLimits } from "../ssh/handshake-limits.ts";
+import { deleteVolume } from "../ssh/volumes/host-volumes.ts";
+import { createKeyPair } from "../ssh/key-pair.ts";
+import { NodeLinks } from "../ssh/node-links.ts";
+import { createAgentCalls } from "./agent-client/agent-calls.ts";
+import { createAgentShell } from "./agent-client/agent-shell.ts";
+import { type AgentClient, createAgentClient } from "./agent-client/client.ts";
+import { createHostStream } from "./agent-client/host-stream.ts";
+import { type BackendInput, commandContextFactory } from "./backend.ts";
+import type { CommitQueue } from "./commit-queue.ts";
+import type { Controller } from "./controllers/controller.ts";
+import type { Coordinator } from "./coordinator.ts";
+import { ImageCleanupController } from "./images/image-cleanup-controller.ts";
+import { ImageDeliveryController } from "./images/image-delivery-controller.ts";
+import { createImageClient } from "./images/image-client.ts";
+import type { Trust } from "./keys/trust.ts";
+import type { AgentBinaries } from "./nodes/agent-binary.ts";
+import { AgentUpgrades } from "./nodes/agent-upgrades.ts";
+import { createHostCleanupController } from "./nodes/clean-host.ts";
+import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
+import { NodeJoiner } from "./nodes/join.ts";
+import { createNodePipe } from "./volumes/node-pipes.ts";
+import { createResticClient, type ResticClient } from "./volumes/restic-client.ts";
+import { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
+import { VolumeReplicaController } from "./volumes/volume-replica-controller.ts";
+import { VolumeDeletionController } from "./volumes/volume-deletion-controller.ts";
+import { createVolumeClient, type VolumeClientInput } from "./volumes/volume-client.ts";
+import { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
+
+/** The SSH connections to the nodes, and the cluster's key that authenticates them. */
+export type SshConnections = {
+  readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
+  readonly handshakeLimits: HandshakeLimits;
+  readonly links: NodeLinks;
+};
+
+export function openSshConnections(state: State, unseal: (sealed: string) => string): SshConnections {
+  const key = state.clusterKey.get("cluster");
+  invariant(key !== undefined, "a cluster that has begun has a key");
+  const clusterKey = { publicKey: key.publicKey, privateKey: unseal(key.sealedPrivateKey) };
+  const handshakeLimits = new HandshakeLimits();
+  return { clusterKey, handshakeLimits, links: new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits }) };
+}
+
+type HostOperationsInput = SshConnections &
+  Pick<BackendInput, "hasher" | "nextRunTime" | "hasDnsHook" | "sealSecret" | "blobs"> & {
+    readonly queue: CommitQueue;
+    readonly clock: Clock;
+    readonly random: Random;
+    readonly log: Log;
+    readonly coordinator: Coordinator;
+    readonly trust: Trust;
+    readonly binaryFor: AgentBinaries;
+    readonly unseal: (sealed: string) => string;
+  };
+
+type HostOperations = Pick<
+  BackendInput,
+  "joins" | "upgrades" | "calls" | "volumes" | "transfers" | "backups" | "cleanupMessageOf" | "shell"
+> & {
+  /** Runs commands as root through the node's agent. */
+  readonly commands: (node: Node) => HostCommands;
+  readonly controllers: readonly Controller[];
+};
+
+export function createHostOperations(input: HostOperationsInput): HostOperations {
+  const { links, coordinator, trust, blobs } = input;
+  const { context } = coordinator;
+  const agents = createAgentClient({ dial: (node) => links.bulkDial(node), token: trust.agentToken });
+  const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
+  const hostCleanup = createHostCleanupController(context, links);
+  const deletions = createVolumeDeletionController(input, agentShell);
+  const transports = volumeTransports(input, agents);
+  const volumes = createVolumeClient(transports);
+  const transfers = new VolumeTransferController(context, { hosts: volumes });
+  const backups = createVolumeBackupController(input, createResticClient(transports));
+  return {
+    joins: new NodeJoiner({
+      ...input,
+      issuerKeys: () => trust.issuerKeys(),
+      contact: coordinator,
+      pauseCleaning: () => hostCleanup.pause(),
+    }),
+    upgrades: new AgentUpgrades({ ...input, agentShell }),
+    calls: createAgentCalls(agents),
+    volumes,
+    transfers,
+    backups,
+    cleanupMessageOf: (id) => hostCleanup.messageOf(id),
+    shell: (node) => links.shell(node),
+    commands: agentShell,
+    controllers: [
+      hostCleanup,
+      deletions,
+      transfers,
+      backups,
+      new VolumeReplicaController(context, { hosts: createVolumeReplicaClient(transports) }),
+      new ImageCleanupController(context, blobs),
+      new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
+    ],
+  };
+}
+
+function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: AgentClient): VolumeClientInput {
+  const stream = createHostStream(agents);
+  const pipe = createNodePipe({ stream, clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") });
+  return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(agents, node), stream, pipe };
+}
+
+/** Creates the controller that deletes the data of removed volumes through the nodes' container engines. */
+function createVolumeDeletionController(
+  { queue, coordinator }: HostOperationsInput,
+  agentShell: (node: Node) => HostCommands,
+): VolumeDeletionController {
+  return new VolumeDeletionController(coordinator.context, {
+    deleteOn: async (id, volume, wasUsed) => {
+      const node = queue.state.node.get(id);
+      if (node === undefined) return false;
+      return await deleteVolume(agentShell(node), { volume, clusterId: clusterOf(queue.state).id, wasUsed });
+    },
+  });
+}
+
+const PASSWORD_BYTES = 32;
+
+function createVolumeBackupController(input: HostOperationsInput, hosts: ResticClient): VolumeBackupController {
+  const { coordinator, random, unseal, sealSecret } = input;
+  return new VolumeBackupController(coordinator.context, {
+    commandContext: commandContextFactory(input),
+    hosts,
+    unseal,
+    // Hex-encoded, so that a person can type it.
+    newPassword: (name) => sealSecret(name, Buffer.from(Buffer.from(random.bytes(PASSWORD_BYTES)).toString("hex"))),
+  });
+}

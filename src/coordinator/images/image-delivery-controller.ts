@@ -1,0 +1,105 @@
+// Sends stored images to the nodes whose tasks are waiting for them, and sends each node the list of images to keep.
+// All work is derived from the state, so a restart or a lost connection only repeats a step.
+
+import { keptReferences } from "../../core/commands/images.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import { isClusterImage } from "../../core/model/image.ts";
+import type { Node } from "../../core/model/records.ts";
+import { versionKey, type World } from "../../core/model/world.ts";
+import { FIRST_PROTOCOL_WITH_STORED_IMAGES } from "../../core/protocol/image-calls.ts";
+import type { BlobStore } from "../../images/blob-store.ts";
+import { hasAllBlobs } from "../../images/config.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { ImageClient } from "./image-client.ts";
+
+/** The maximum delay before a reconnected node is noticed. */
+const IDLE_INTERVAL_MS = 60_000;
+/** While a task is preparing, its image is offered at this interval, because the agent may have restarted. */
+const OFFER_INTERVAL_MS = 2_000;
+
+export type ImageDeliveryInput = {
+  readonly blobs: BlobStore;
+  readonly hosts: ImageClient;
+};
+
+export class ImageDeliveryController extends Controller {
+  readonly #input: ImageDeliveryInput;
+  /** The list of images to keep that each node last applied, keyed by node ID. */
+  readonly #appliedKeepLists = new Map<string, string>();
+  /** False while the cluster uses no stored image. Then only image changes wake the controller. */
+  #isInUse = true;
+
+  constructor(context: ControllerContext, input: ImageDeliveryInput) {
+    super(context, {
+      name: "image-delivery",
+      wakeOn: ({ kind }) => kind === "image" || this.#isInUse,
+      retryMs: OFFER_INTERVAL_MS,
+    });
+    this.#input = input;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const world = this.context.worldOf(this.context.queue.state);
+    const references = [...keptReferences(world.state)].sort();
+    const keepList = references.join(" ");
+    const required = requiredImages(world);
+    this.#isInUse = references.length > 0;
+    for (const node of world.state.node.values()) {
+      const protocol = world.state.nodeStatus.get(node.id)?.protocol ?? 1;
+      if (world.presence.get(node.id) !== "ready" || protocol < FIRST_PROTOCOL_WITH_STORED_IMAGES) continue;
+      for (const reference of required.get(node.id) ?? [])
+        this.jobs.run(`${node.id} ${reference}`, () => this.#deliver(node, reference));
+      if (this.#appliedKeepLists.get(node.id) !== keepList)
+        this.jobs.run(node.id, () => this.#pruneImages(node, references, keepList));
+    }
+    return required.size > 0 ? OFFER_INTERVAL_MS : IDLE_INTERVAL_MS;
+  }
+
+  async #deliver(node: Node, reference: string): Promise<Retry | undefined> {
+    const { queue, clock, log } = this.context;
+    const { blobs, hosts } = this.#input;
+    try {
+      const image = [...queue.state.image.values()].find((stored) => stored.reference === reference);
+      if (image === undefined || !(await hasAllBlobs(blobs, image))) {
+        await hosts.offer(node, { reference });
+      } else {
+        const { hasImage, knownLayers } = await hosts.offer(node, {
+          reference,
+          layers: image.layers.map(({ digest }) => digest),
+        });
+        if (!hasImage) {
+          const sentBytes = await hosts.load(node, image, knownLayers);
+          log.info("image sent", { node: node.name, image: reference, knownLayers, sentBytes });
+        }
+      }
+      await clock.sleep(OFFER_INTERVAL_MS);
+      return undefined;
+    } catch (error) {
+      log.warn("cannot send an image", { node: node.name, image: reference, reason: reasonOf(error) });
+      return { reason: reasonOf(error) };
+    }
+  }
+
+  async #pruneImages(node: Node, references: readonly string[], keepList: string): Promise<Retry | undefined> {
+    try {
+      const { isDone } = await this.#input.hosts.keep(node, { references });
+      if (isDone) this.#appliedKeepLists.set(node.id, keepList);
+      return isDone ? undefined : { reason: `${node.name} cannot remove an unused image yet` };
+    } catch (error) {
+      this.context.log.debug("unused images stay for now", { node: node.name, reason: reasonOf(error) });
+      return { reason: reasonOf(error) };
+    }
+  }
+}
+
+/** Returns the stored images that preparing tasks need, keyed by node ID. */
+function requiredImages({ state }: World): ReadonlyMap<string, ReadonlySet<string>> {
+  const required = new Map<string, Set<string>>();
+  for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
+    if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
+    const image = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template.container.image ?? "";
+    if (isClusterImage(image)) required.set(nodeId, (required.get(nodeId) ?? new Set<string>()).add(image));
+  }
+  return required;
+}

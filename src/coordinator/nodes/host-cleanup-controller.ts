@@ -1,0 +1,180 @@
+// Uninstalls davit from hosts that were unreachable when their node was removed. Otherwise their old containers would
+// run again after the next boot. Retries with backoff for CLEANUP_MS, then gives up with an event. Also deletes the
+// records of removed nodes once nothing refers to them.
+
+import { isRemovedNodeNeeded } from "../../core/commands/volumes/node-data.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { RemovedNode } from "../../core/model/host-leftovers.ts";
+import type { EventDraft } from "../../core/model/records.ts";
+import type { PermanentLoginFailure } from "../../ssh/permanent-login-failures.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+/**
+ * The result of a cleanup attempt. `cleaned` means that nothing of the node is left on the host. A refusal is final
+ * only if it persists, because a booting host may refuse all logins for a while.
+ */
+export type CleanupResult = { readonly kind: "cleaned" | PermanentLoginFailure; readonly message: string };
+
+/** A host that was just removed may boot at any moment. One that has been off for hours is retried less often. */
+const MIN_RETRY_DELAY_MS = 5_000;
+const MAX_RETRY_DELAY_MS = 300_000;
+/** The retry delay as a fraction of the time since the removal. */
+const RETRY_DELAY_FRACTION = 0.1;
+/**
+ * A refusal must persist this long to be final. A booting host refuses all logins at first, and a rescue system has a
+ * different host key.
+ */
+const FINAL_REFUSAL_AFTER_MS = 600_000;
+
+export type HostCleanupControllerInput = {
+  /** Resolves with undefined if `mayProceed` returned false. Rejects on errors that a retry may fix. */
+  readonly clean: (removed: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
+};
+
+export class HostCleanupController extends Controller {
+  readonly #input: HostCleanupControllerInput;
+  /** The reason why the last attempt failed, keyed by node ID. */
+  readonly #lastErrors = new Map<NodeId, string>();
+  readonly #refusedSinceMs = new Map<NodeId, number>();
+  /** The boot time of the next attempt, keyed by node ID. */
+  readonly #dueAtMs = new Map<NodeId, number>();
+  readonly #attempts = new Map<NodeId, Promise<unknown>>();
+  /** Nodes whose host is being uninstalled right now. This must not be interrupted. */
+  readonly #removing = new Set<NodeId>();
+  #activeJoins = 0;
+
+  constructor(context: ControllerContext, input: HostCleanupControllerInput) {
+    super(context, {
+      name: "removed-hosts",
+      wakeOn: ({ kind }) => ["removedNode", "volumePin", "volumeDeletion"].includes(kind),
+    });
+    this.#input = input;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue, clock } = this.context;
+    const dueTimesMs: number[] = [];
+    for (const removed of queue.state.removedNode.values()) {
+      const { id } = removed;
+      if (!isRemovedNodeNeeded(queue.state, removed)) this.jobs.run(`forget ${id}`, () => this.#deleteRecord(id));
+      else if (isPending(removed) && !this.jobs.isRunning(id)) {
+        const dueAtMs = this.#dueAtMs.get(id) ?? clock.bootMs() + retryDelayMs(removed, clock.nowMs());
+        this.#dueAtMs.set(id, dueAtMs);
+        if (dueAtMs > clock.bootMs()) dueTimesMs.push(dueAtMs);
+        else this.jobs.run(id, () => this.#startAttempt(id));
+      }
+    }
+    for (const id of [...this.#dueAtMs.keys(), ...this.#lastErrors.keys()]) {
+      if (queue.state.removedNode.has(id)) continue;
+      this.#dueAtMs.delete(id);
+      this.#lastErrors.delete(id);
+    }
+    return dueTimesMs.length === 0 ? undefined : Math.min(...dueTimesMs) - clock.bootMs();
+  }
+
+  /** Returns the reason why a host is not cleaned yet. Empty before the first attempt. */
+  messageOf(id: NodeId): string {
+    return this.#lastErrors.get(id) ?? "";
+  }
+
+  /**
+   * Pauses the cleanup during a join. Resolves once no uninstall is running, with a function to call when the join has
+   * finished.
+   */
+  async pause(): Promise<() => void> {
+    this.#activeJoins += 1;
+    await Promise.all([...this.#removing].flatMap((id) => this.#attempts.get(id) ?? []));
+    return () => void (this.#activeJoins -= 1);
+  }
+
+  async #startAttempt(id: NodeId): Promise<undefined> {
+    const attempt = this.#attemptCleanup(id).finally(() => {
+      this.#dueAtMs.delete(id);
+      this.#attempts.delete(id);
+      this.#removing.delete(id);
+    });
+    // `pause` waits for the attempt to settle, whether it succeeds or fails.
+    this.#attempts.set(id, Promise.allSettled([attempt]));
+    await attempt;
+  }
+
+  async #attemptCleanup(id: NodeId): Promise<void> {
+    const { queue, clock, log } = this.context;
+    const { clean } = this.#input;
+    const removed = queue.state.removedNode.get(id);
+    if (removed === undefined || !isPending(removed) || this.isStopped || this.#activeJoins > 0) return;
+    let result: CleanupResult | undefined;
+    try {
+      result = await clean(removed, () => this.#tryBeginRemoval(id));
+    } catch (error) {
+      this.#refusedSinceMs.delete(id);
+      this.#lastErrors.set(id, reasonOf(error));
+      log.debug("cannot clean the host of a removed node yet", { node: removed.name, reason: reasonOf(error) });
+      if (clock.nowMs() >= (removed.cleanup?.untilMs ?? 0)) await this.#saveResult(id, false, reasonOf(error));
+    }
+    if (result === undefined) return;
+    if (result.kind === "cleaned") return await this.#saveResult(id, true, result.message);
+    const sinceMs = this.#refusedSinceMs.get(id) ?? clock.bootMs();
+    this.#refusedSinceMs.set(id, sinceMs);
+    this.#lastErrors.set(id, result.message);
+    if (clock.bootMs() - sinceMs < FINAL_REFUSAL_AFTER_MS) return;
+    // The cluster's key no longer works: either an earlier cleanup succeeded but its response was lost, or the owner
+    // cleaned the host.
+    if (result.kind === "no-access") await this.#saveResult(id, true, "the host no longer belongs to this cluster");
+    else await this.#saveResult(id, false, result.message);
+  }
+
+  #tryBeginRemoval(id: NodeId): boolean {
+    const removed = this.context.queue.state.removedNode.get(id);
+    const isAllowed = this.#activeJoins === 0 && !this.isStopped && removed !== undefined && isPending(removed);
+    if (isAllowed) this.#removing.add(id);
+    return isAllowed;
+  }
+
+  async #saveResult(id: NodeId, isClean: boolean, message: string): Promise<void> {
+    const { queue, log } = this.context;
+    await queue.commit((state) => {
+      const removed = state.removedNode.get(id);
+      if (removed?.cleanup === undefined) return { changes: [], result: undefined };
+      const { cleanup, ...rest } = removed;
+      const record = isClean ? rest : { ...rest, cleanup: { ...cleanup, givenUp: message } };
+      return {
+        changes: [{ op: "put", kind: "removedNode", record }],
+        events: [cleanupEvent(removed, isClean, message)],
+        result: undefined,
+      };
+    });
+    log.info(isClean ? "cleaned the host of a removed node" : "cannot clean the host of a removed node", {
+      id,
+      message,
+    });
+  }
+
+  async #deleteRecord(id: NodeId): Promise<undefined> {
+    await this.context.queue.commit((state) => {
+      const removed = state.removedNode.get(id);
+      const isObsolete = removed !== undefined && !isRemovedNodeNeeded(state, removed);
+      return { changes: isObsolete ? [{ op: "delete", kind: "removedNode", id }] : [], result: undefined };
+    });
+  }
+}
+
+function retryDelayMs({ removedAtMs }: RemovedNode, nowMs: number): number {
+  return Math.min(MAX_RETRY_DELAY_MS, Math.max(MIN_RETRY_DELAY_MS, (nowMs - removedAtMs) * RETRY_DELAY_FRACTION));
+}
+
+function isPending({ cleanup }: RemovedNode): boolean {
+  return cleanup !== undefined && cleanup.givenUp === undefined;
+}
+
+function cleanupEvent({ id, name }: RemovedNode, isClean: boolean, message: string): EventDraft {
+  const subject = { kind: "node", id, name };
+  return isClean
+    ? { type: "node.cleaned", subject, message: `the host of removed node ${name} was cleaned: ${message}` }
+    : {
+        type: "node.cleanup_given_up",
+        subject,
+        message: `the host of removed node ${name} was not cleaned, and davit has stopped trying: ${message}`,
+      };
+}

@@ -1,0 +1,50 @@
+// Reads a node's stored state from its agent's files, if the agent is too old to report it. This needs root on the
+// node, so it uses the user's own SSH keys.
+
+import type { NodeStateReport } from "../../core/model/node-state-report.ts";
+import type { Epoch } from "../../core/model/lease.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { Routes } from "../../core/model/routes.ts";
+import type { Assignments } from "../../core/model/assignments.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import { openNodeAsRoot } from "../../ssh/bootstrap/update-agent.ts";
+import { resolveTarget } from "../../ssh/config/resolve.ts";
+import { STATE_DIR } from "../../ssh/paths.ts";
+import type { SshConnections } from "../host-operations.ts";
+
+export async function readLegacyAgentState(
+  { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,
+  node: Node,
+  environment: Readonly<Record<string, string | undefined>>,
+): Promise<NodeStateReport> {
+  const { host, port } = node.address;
+  const { identities, identitiesOnly, agentSocket } = resolveTarget(`root@${host}:${port}`, { environment });
+  const login = { user: "root", identities, identitiesOnly, ...(agentSocket === undefined ? {} : { agentSocket }) };
+  const { shell, close } = await openNodeAsRoot(node, login, clusterKey.privateKey, handshakeLimits);
+  try {
+    const epoch = await readJson<Epoch>(shell, "epoch.json");
+    const assignments = await readJson<Assignments>(shell, "work.json");
+    const routes = await readJson<Routes>(shell, "routes.json");
+    return {
+      chain: epoch === undefined ? [] : [epoch],
+      isDriven: false,
+      tasks: Object.values(assignments?.sections ?? {}).flatMap(({ content }) =>
+        content.kind === "task" ? [content] : [],
+      ),
+      // The agent reports the statuses when it connects.
+      statuses: [],
+      routes: Object.values(routes?.sections ?? {}).map(({ content }) => content),
+      copies: [],
+    };
+  } finally {
+    close();
+  }
+}
+
+async function readJson<Value>(shell: HostCommands, name: string): Promise<Value | undefined> {
+  // Collect the output chunks, because the size of `stdout` in the result is limited.
+  const chunks: string[] = [];
+  const path = `${STATE_DIR}/${name}`;
+  const { exitCode } = await shell.exec(["cat", path], { root: true, onOutput: (text) => chunks.push(text) });
+  return exitCode === 0 ? (JSON.parse(chunks.join("")) as Value) : undefined;
+}

@@ -1,0 +1,121 @@
+// Queries nodes for their stored state without becoming their coordinator. This works with the keys from a backup, as
+// long as the node still trusts one of them.
+
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { NodeStateReport } from "../../core/model/node-state-report.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { AgentFrame } from "../../core/protocol/frames.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
+import type { Trust } from "../keys/trust.ts";
+
+/** Applies to each frame. */
+const RESPONSE_TIMEOUT_MS = 5_000;
+
+export type NodeQueryInput = {
+  readonly dialer: AgentDialer<Node>;
+  readonly trust: Pick<Trust, "storedStateToken">;
+  readonly clock: Pick<Clock, "after">;
+  /** Fallback for agents that are too old to report their stored state. */
+  readonly readLegacyAgent: (node: Node) => Promise<NodeStateReport>;
+};
+
+/**
+ * Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported` if the agent is too old for
+ * this query.
+ */
+async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node): Promise<NodeStateReport> {
+  const stream = await dialer.control(node);
+  try {
+    const frames = createFrameReader(stream, clock);
+    const challenge = await frames.next();
+    if (challenge.type !== "challenge") throw unexpectedFrameError(node, challenge);
+    if (challenge.nodeId !== node.id)
+      throw new DavitError("unauthenticated", `the agent at its address is node ${challenge.nodeId}`);
+    if (challenge.tellsHeld !== true)
+      throw new DavitError(
+        "not_supported",
+        `its agent (version ${challenge.agentVersion}) is too old to tell what it runs`,
+      );
+    const token = await trust.storedStateToken(node, challenge.nonce, challenge.knownKeys);
+    let text = "";
+    for (;;) {
+      stream.send({ type: "askHeld", token, offset: text.length });
+      const part = await frames.next();
+      if (part.type !== "held" || part.offset !== text.length) throw unexpectedFrameError(node, part);
+      text += part.data;
+      if (text.length >= part.length || part.data === "") return JSON.parse(text) as NodeStateReport;
+    }
+  } finally {
+    stream.close("it was asked");
+  }
+}
+
+function unexpectedFrameError({ name }: Node, frame: AgentFrame): DavitError {
+  if (frame.type === "refuse") return new DavitError("unauthenticated", `${name} refuses to answer: ${frame.message}`);
+  return new DavitError("unavailable", `${name} gave another answer: ${frame.type}`);
+}
+
+/** Returns a reader that yields the stream's frames one by one. */
+function createFrameReader(
+  stream: ControlStream,
+  clock: Pick<Clock, "after">,
+): { readonly next: () => Promise<AgentFrame> } {
+  const buffered: AgentFrame[] = [];
+  let closeReason: string | undefined;
+  let wake = (): void => undefined;
+  stream.onFrame((frame) => {
+    buffered.push(frame);
+    wake();
+  });
+  stream.onClose((reason) => {
+    closeReason = reason;
+    wake();
+  });
+  return {
+    next: async () => {
+      if (buffered.length === 0 && closeReason === undefined) {
+        const { promise, resolve } = Promise.withResolvers<void>();
+        wake = resolve;
+        const timer = clock.after(RESPONSE_TIMEOUT_MS, () => {
+          closeReason ??= `no answer within ${RESPONSE_TIMEOUT_MS / 1_000} s`;
+          resolve();
+        });
+        await promise;
+        timer.cancel();
+      }
+      const frame = buffered.shift();
+      if (frame === undefined)
+        throw new DavitError("unavailable", `cannot ask the agent: ${closeReason ?? "it is silent"}`);
+      return frame;
+    },
+  };
+}
+
+/** A node's report, or the reason why there is none. */
+export type NodeQueryResult = { readonly node: Node; readonly report?: NodeStateReport; readonly problem: string };
+
+async function queryWithFallback(input: NodeQueryInput, node: Node): Promise<NodeStateReport> {
+  try {
+    return await queryAgent(input, node);
+  } catch (cause) {
+    if (!(cause instanceof DavitError) || cause.code !== "not_supported") throw cause;
+    return await input.readLegacyAgent(node).catch((error: unknown) => {
+      throw new DavitError("not_supported", `${cause.message}, and its files cannot be read: ${reasonOf(error)}`, {
+        cause,
+      });
+    });
+  }
+}
+
+/** Queries all nodes in parallel. */
+export async function queryNodes(input: NodeQueryInput, nodes: readonly Node[]): Promise<readonly NodeQueryResult[]> {
+  return await Promise.all(
+    nodes.map((node) =>
+      queryWithFallback(input, node).then(
+        (report): NodeQueryResult => ({ node, report, problem: "" }),
+        (error: unknown): NodeQueryResult => ({ node, problem: reasonOf(error) }),
+      ),
+    ),
+  );
+}

@@ -1,0 +1,54 @@
+// Scales idle services to zero, and wakes them when they receive traffic. The time of each service's last activity is
+// kept only in memory, so a coordinator restart resets all idle timers.
+
+import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../core/commands/idle-scaling.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { NodeId, ServiceId } from "../../core/model/ids.ts";
+import type { ActivityFrame } from "../../core/protocol/frames.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+/** Check periodically, because a disconnected node may have returned. */
+const CHECK_INTERVAL_MS = 5_000;
+
+export class ScaleToZeroController extends Controller {
+  readonly #lastActivityMs = new Map<ServiceId, number>();
+
+  constructor(context: ControllerContext) {
+    super(context, {
+      name: "scale-to-zero",
+      wakeOn: ({ kind }) => kind === "service" || kind === "rollout",
+      retryMs: CHECK_INTERVAL_MS,
+    });
+  }
+
+  /** Records an agent's report of which services receive traffic on its node, and wakes the sleeping ones. */
+  recordActivity(nodeId: NodeId, { waiting, active }: Pick<ActivityFrame, "waiting" | "active">): void {
+    const { queue, clock, log } = this.context;
+    const nowMs = clock.bootMs();
+    for (const id of [...waiting, ...active]) if (queue.state.service.has(id)) this.#lastActivityMs.set(id, nowMs);
+    const toWake = waiting.filter((id) => queue.state.service.get(id)?.asleep !== undefined);
+    const nodeName = queue.state.node.get(nodeId)?.name ?? nodeId;
+    if (toWake.length > 0)
+      queue
+        .commit((state) => wakeServices(state, toWake, nodeName))
+        .catch((error: unknown) => log.error("cannot wake a service", { reason: reasonOf(error) }));
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { queue, clock, worldOf } = this.context;
+    const nowMs = clock.bootMs();
+    for (const id of this.#lastActivityMs.keys()) {
+      const service = queue.state.service.get(id);
+      if (service === undefined || !canScaleDown(queue.state, service)) this.#lastActivityMs.delete(id);
+    }
+    const lastActivityMs = (id: ServiceId): number => {
+      // A service that has just been woken, deployed or changed counts as active now.
+      const atMs = this.#lastActivityMs.get(id) ?? nowMs;
+      this.#lastActivityMs.set(id, atMs);
+      return atMs;
+    };
+    const { idle, nextMs } = planScale(worldOf(queue.state), lastActivityMs, nowMs);
+    if (idle.length > 0) await queue.commit((state) => scaleDownIdle(state, idle));
+    return this.#lastActivityMs.size === 0 ? undefined : Math.max(CHECK_INTERVAL_MS, (nextMs ?? 0) - nowMs);
+  }
+}

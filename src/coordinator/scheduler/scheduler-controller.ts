@@ -1,0 +1,196 @@
+// Runs the planner and commits its steps until the plan is empty. Each run starts from the current state, so a missed
+// wake-up only causes a delay. One run is active at a time, and time-based steps schedule an exact wake-up.
+
+import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
+import type { NextRunTime } from "../../core/model/job.ts";
+import type { Change, EventDraft } from "../../core/model/records.ts";
+import { applyChanges, copyState, type MutableState, type State } from "../../core/model/world.ts";
+import { type Plan, plan } from "../../core/plan/plan.ts";
+import { stepToChanges, describeStep, stepToEvent, type Step } from "../../core/plan/step.ts";
+import { recordCreatedVolumes } from "../../core/assignments/created-volumes.ts";
+import type { Random } from "../../ports/random.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import { UpToDateServices } from "./up-to-date-services.ts";
+
+/**
+ * Maximum number of planner passes per commit. Each pass sees the result of the previous one. A plan that does not
+ * converge within this limit is a bug and is logged as an error.
+ */
+const MAX_PASSES = 20;
+/**
+ * Maximum number of steps per commit. Larger plans are split, so that heartbeats and user requests are handled in
+ * between.
+ */
+const MAX_STEPS = 500;
+/**
+ * A run that takes longer is followed by a pause of the same length, so that a flood of status reports cannot keep the
+ * planner busy.
+ */
+const SLOW_RUN_MS = 20;
+/** Delay after a failed run. Rejected commits are rare, and a persistent error must not flood the log. */
+const RETRY_MS = 1_000;
+/** Maximum time between runs. An idle run costs microseconds, and this bounds the delay after a missed wake-up. */
+const MAX_SLEEP_MS = 30_000;
+/** Time between runs while services are overdue for their periodic recheck. Each run rechecks only a few. */
+const RECHECK_SLEEP_MS = 1_000;
+
+export type SchedulerControllerInput = {
+  readonly random: Random;
+  readonly nextRunTime: NextRunTime;
+  /** Called after a run if nothing is left to do until the next change. */
+  readonly onIdle: () => void;
+};
+
+/** The result of one run: descriptions of its steps, and the time of the next run. */
+type RunResult = {
+  readonly steps: string[];
+  readonly wakeAtMs: number | undefined;
+  /** True if the plan hit the step limit, so another run must follow immediately. */
+  readonly isTruncated: boolean;
+  readonly durationMs: number;
+};
+
+type PlanOutput = {
+  readonly changes: Change[];
+  readonly events: EventDraft[];
+  readonly steps: string[];
+  passes: number;
+};
+
+export class SchedulerController extends Controller {
+  readonly #input: SchedulerControllerInput;
+  readonly #upToDate: UpToDateServices;
+  #wakeAtMs: number | undefined;
+
+  constructor(context: ControllerContext, input: SchedulerControllerInput) {
+    super(context, { name: "scheduler", wakeOn: "any change", retryMs: RETRY_MS });
+    this.#input = input;
+    this.#upToDate = new UpToDateServices(context.queue.state);
+  }
+
+  /** True if there is nothing to do until the next change or scheduled wake-up. */
+  get isIdle(): boolean {
+    return !this.isReconciling && (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) > this.context.clock.nowMs();
+  }
+
+  /** Call it when nodes have applied newer routes. */
+  recheckClusterWide(): void {
+    this.#upToDate.recheckClusterWide();
+    this.wake();
+  }
+
+  /** Call it for each commit, in order. */
+  trackChanges(changes: readonly Change[]): void {
+    this.#upToDate.trackChanges(changes);
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    const { clock, log } = this.context;
+    const { steps, wakeAtMs, isTruncated, durationMs } = await this.#commitPlan();
+    this.#wakeAtMs = wakeAtMs;
+    if (isTruncated) this.wake();
+    for (const step of steps) log.info(step);
+    if (this.isWoken && durationMs > SLOW_RUN_MS) await clock.sleep(durationMs);
+    if (!this.isWoken && !this.isStopped) this.#input.onIdle();
+    return this.#sleepMs();
+  }
+
+  async #commitPlan(): Promise<RunResult> {
+    const { queue, clock } = this.context;
+    try {
+      return (await queue.commit((state) => this.#planChanges(state))).result;
+    } catch (error) {
+      // The cache may reflect changes that were never committed.
+      this.#upToDate.clear();
+      this.#wakeAtMs = clock.nowMs() + RETRY_MS;
+      throw error;
+    }
+  }
+
+  #planChanges(state: State): { changes: Change[]; events: EventDraft[]; result: RunResult } {
+    const { clock, worldOf } = this.context;
+    const { random, nextRunTime } = this.#input;
+    const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
+    const nowMs = clock.nowMs();
+    const startedMs = clock.bootMs();
+    let rechecked: readonly string[] | undefined;
+    const planOf = (plannedState: State): Plan => {
+      const world = worldOf(plannedState);
+      const isSettled = this.#upToDate.skipPredicate(world, nowMs);
+      const isFirst = rechecked === undefined;
+      rechecked ??= this.#upToDate.recheckOldest(nowMs, startedMs);
+      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate: isSettled });
+      this.#upToDate.add(result.upToDate, startedMs);
+      // Check only on the committed state: the cache has not yet seen the changes of other mutations in the same batch.
+      if (isFirst && plannedState === this.context.queue.state) this.#logMissedChanges(rechecked, result, plannedState);
+      return result;
+    };
+    const volumeChanges = recordCreatedVolumes(state);
+    const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
+    const scratch = volumeChanges.length === 0 ? undefined : copyState(state);
+    if (scratch !== undefined) applyChanges(scratch, volumeChanges);
+    this.#upToDate.trackChanges(volumeChanges);
+    let next = planOf(scratch ?? state);
+    if (next.steps.length > 0) next = this.#planUntilEmpty(scratch ?? copyState(state), next, planOf, output);
+    const isTruncated = output.steps.length >= MAX_STEPS;
+    const { changes, events, steps } = output;
+    const durationMs = clock.bootMs() - startedMs;
+    const wakeAtMs = earlier(next.wakeAtMs, this.#upToDate.nextMs);
+    return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs } };
+  }
+
+  /** Logs an error if a periodic recheck finds work. The cache then missed a change, and the work is done late. */
+  #logMissedChanges(rechecked: readonly string[], { steps, upToDate }: Plan, state: State): void {
+    if (rechecked.length === 0 || steps.length >= MAX_STEPS) return;
+    const upToDateIds = new Set<string>(upToDate.map(({ id }) => id));
+    for (const id of rechecked.filter((candidate) => !upToDateIds.has(candidate)))
+      this.context.log.error("a service was overlooked: please report this as a bug of davit", {
+        service: state.service.get(id)?.name ?? id,
+        first: describeFirstStep(steps, state),
+      });
+  }
+
+  /**
+   * Applies plans to a copy of the state until the plan is empty or the step limit is reached. Returns the last plan.
+   */
+  #planUntilEmpty(scratch: MutableState, first: Plan, planOf: (plannedState: State) => Plan, output: PlanOutput): Plan {
+    let next = first;
+    while (next.steps.length > 0) {
+      output.passes += 1;
+      if (output.passes > MAX_PASSES) {
+        const step = describeFirstStep(next.steps, scratch);
+        this.context.log.error("the plan does not come to rest; going on with what there is", { step });
+        break;
+      }
+      for (const step of next.steps) {
+        output.steps.push(describeStep(step, scratch));
+        const event = stepToEvent(step, scratch);
+        if (event !== undefined) output.events.push(event);
+        const stepChanges = stepToChanges(step, scratch);
+        applyChanges(scratch, stepChanges);
+        this.#upToDate.trackChanges(stepChanges);
+        output.changes.push(...stepChanges);
+      }
+      if (output.steps.length >= MAX_STEPS) break;
+      next = planOf(scratch);
+    }
+    return next;
+  }
+
+  /** Returns the delay until the wake-up time that the last plan requested, capped so that rechecks still run. */
+  #sleepMs(): number {
+    const { clock } = this.context;
+    const delayMs = (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) - clock.nowMs();
+    const maxSleepMs = this.#upToDate.hasOverdueServices(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
+    return Math.min(Math.max(delayMs, 1), maxSleepMs);
+  }
+}
+
+function earlier(a: number | undefined, b: number | undefined): number | undefined {
+  return a === undefined || b === undefined ? (a ?? b) : Math.min(a, b);
+}
+
+function describeFirstStep(steps: readonly Step[], state: State): string {
+  const [first] = steps;
+  return first === undefined ? "" : describeStep(first, state);
+}

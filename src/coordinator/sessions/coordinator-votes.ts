@@ -1,0 +1,112 @@
+// Records which nodes accept or refuse this coordinator, and acts on the majority decision (see
+// core/lease/acceptance.ts). A refused coordinator exits. While the result is undecided, it keeps no session open. No
+// node is then ready, so nothing is sent, replaced or deleted based on possibly stale data.
+
+import { type Acceptance, type Answer, judgeAcceptance } from "../../core/lease/acceptance.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
+import type { Log } from "../../ports/log.ts";
+import { STATE_DIR } from "../../ssh/paths.ts";
+import type { CommitQueue } from "../commit-queue.ts";
+import { nodeEvent } from "./report-batcher.ts";
+
+/**
+ * The files that an agent must delete to switch to another coordinator. The epoch alone is not enough: stored
+ * assignments, routes and state backups may have higher revisions than this coordinator's, which would then be
+ * discarded as outdated.
+ */
+export const COORDINATOR_STATE_FILES = ["epoch.json", "work.json", "routes.json", STATE_BACKUPS_FOLDER] as const;
+
+export type CoordinatorVotesInput = {
+  readonly queue: CommitQueue;
+  readonly log: Log;
+  readonly fatal: (error: DavitError) => void;
+  /** Closes all sessions. */
+  readonly pause: (reason: string) => void;
+  /** Reconnects to all nodes immediately. */
+  readonly resume: () => void;
+};
+
+export class CoordinatorVotes {
+  readonly #input: CoordinatorVotesInput;
+  readonly #votes = new Map<NodeId, Answer>();
+  #acceptance: Acceptance = { verdict: "accepted", accepting: 0, refusing: [], counted: 0 };
+
+  constructor(input: CoordinatorVotesInput) {
+    this.#input = input;
+  }
+
+  /** The reason why no session may stay open now, or undefined if sessions are allowed. */
+  get pauseReason(): string | undefined {
+    const { verdict, accepting, refusing, counted } = this.#acceptance;
+    if (verdict === "accepted") return undefined;
+    return `the coordinator changes nothing until most nodes accept it (${accepting} of ${counted} do; refused by ${refusing.join(", ")}). Containers keep running`;
+  }
+
+  /** If the node refuses this coordinator, returns a message with the command that fixes it. */
+  refusalOf(id: NodeId): string | undefined {
+    const node = this.#input.queue.state.node.get(id);
+    return node !== undefined && this.#votes.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
+  }
+
+  recordAcceptance(id: NodeId): void {
+    this.#votes.set(id, "accepts");
+    this.recount();
+  }
+
+  /** Records a node's refusal. `message` is the agent's reason. */
+  recordRefusal(id: NodeId, message: string): void {
+    if (this.#votes.get(id) === "refuses") return;
+    this.#votes.set(id, "refuses");
+    const { queue, log } = this.#input;
+    const node = queue.state.node.get(id)?.name ?? id;
+    log.warn(`${node} refuses this coordinator`, { reason: message });
+    this.#evaluate();
+    if (this.#acceptance.verdict === "refused") return;
+    const event = nodeEvent(queue.state, id, "node.refused", describeRefusal(node));
+    queue
+      .commit(() => ({ changes: [], events: [event], result: undefined }))
+      .catch((error: unknown) => log.error("cannot save the event of a refusal", { node, reason: reasonOf(error) }));
+  }
+
+  /**
+   * Recounts an undecided vote. Call it when nodes have changed. Only a new refusal can overturn an acceptance, because
+   * removing a node says nothing about the coordinator's data.
+   */
+  recount(): void {
+    if (this.#acceptance.verdict === "undecided") this.#evaluate();
+  }
+
+  #evaluate(): void {
+    const { queue, log, fatal, pause, resume } = this.#input;
+    const previousVerdict = this.#acceptance.verdict;
+    if (previousVerdict === "refused") return;
+    this.#acceptance = judgeAcceptance([...queue.state.node.values()], this.#votes);
+    if (this.#acceptance.verdict === previousVerdict) return;
+    const reason = this.pauseReason;
+    if (reason === undefined) {
+      log.info("most nodes accept this coordinator");
+      return resume();
+    }
+    pause(reason);
+    if (this.#acceptance.verdict === "refused") fatal(refusedByMajorityError(this.#acceptance));
+    else log.warn(reason);
+  }
+}
+
+function describeRefusal(name: string): string {
+  const command = `cd ${STATE_DIR} && rm -rf ${COORDINATOR_STATE_FILES.join(" ")} && systemctl restart davit-agent`;
+  return `refuses this coordinator, because it has followed another one. To keep this one, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
+}
+
+function refusedByMajorityError({ refusing, counted }: Acceptance): DavitError {
+  return new DavitError(
+    "forked_history",
+    `the cluster refuses this coordinator, because its data is old: ${refusing.length} of ${counted} nodes (${refusing.join(", ")}) have followed another one`,
+    {
+      wayOut:
+        "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this data",
+    },
+  );
+}

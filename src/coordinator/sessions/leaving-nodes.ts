@@ -1,0 +1,83 @@
+// Tracks nodes whose hosts are shutting down. Sends each one the number of its tasks that are still moving to other
+// nodes, so that it can finish the shutdown when none is left.
+
+import type { NodeId } from "../../core/model/ids.ts";
+import { type LeavingTasks, leavingTasks } from "../../core/plan/moves.ts";
+import type { Log } from "../../ports/log.ts";
+import type { CommitQueue } from "../commit-queue.ts";
+import { nodeEvent } from "./report-batcher.ts";
+
+export type LeavingNodesInput = {
+  readonly queue: Pick<CommitQueue, "state" | "commit">;
+  readonly log: Log;
+  /** Sends a node the number of its tasks that are still moving. */
+  readonly sendMovingCount: (id: NodeId, tasks: number) => void;
+};
+
+export class LeavingNodes {
+  readonly #input: LeavingNodesInput;
+  #ids: ReadonlySet<NodeId> = new Set();
+  /** The nodes that are waiting for their tasks to move, with the last count sent to each. */
+  readonly #lastSentCounts = new Map<NodeId, number | undefined>();
+  /** Nodes whose shutdown event has not been emitted yet. */
+  readonly #unannounced = new Set<NodeId>();
+
+  constructor(input: LeavingNodesInput) {
+    this.#input = input;
+  }
+
+  /** The IDs of the nodes that are shutting down. The set is replaced on each change, never mutated. */
+  get ids(): ReadonlySet<NodeId> {
+    return this.#ids;
+  }
+
+  /** Records whether a node's host is shutting down. Run the planner afterwards. */
+  setLeaving(id: NodeId, isLeaving: boolean): void {
+    const others = [...this.#ids].filter((other) => other !== id);
+    if (isLeaving) {
+      this.#lastSentCounts.set(id, undefined);
+      if (!this.#ids.has(id)) this.#unannounced.add(id);
+      this.#ids = new Set([...others, id]);
+    } else if (this.#ids.has(id)) {
+      this.#lastSentCounts.delete(id);
+      this.#unannounced.delete(id);
+      this.#ids = new Set(others);
+    }
+  }
+
+  /**
+   * Called when the node's session closes, because the host is off or stopped waiting. The node counts as shutting down
+   * until it reconnects.
+   */
+  onSessionClosed(id: NodeId): void {
+    this.#lastSentCounts.delete(id);
+  }
+
+  /** Sends changed task counts to the waiting nodes. Call it whenever the planner is idle. */
+  sendCounts(): void {
+    const { queue, sendMovingCount } = this.#input;
+    for (const [id, lastSent] of this.#lastSentCounts) {
+      const leaving = leavingTasks(queue.state, id);
+      const movingCount = leaving.moving.length;
+      if (lastSent === movingCount) continue;
+      this.#lastSentCounts.set(id, movingCount);
+      sendMovingCount(id, movingCount);
+      if (this.#unannounced.delete(id)) this.#emitShutdownEvent(id, leaving);
+    }
+  }
+
+  #emitShutdownEvent(id: NodeId, { moving, staying }: LeavingTasks): void {
+    const { queue, log } = this.#input;
+    const stayingText =
+      staying.length === 0 ? "" : `; ${staying.length === 1 ? "1 stays" : `${staying.length} stay`} with it`;
+    const movingText = moving.length === 1 ? "1 task" : `${moving.length === 0 ? "no" : moving.length} tasks`;
+    const message = `shuts down: moving ${movingText} away${stayingText}`;
+    queue
+      .commit((state) => ({
+        changes: [],
+        events: [nodeEvent(state, id, "node.shutting_down", message)],
+        result: undefined,
+      }))
+      .catch(() => log.error("event not committed", { node: id, event: message }));
+  }
+}

@@ -1,0 +1,356 @@
+// Runs one session with one agent: the handshake (challenge, open, welcome), heartbeats and lease renewals, and the
+// sending of assignments and routes. The agent's reports are passed to `events`.
+
+import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
+import type { NodeId, TaskId } from "../../core/model/ids.ts";
+import { type EpochChain, LEASE_MS } from "../../core/model/lease.ts";
+import type { Node, TaskStatus } from "../../core/model/records.ts";
+import type { Assignments } from "../../core/model/assignments.ts";
+import type { NodeProgress } from "../../core/model/world.ts";
+import {
+  type AgentFrame,
+  type ActivityFrame,
+  type Challenge,
+  CONFIG_PART_CHARS,
+  type NodeMetricsFrame,
+  type TaskStatusFrame,
+  type RefuseFrame,
+  HANDSHAKE_VERSION,
+  type ConfigRequest,
+  type Welcome,
+} from "../../core/protocol/frames.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Log } from "../../ports/log.ts";
+import type { ControlStream } from "../../ports/node-session.ts";
+import { type RoutesUpdateCache, type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
+import { AssignmentSender } from "../documents/assignment-sender.ts";
+
+/** Timeout for the handshake. An agent that takes longer is hung, and a retry is cheap. */
+export const HANDSHAKE_TIMEOUT_MS = 5_000;
+
+/** The callbacks through which a session reports to its owner. */
+export interface SessionEvents {
+  onHeartbeat(id: NodeId): void;
+  /**
+   * Called when the node has connected. No further event for this node follows until the promise resolves. If it
+   * rejects, the handshake fails.
+   */
+  onWelcome(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
+  onTaskStatuses(id: NodeId, frame: TaskStatusFrame): void;
+  onNodeFacts(id: NodeId, onNodeFacts: Welcome["node"]): void;
+  onMetrics(id: NodeId, frame: NodeMetricsFrame): void;
+  onActivity(id: NodeId, frame: ActivityFrame): void;
+  onProgress(id: NodeId, onProgress: Partial<NodeProgress>): void;
+  /** Called when the node's host starts or stops shutting down. */
+  onLeaving(id: NodeId, isLeaving: boolean): void;
+  onClosed(session: NodeSession, reason: string): void;
+  /** Called when the agent refuses this coordinator because it follows a different epoch chain. */
+  onRefused(id: NodeId, message: string): void;
+}
+
+/** Creates and checks the two tokens of a handshake. */
+export interface SessionTrust {
+  /**
+   * Creates the coordinator's token for one node. It contains the agent's challenge and is signed with the newest key
+   * that the agent trusts.
+   */
+  openToken(node: Node, challenge: string, knownKeys: readonly string[] | undefined): Promise<string>;
+  /** Rejects with `unauthenticated` unless the node's key signed this challenge. */
+  checkWelcome(node: Node, token: string, challenge: string): Promise<void>;
+  /** Returns the public keys (JWK texts) that agents must trust from now on. */
+  issuerKeys(): readonly string[];
+}
+
+export type SessionContext = {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly trust: SessionTrust;
+  readonly chain: EpochChain;
+  readonly events: SessionEvents;
+  /** Returns a new random nonce for the agent to sign. */
+  readonly newNonce: () => string;
+  /** Returns a config's content as Base64, if the node's assignments need it. */
+  readonly configOf: (id: NodeId, config: string) => string | undefined;
+  /** Returns the node's current assignments and their revision. */
+  readonly assignmentsOf: (id: NodeId) => { readonly revision: number; readonly sections: Assignments["sections"] };
+  /** Returns the last reported status of a task. */
+  readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
+  /** Returns the current routes, which are the same for every node. */
+  readonly routes: () => RoutesSnapshot;
+  readonly routesUpdateCache: RoutesUpdateCache;
+  /** Called when the agent has received the last routes update. The owner should then call `sendRoutes` soon. */
+  readonly onReadyForRoutes: (session: NodeSession) => void;
+};
+
+export class NodeSession {
+  readonly node: Node;
+  readonly #stream: ControlStream;
+  readonly #context: SessionContext;
+  #assignments: AssignmentSender | undefined;
+  #routes: RoutesSender | undefined;
+  #closeReason: string | undefined;
+
+  private constructor(node: Node, stream: ControlStream, context: SessionContext) {
+    this.node = node;
+    this.#stream = stream;
+    this.#context = context;
+  }
+
+  /** Opens a session on a new stream. Closes the stream if the handshake fails. */
+  static async open(node: Node, stream: ControlStream, context: SessionContext): Promise<NodeSession> {
+    const session = new NodeSession(node, stream, context);
+    const reader = new HandshakeReader(stream, context.clock);
+    try {
+      const challenge = await reader.next("challenge");
+      await session.#answerChallenge(challenge);
+      const welcome = await reader.next("welcome");
+      session.#createSenders(welcome);
+      await session.#checkWelcome(welcome);
+    } catch (error) {
+      reader.cancelTimeout();
+      stream.close(reasonOf(error));
+      if (error instanceof DavitError && error.code === "forked_history")
+        context.events.onRefused(node.id, error.message);
+      throw error;
+    }
+    reader.forwardTo(
+      (frame) => session.#receive(frame),
+      (reason) => session.#markClosed(reason),
+    );
+    if (session.#closeReason !== undefined)
+      throw new DavitError("unavailable", `cannot connect: ${session.#closeReason}`);
+    return session;
+  }
+
+  #nonce = "";
+
+  async #answerChallenge(challenge: Challenge): Promise<void> {
+    if (challenge.protocol !== HANDSHAKE_VERSION) throw incompatibleAgentError(this.node, challenge);
+    if (challenge.nodeId !== this.node.id) {
+      throw new DavitError(
+        "unauthenticated",
+        `cannot connect to ${this.node.name}: the agent at its address is node ${challenge.nodeId}`,
+        {
+          wayOut: `run davit node rm --force ${this.node.name}, then add the host again`,
+        },
+      );
+    }
+    const { chain, trust, newNonce } = this.#context;
+    this.#nonce = newNonce();
+    const token = await trust.openToken(this.node, challenge.nonce, challenge.knownKeys);
+    this.#stream.send({
+      type: "open",
+      protocol: HANDSHAKE_VERSION,
+      token,
+      chain,
+      nonce: this.#nonce,
+      issuerKeys: trust.issuerKeys(),
+    });
+  }
+
+  #createSenders(welcome: Welcome): void {
+    const { chain, clock, log, assignmentsOf, statusOf, routes, routesUpdateCache, onReadyForRoutes, events } =
+      this.#context;
+    const epoch = chain.at(-1)?.epoch ?? 0;
+    this.#assignments = new AssignmentSender(
+      {
+        epoch,
+        log: log.with({ node: this.node.name }),
+        snapshot: () => assignmentsOf(this.node.id),
+        statusOf,
+        isStreamFull: () => this.#stream.isFull === true,
+        send: (frame) => this.#stream.send(frame),
+      },
+      welcome,
+    );
+    this.#routes = new RoutesSender(
+      {
+        epoch,
+        snapshot: routes,
+        updateCache: routesUpdateCache,
+        onReady: () => onReadyForRoutes(this),
+        bootMs: () => clock.bootMs(),
+        send: (frame) => this.#stream.send(frame),
+        onApplied: (routesApplied) => events.onProgress(this.node.id, { routesApplied }),
+      },
+      welcome.routes,
+    );
+  }
+
+  async #checkWelcome(welcome: Welcome): Promise<void> {
+    const { events, trust } = this.#context;
+    await trust.checkWelcome(this.node, welcome.token, this.#nonce);
+    events.onLeaving(this.node.id, false);
+    await events.onWelcome(this.node.id, welcome);
+  }
+
+  #receive(frame: AgentFrame): void {
+    const { events } = this.#context;
+    const { id } = this.node;
+    switch (frame.type) {
+      case "beat":
+        return this.#renewLease(frame.seq);
+      case "observe":
+        return events.onTaskStatuses(id, frame);
+      case "node":
+        return events.onNodeFacts(id, frame.node);
+      case "measured":
+        return events.onMetrics(id, frame);
+      case "called":
+        return events.onActivity(id, frame);
+      case "leaving":
+        return events.onLeaving(id, true);
+      case "applied":
+        events.onProgress(id, { workApplied: frame.applied.generation });
+        this.#assignments?.confirm(frame.received);
+        return frame.routes === undefined ? undefined : this.#routes?.recordProgress(frame.routes);
+      case "moreRoutes":
+        return this.#routes?.sendNextPart();
+      case "resync":
+        return (frame.of === "routes" ? this.#routes : this.#assignments)?.resync();
+      case "wantConfig":
+        return this.#sendConfigPart(frame);
+      case "refuse":
+        return this.close(`the agent refused the connection: ${frame.message}`);
+      case "challenge":
+      case "welcome":
+        return this.close(`the agent sent ${frame.type} twice`);
+      default:
+        return this.#context.log.warn("unknown frame ignored", {
+          node: this.node.name,
+          frame: String((frame as { type: unknown }).type),
+        });
+    }
+  }
+
+  #renewLease(seq: number): void {
+    const { clock, chain, events } = this.#context;
+    const newest = chain.at(-1);
+    if (newest === undefined) return;
+    // The lease starts now, before the renewal is sent.
+    events.onHeartbeat(this.node.id);
+    const work = this.#assignments?.target;
+    this.#stream.send({
+      type: "grant",
+      seq,
+      epoch: newest.epoch,
+      nonce: newest.nonce,
+      leaseMs: LEASE_MS,
+      issuerTimeMs: clock.nowMs(),
+      ...(work === undefined ? {} : { work }),
+    });
+  }
+
+  /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
+  sendMoving(tasks: number): void {
+    if (this.#closeReason === undefined) this.#stream.send({ type: "moving", tasks });
+  }
+
+  /** Sends the assignments that the agent does not have yet. */
+  sendAssignments(): void {
+    if (this.#closeReason === undefined) this.#assignments?.sendChanges();
+  }
+
+  /** Error messages about assignments that cannot be sent to this node. */
+  get assignmentProblems(): readonly string[] {
+    return this.#assignments?.problems ?? [];
+  }
+
+  /** Sends the routes that the agent does not have yet, unless an update is still in flight. */
+  sendRoutes(): void {
+    if (this.#closeReason === undefined) this.#routes?.sendChanges();
+  }
+
+  /** How long the node has had unapplied routes. */
+  get routesBehindMs(): number {
+    return this.#routes?.behindMs ?? 0;
+  }
+
+  #sendConfigPart({ config, offset }: ConfigRequest): void {
+    const text = this.#context.configOf(this.node.id, config);
+    if (text === undefined) return this.#stream.send({ type: "noConfig", config });
+    const data = text.slice(offset, offset + CONFIG_PART_CHARS);
+    this.#stream.send({ type: "config", config, offset, length: text.length, data });
+  }
+
+  /** Closes the session. With `sendBye`, first sends the reason to the agent. */
+  close(reason: string, sendBye = false): void {
+    if (this.#closeReason !== undefined) return;
+    if (sendBye) this.#stream.send({ type: "bye", message: reason });
+    this.#markClosed(reason);
+    this.#stream.close(reason);
+  }
+
+  #markClosed(reason: string): void {
+    if (this.#closeReason !== undefined) return;
+    this.#closeReason = reason;
+    this.#context.events.onClosed(this, reason);
+  }
+}
+
+/** The advice is part of the message, because a node's status has no separate hint. */
+function incompatibleAgentError({ name }: Node, { protocol, agentVersion }: Challenge): DavitError {
+  const advice =
+    protocol < HANDSHAKE_VERSION
+      ? "is too old for this coordinator: run davit upgrade"
+      : "is newer than this coordinator and does not work with it: run davit upgrade with the newest davit";
+  return new DavitError("not_supported", `cannot connect to ${name}: its agent (version ${agentVersion}) ${advice}`);
+}
+
+const ERROR_CODE_BY_REFUSAL = {
+  forked_history: "forked_history",
+  protocol: "not_supported",
+  unauthenticated: "unauthenticated",
+  superseded: "unauthenticated",
+} as const satisfies Readonly<Record<RefuseFrame["code"], ErrorCode>>;
+
+/** Buffers frames so that the handshake can await them one by one. Afterwards it forwards all frames to the session. */
+class HandshakeReader {
+  readonly #frames: AgentFrame[] = [];
+  #closeReason: string | undefined;
+  #wake: (() => void) | undefined;
+  #onFrame: ((frame: AgentFrame) => void) | undefined;
+  #onClose: ((reason: string) => void) | undefined;
+  readonly #timer;
+
+  constructor(stream: ControlStream, clock: Clock) {
+    this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, () =>
+      this.#close(`no answer within ${HANDSHAKE_TIMEOUT_MS / 1_000} s`),
+    );
+    stream.onFrame((frame) => {
+      if (this.#onFrame !== undefined) return this.#onFrame(frame);
+      this.#frames.push(frame);
+      this.#wake?.();
+    });
+    stream.onClose((reason) => this.#close(reason));
+  }
+
+  #close(reason: string): void {
+    this.#closeReason ??= reason;
+    this.#onClose?.(reason);
+    this.#wake?.();
+  }
+
+  async next<Type extends "challenge" | "welcome">(type: Type): Promise<Extract<AgentFrame, { type: Type }>> {
+    while (this.#frames.length === 0 && this.#closeReason === undefined)
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    const frame = this.#frames.shift();
+    if (frame === undefined) throw new DavitError("unavailable", `cannot connect: ${this.#closeReason ?? "closed"}`);
+    if (frame.type === type) return frame as Extract<AgentFrame, { type: Type }>;
+    if (frame.type === "refuse")
+      throw new DavitError(ERROR_CODE_BY_REFUSAL[frame.code], `the agent refused the connection: ${frame.message}`);
+    throw new DavitError("invalid_input", `cannot connect: expected ${type}, got ${frame.type}`);
+  }
+
+  cancelTimeout(): void {
+    this.#timer.cancel();
+  }
+
+  forwardTo(onFrame: (frame: AgentFrame) => void, onClose: (reason: string) => void): void {
+    this.#timer.cancel();
+    this.#onClose = onClose;
+    this.#onFrame = onFrame;
+    for (const frame of this.#frames.splice(0)) onFrame(frame);
+    if (this.#closeReason !== undefined) onClose(this.#closeReason);
+  }
+}

@@ -1,0 +1,241 @@
+// Monitors the nodes' leases. Starts indirect probes of silent nodes, and saves when a node is lost or returns.
+// core/lease decides each node's presence (such as ready or lost).
+
+import { reasonOf } from "../../core/model/errors.ts";
+import { asId, type NodeId } from "../../core/model/ids.ts";
+import type { Change, EventDraft } from "../../core/model/records.ts";
+import type { Presence, State } from "../../core/model/world.ts";
+import {
+  heartbeatReceived,
+  contactLost,
+  type LeaseTable,
+  indirectProbeFailed,
+  silenceOf,
+  startLeases,
+  tickLeases,
+} from "../../core/lease/leases.ts";
+import type { Timer } from "../../ports/clock.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import { nodeEvent } from "./report-batcher.ts";
+
+/** The maximum delay before a lost node is noticed. With ten nodes, a check takes microseconds. */
+const TICK_MS = 250;
+const LOSS_HISTORY_LIMIT = 5;
+const SAVE_RETRY_MS = 1_000;
+
+export type PresenceControllerInput = {
+  /** Tries to reach a silent node through other nodes. Resolves with true if it is connected afterwards. */
+  readonly probeThrough: (id: NodeId) => Promise<boolean>;
+  /** True if the node's host announced a normal shutdown. */
+  readonly isLeaving: (id: NodeId) => boolean;
+  /** True if the node responds but refuses this coordinator. */
+  readonly isRefusing?: (id: NodeId) => boolean;
+  /** Called when a node's presence changes, or when failover is suspended or resumed. The planner should then run. */
+  readonly onChange: () => void;
+};
+
+export class PresenceController extends Controller {
+  readonly #input: PresenceControllerInput;
+  #leases: LeaseTable;
+  #presence: ReadonlyMap<NodeId, Presence> = new Map();
+  #connecting: ReadonlySet<NodeId> = new Set();
+  #evaluateTimer: Timer | undefined;
+  #isSavePending = false;
+  /** The reason why the last commit failed. A repeating error is logged only once. */
+  #lastSaveError: string | undefined;
+
+  constructor(context: ControllerContext, input: PresenceControllerInput) {
+    super(context, { name: "leases", firstRunAfterMs: TICK_MS, retryMs: TICK_MS });
+    this.#input = input;
+    const ids = [...context.queue.state.node.values()].map((node) => node.id);
+    this.#leases = startLeases(ids, context.clock.bootMs());
+  }
+
+  /** Evaluates presence immediately, because the other controllers need it in their first run. */
+  override start(): void {
+    super.start();
+    this.#evaluate();
+  }
+
+  override stop(): void {
+    super.stop();
+    this.#evaluateTimer?.cancel();
+  }
+
+  protected override reconcile(): NextRunMs {
+    this.#evaluate();
+    return TICK_MS;
+  }
+
+  get presence(): ReadonlyMap<NodeId, Presence> {
+    return this.#presence;
+  }
+
+  /** Nodes that have not connected since this coordinator started, and may still do so. */
+  get connecting(): ReadonlySet<NodeId> {
+    return this.#connecting;
+  }
+
+  /**
+   * Returns how long a node has been silent. It is measured now, not at the last tick, because timers are based on it.
+   */
+  get silentMs(): (id: NodeId) => number {
+    const table = this.#leases;
+    const nowMs = this.context.clock.bootMs();
+    return (id) => silenceOf(table, id, nowMs, TICK_MS);
+  }
+
+  get failoverSuspended(): boolean {
+    return this.#leases.failoverSuspended;
+  }
+
+  /**
+   * Refreshes presence if a tick is overdue. Call it before planning. After this process was paused, other work may run
+   * before the next tick and would see stale data: silence caused only by the pause, or nodes that seem connected but
+   * are not.
+   */
+  refreshIfStale(): void {
+    if (this.context.clock.bootMs() - this.#leases.lastTickMs > TICK_MS) this.#evaluate();
+  }
+
+  heartbeat(id: NodeId): void {
+    this.#leases = heartbeatReceived(this.#leases, id, this.context.clock.bootMs());
+    if (this.#presence.get(id) !== "ready") this.#scheduleEvaluation();
+  }
+
+  contactLost(id: NodeId): void {
+    this.#leases = contactLost(this.#leases, id);
+    this.#scheduleEvaluation();
+  }
+
+  /** Evaluates at most once per event loop turn, because all connections may break at the same time. */
+  #scheduleEvaluation(): void {
+    this.#evaluateTimer ??= this.context.clock.after(0, () => {
+      this.#evaluateTimer = undefined;
+      if (!this.isStopped) this.#evaluate();
+    });
+  }
+
+  #evaluate(): void {
+    const { queue, clock } = this.context;
+    const nodes = [...queue.state.node.values()];
+    const dead = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
+    const wasSuspended = this.#leases.failoverSuspended;
+    const tick = tickLeases(
+      this.#leases,
+      nodes.map((node) => node.id),
+      dead,
+      clock.bootMs(),
+    );
+    this.#leases = tick.table;
+    for (const id of tick.toProbe) void this.#probe(id);
+    const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);
+    // Keep the same map while nothing changes, because the planner compares it by identity.
+    if (changed.length > 0 || tick.presence.size !== this.#presence.size) this.#presence = tick.presence;
+    if (wasSuspended !== tick.table.failoverSuspended) this.#emitFailoverEvent(tick.table.failoverSuspended);
+    const previousConnectingCount = this.#connecting.size;
+    this.#connecting = tick.connecting;
+    if (
+      changed.length === 0 &&
+      wasSuspended === tick.table.failoverSuspended &&
+      previousConnectingCount === tick.connecting.size
+    )
+      return;
+    this.#save();
+    this.#input.onChange();
+  }
+
+  async #probe(id: NodeId): Promise<void> {
+    const isReachable = await this.#input.probeThrough(id).catch(() => false);
+    if (isReachable) return;
+    this.#leases = indirectProbeFailed(this.#leases, id);
+    this.#evaluate();
+  }
+
+  #emitFailoverEvent(isSuspended: boolean): void {
+    const { queue, log } = this.context;
+    const message = isSuspended
+      ? "failover is suspended: more than half of the nodes stopped responding at the same time, so the coordinator itself may be cut off. Run davit node ls. If a node is really dead, run davit node confirm-dead NODE"
+      : "failover is active again: enough nodes respond";
+    log.warn(message);
+    const [cluster] = queue.state.cluster.values();
+    if (cluster === undefined) return;
+    const event: EventDraft = {
+      type: isSuspended ? "cluster.valve_shut" : "cluster.valve_open",
+      subject: { kind: "cluster", id: cluster.id, name: cluster.name },
+      message,
+    };
+    queue
+      .commit(() => ({ changes: [], events: [event], result: undefined }))
+      .catch(() => log.error("event not saved: failover suspended or resumed"));
+  }
+
+  /** Saves which nodes are lost or have returned, so that users and the planner can see since when. */
+  #save(): void {
+    // A pending commit reads the latest presence when it runs.
+    if (this.#isSavePending) return;
+    this.#isSavePending = true;
+    const { queue, clock } = this.context;
+    queue
+      .commit((state) => {
+        this.#isSavePending = false;
+        // Use the time of the evaluation, which is earlier than now if the disk is slow. Round it, because boot time is
+        // fractional.
+        const evaluatedAtMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#leases.lastTickMs));
+        const { isLeaving, isRefusing } = this.#input;
+        return { ...presenceChanges(state, this.#presence, evaluatedAtMs, isLeaving, isRefusing), result: undefined };
+      })
+      .then(() => void (this.#lastSaveError = undefined))
+      .catch((error: unknown) => {
+        const reason = reasonOf(error);
+        if (reason !== this.#lastSaveError) this.context.log.error("cannot save which nodes are lost", { reason });
+        this.#lastSaveError = reason;
+        this.#retrySave();
+      });
+  }
+
+  /** Retries after a failure such as a full disk. Otherwise nothing would be saved until the next change. */
+  #retrySave(): void {
+    this.#isSavePending = true;
+    this.context.clock.after(SAVE_RETRY_MS, () => {
+      this.#isSavePending = false;
+      if (!this.isStopped) this.#save();
+    });
+  }
+}
+
+/** Returns the NodeStatus changes and events for nodes that were lost or have returned. Pure. */
+export function presenceChanges(
+  state: State,
+  presence: ReadonlyMap<NodeId, Presence>,
+  nowMs: number,
+  isLeaving: (id: NodeId) => boolean,
+  isRefusing: (id: NodeId) => boolean = () => false,
+): { changes: Change[]; events: EventDraft[] } {
+  const changes: Change[] = [];
+  const events: EventDraft[] = [];
+  for (const [key, status] of state.nodeStatus) {
+    const id: NodeId = asId(key);
+    const current = presence.get(id);
+    if (current === "lost" && status.unseenSinceMs === undefined) {
+      const lostAtMs = isLeaving(id) ? status.lostAtMs : [...status.lostAtMs, nowMs].slice(-LOSS_HISTORY_LIMIT);
+      changes.push({ op: "put", kind: "nodeStatus", record: { ...status, unseenSinceMs: nowMs, lostAtMs } });
+      const cause = isRefusing(id)
+        ? "it refuses this coordinator"
+        : "it does not respond, and no other node reaches it";
+      events.push(
+        nodeEvent(
+          state,
+          id,
+          "node.lost",
+          isLeaving(id) ? "is off: its host was shut down" : `is lost: ${cause}. Its tasks start on other nodes`,
+        ),
+      );
+    } else if (current === "ready" && status.unseenSinceMs !== undefined) {
+      const { unseenSinceMs: _since, ...rest } = status;
+      changes.push({ op: "put", kind: "nodeStatus", record: rest });
+      events.push(nodeEvent(state, id, "node.returned", "is back: its running containers are kept"));
+    }
+  }
+  return { changes, events };
+}

@@ -1,0 +1,213 @@
+// Collects the status reports of agents and commits them in batches. Reports that the planner is waiting for, such as a
+// task becoming healthy or exiting, are committed almost immediately. Others wait up to BATCH_MS, so that thirty
+// containers that start together cause a few commits, not a hundred. Reports about another node's tasks are ignored.
+
+import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
+import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
+import type { NodeId, TaskId } from "../../core/model/ids.ts";
+import { CONDITION_NAMES, CONDITIONS, describeCondition } from "../../core/model/node-conditions.ts";
+import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "../../core/model/records.ts";
+import type { State } from "../../core/model/world.ts";
+import { deleteTaskRecords } from "../../core/plan/step.ts";
+import type { Welcome } from "../../core/protocol/frames.ts";
+import { mergeFacts } from "../../core/assignments/merge-facts.ts";
+import { mergeStatus, stateRank } from "../../core/assignments/merge-status.ts";
+import type { Clock, Timer } from "../../ports/clock.ts";
+import type { Log } from "../../ports/log.ts";
+import type { CommitQueue, CommitRequest } from "../commit-queue.ts";
+
+export const BATCH_MS = 100;
+/** An urgent report is committed after this delay, together with any others that arrive meanwhile. */
+export const URGENT_BATCH_MS = 10;
+/** Delay between retries while the disk is full. */
+const DISK_FULL_RETRY_MS = 1_000;
+/** Maximum length of a text in a report. A longer text indicates a faulty agent. */
+const MAX_TEXT_BYTES = 4_096;
+
+type Facts = Welcome["node"];
+
+export class ReportBatcher {
+  readonly #queue: CommitQueue;
+  readonly #clock: Clock;
+  readonly #log: Log;
+  readonly #tasks = new Map<TaskId, { readonly nodeId: NodeId; readonly status: TaskStatus }>();
+  readonly #removedTasks = new Map<TaskId, NodeId>();
+  readonly #facts = new Map<NodeId, Facts>();
+  #timer: Timer | undefined;
+  /** The boot time at which the timer fires. */
+  #dueMs = 0;
+  /** True if the last commit failed because the disk was full. */
+  #isDiskFull = false;
+
+  constructor(queue: CommitQueue, clock: Clock, log: Log) {
+    this.#queue = queue;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  tasks(nodeId: NodeId, statuses: readonly TaskStatus[], removed: readonly string[]): void {
+    for (const status of statuses) {
+      const pending = this.#tasks.get(status.id);
+      const newer = mergeStatus(pending?.nodeId === nodeId ? pending.status : undefined, truncateTexts(status));
+      if (newer !== undefined) this.#tasks.set(status.id, { nodeId, status: newer });
+    }
+    for (const id of removed) this.#removedTasks.set(id as TaskId, nodeId);
+    const { task: storedTasks } = this.#queue.state;
+    const isUrgent = statuses.some((status) => isUrgentReport(status, storedTasks.get(status.id)));
+    this.#schedule(isUrgent ? URGENT_BATCH_MS : BATCH_MS);
+  }
+
+  facts(nodeId: NodeId, facts: Facts): void {
+    this.#facts.set(nodeId, facts);
+    this.#schedule(URGENT_BATCH_MS);
+  }
+
+  /**
+   * Commits the first report of a connecting node immediately. Resolves when the commit has succeeded or failed. Until
+   * then, the stored status of its tasks may be stale.
+   */
+  commitFirstReport(nodeId: NodeId, facts: Facts, statuses: readonly TaskStatus[]): Promise<void> {
+    this.facts(nodeId, facts);
+    this.tasks(nodeId, statuses, []);
+    return this.#flush();
+  }
+
+  #schedule(withinMs: number): void {
+    const delayMs = this.#isDiskFull ? DISK_FULL_RETRY_MS : withinMs;
+    const dueMs = this.#clock.bootMs() + delayMs;
+    if (this.#timer !== undefined && this.#dueMs <= dueMs) return;
+    this.#timer?.cancel();
+    this.#dueMs = dueMs;
+    this.#timer = this.#clock.after(delayMs, () => void this.#flush());
+  }
+
+  #flush(): Promise<void> {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    const tasks = [...this.#tasks.values()];
+    const removed = [...this.#removedTasks];
+    const facts = [...this.#facts];
+    const requeue = (): void => this.#requeue(tasks, removed, facts);
+    this.#tasks.clear();
+    this.#removedTasks.clear();
+    this.#facts.clear();
+    return this.#queue
+      .commit((state) => ({ ...applyReports(state, tasks, removed, facts, this.#clock.nowMs()), result: undefined }))
+      .then(() => void (this.#isDiskFull = false))
+      .catch((error: unknown) => {
+        const wasFull = this.#isDiskFull;
+        this.#isDiskFull = error instanceof DiskFullError;
+        if (!wasFull || !this.#isDiskFull) this.#log.error("observations not committed", { reason: reasonOf(error) });
+        // Agents report each change only once, so requeue reports that failed because of a full disk or another change
+        // in the same batch.
+        if (this.#isDiskFull || (error instanceof DavitError && error.code === "out_of_sequence")) requeue();
+      });
+  }
+
+  /** Requeues reports after a failed commit, unless newer ones have arrived. */
+  #requeue(
+    tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
+    removed: readonly (readonly [TaskId, NodeId])[],
+    facts: readonly (readonly [NodeId, Facts])[],
+  ): void {
+    for (const report of tasks) if (!this.#tasks.has(report.status.id)) this.#tasks.set(report.status.id, report);
+    for (const [id, nodeId] of removed) this.#removedTasks.set(id, nodeId);
+    for (const [id, reported] of facts) if (!this.#facts.has(id)) this.#facts.set(id, reported);
+    this.#schedule(BATCH_MS);
+  }
+}
+
+/**
+ * True if the report unblocks the planner: the task is prepared for its start, has a health result, or has terminated.
+ */
+function isUrgentReport({ state, healthy }: TaskStatus, task: Task | undefined): boolean {
+  if (state === "ready") return task?.onlyPrepare === true;
+  return state === "running" ? healthy !== undefined : stateRank(state) > stateRank("running");
+}
+
+/** Converts reports into state changes and events. Pure, as the commit queue requires. */
+function applyReports(
+  state: State,
+  tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
+  removed: readonly (readonly [TaskId, NodeId])[],
+  facts: readonly (readonly [NodeId, Facts])[],
+  nowMs: number,
+): CommitRequest {
+  const changes: Change[] = [];
+  const events: EventDraft[] = [];
+  for (const { nodeId, status } of tasks) {
+    const task = state.task.get(status.id);
+    if (task?.nodeId !== nodeId) continue;
+    const stored = state.taskStatus.get(status.id);
+    const merged = mergeStatus(stored, status);
+    if (merged === undefined) continue;
+    changes.push({ op: "put", kind: "taskStatus", record: merged });
+    const event =
+      stored?.state === merged.state &&
+      stored.attempt === merged.attempt &&
+      stored.healthy === merged.healthy &&
+      stored.outage === merged.outage
+        ? undefined
+        : taskEvent(state, task, merged);
+    if (event !== undefined) events.push(event);
+  }
+  for (const [id, nodeId] of removed) {
+    const task = state.task.get(id);
+    if (task?.nodeId !== nodeId || task.desired !== "remove") continue;
+    changes.push(...deleteTaskRecords(state, id));
+  }
+  for (const [id, reported] of facts) {
+    if (!state.node.has(id)) continue;
+    const stored = state.nodeStatus.get(id);
+    const record = mergeFacts(id, stored, reported, nowMs);
+    if (JSON.stringify(record) !== JSON.stringify(stored)) changes.push({ op: "put", kind: "nodeStatus", record });
+    if (stored !== undefined && stored.bootId !== reported.bootId)
+      events.push(nodeEvent(state, id, "node.rebooted", "has rebooted"));
+    events.push(...conditionEvents(state, stored, record));
+  }
+  return { changes, events };
+}
+
+/**
+ * Returns an event such as "node.engine_failed" when a condition appears, and "node.engine_recovered" when it clears.
+ */
+function conditionEvents(state: State, stored: NodeStatus | undefined, { id, conditions }: NodeStatus): EventDraft[] {
+  return CONDITION_NAMES.flatMap((name) => {
+    const [before, after] = [stored?.conditions?.[name], conditions?.[name]];
+    if ((before === undefined) === (after === undefined)) return [];
+    return after === undefined
+      ? nodeEvent(state, id, `node.${name}_recovered`, `has recovered: ${CONDITIONS[name].recovery}`)
+      : nodeEvent(state, id, `node.${name}_failed`, `has a problem: ${describeCondition(name, after)}`);
+  });
+}
+
+function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
+  const node = state.node.get(task.nodeId ?? "")?.name ?? task.nodeId ?? "";
+  const healthSuffix = status.healthy === undefined ? "" : status.healthy ? ", healthy" : ", unhealthy";
+  const reasonSuffix = status.reason === "" ? "" : `: ${status.reason}`;
+  const name = taskName(task, state);
+  const displayState = shownState(task, status);
+  return {
+    type: `task.${displayState}`,
+    subject: { kind: "task", id: task.id, name },
+    message: `${name} on ${node}: ${displayState}${healthSuffix}${status.attempt > 1 ? `, attempt ${status.attempt}` : ""}${reasonSuffix}`,
+    data: { service: serviceNameOf(task, state), node, attempt: status.attempt },
+  };
+}
+
+/** Creates an event whose message is the node's name followed by `text`. */
+export function nodeEvent(state: State, id: NodeId, type: string, text: string): EventDraft {
+  const name = state.node.get(id)?.name ?? id;
+  return { type, subject: { kind: "node", id, name }, message: `${name} ${text}` };
+}
+
+function truncateTexts(status: TaskStatus): TaskStatus {
+  const truncate = (text: string): string =>
+    text.length > MAX_TEXT_BYTES ? `${text.slice(0, MAX_TEXT_BYTES)}…` : text;
+  return {
+    ...status,
+    reason: truncate(status.reason),
+    ...(status.lastOutput === undefined ? {} : { lastOutput: truncate(status.lastOutput) }),
+    ...(status.probeAnswer === undefined ? {} : { probeAnswer: truncate(status.probeAnswer) }),
+  };
+}

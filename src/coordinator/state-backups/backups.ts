@@ -1,0 +1,64 @@
+// Creates backups of the running coordinator: a consistent snapshot of its database, plus the key that decrypts it.
+// Backups are built in memory and need no free disk space.
+
+import packageJson from "../../../package.json" with { type: "json" };
+import type { EpochChain } from "../../core/model/lease.ts";
+import type { BackupManifest, PackedBackup } from "../../core/model/backup.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { SerialQueue } from "../../core/model/serial-queue.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { DatabaseSnapshot } from "../../store/messages.ts";
+import { packBackup } from "../../store/pack-backup.ts";
+import { clusterOf } from "../../core/facts/nodes.ts";
+import type { CommitQueue } from "../commit-queue.ts";
+
+export type BackupInput = {
+  readonly copy: () => Promise<DatabaseSnapshot>;
+  readonly secretKey: Uint8Array;
+  readonly queue: Pick<CommitQueue, "state">;
+  readonly chain: EpochChain;
+  readonly clock: Pick<Clock, "nowMs">;
+  readonly options?: BackupManifest["options"];
+};
+
+/**
+ * Creates one backup at a time, because each needs several times the database's size in memory. `isStateBackup` marks
+ * the automatic backups that are stored on nodes. These are queued. A user's backup also waits in the queue, but fails
+ * if another user's backup is in progress.
+ */
+export function createBackups(input: BackupInput): (isStateBackup?: boolean) => Promise<PackedBackup> {
+  const serialQueue = new SerialQueue();
+  let isUserBackupPending = false;
+  return async (isStateBackup = false) => {
+    if (isStateBackup) return await serialQueue.run(() => createBackup(input));
+    if (isUserBackupPending)
+      throw new DavitError("too_many", "cannot start the backup: another one is in progress", {
+        wayOut: "try again in a moment",
+      });
+    isUserBackupPending = true;
+    try {
+      return await serialQueue.run(() => createBackup(input));
+    } finally {
+      isUserBackupPending = false;
+    }
+  };
+}
+
+async function createBackup({ copy, clock, queue, chain, options, secretKey }: BackupInput): Promise<PackedBackup> {
+  const { bytes, revision } = await copy();
+  const metadata = {
+    davitVersion: packageJson.version,
+    createdAt: new Date(clock.nowMs()).toISOString(),
+    clusterId: clusterOf(queue.state).id,
+    epoch: chain.at(-1)?.epoch ?? 0,
+    revision,
+    ...(options === undefined ? {} : { options }),
+  };
+  return await packBackup(metadata, {
+    "davit.db": bytes,
+    // If the backup is unpacked over an older data directory, this empty file replaces the old write-ahead log, which
+    // would corrupt the database.
+    "davit.db-wal": new Uint8Array(0),
+    "secret.key": secretKey,
+  });
+}

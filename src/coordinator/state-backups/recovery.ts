@@ -1,0 +1,41 @@
+// Sets up recovery from a lost coordinator: state backups that are stored on the nodes and encrypted with the recovery
+// key.
+
+import type { RecoveryView } from "../../contract/system.ts";
+import { encryptStateBackup } from "../../auth/recovery-key.ts";
+import { FIRST_PROTOCOL_WITH_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
+import type { PackedBackup } from "../../core/model/backup.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import { writeStateBackup } from "../../ssh/state-backup-scripts.ts";
+import type { Controller, ControllerContext } from "../controllers/controller.ts";
+import type { Coordinator } from "../coordinator.ts";
+import { StateBackupController } from "./state-backup-controller.ts";
+
+export type Recovery = {
+  readonly view: () => RecoveryView;
+  readonly controller: Controller;
+};
+
+export function createRecovery(input: {
+  readonly key: string;
+  readonly context: ControllerContext;
+  readonly backup: (isStateBackup: boolean) => Promise<PackedBackup>;
+  readonly coordinator: Pick<Coordinator, "isReady">;
+  readonly commands: (node: Node) => HostCommands;
+}): Recovery {
+  const { key, context, backup, coordinator, commands } = input;
+  const { queue } = context;
+  const canStoreBackup = ({ id }: Node): boolean =>
+    coordinator.isReady(id) && (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
+  const stateBackups = new StateBackupController(context, {
+    backup: () => backup(true),
+    seal: (header, bytes) => encryptStateBackup(key, header, bytes),
+    nodes: () => [...queue.state.node.values()].filter(canStoreBackup),
+    send: (node, name, encrypted) => writeStateBackup(commands(node), name, encrypted),
+  });
+  return {
+    view: () => ({ key, copies: stateBackups.list() }),
+    controller: stateBackups,
+  };
+}

@@ -1,0 +1,122 @@
+// Sends encrypted state backups to the nodes, so that a lost coordinator can be rebuilt from any node. A backup is sent
+// a few seconds after a change, at most every two minutes, and at a graceful shutdown. A failed upload blocks nothing
+// and is retried with the next backup.
+
+import type { RecoveryView } from "../../contract/system.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { PackedBackup } from "../../core/model/backup.ts";
+import type { NodeId } from "../../core/model/ids.ts";
+import type { Change, Node } from "../../core/model/records.ts";
+import { type StateBackupHeader, stateBackupName } from "../../core/model/state-backup.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+
+/** Not immediately after a change, because changes often arrive in bursts. */
+const CHECK_INTERVAL_MS = 10_000;
+export const MIN_BACKUP_INTERVAL_MS = 120_000;
+/** Limits the final backup at shutdown, because the process must exit in time and nodes may be unreachable. */
+const FINAL_BACKUP_TIMEOUT_MS = 4_000;
+/** Changes of these kinds need no backup, because agents report them again when they reconnect. */
+const STATUS_KINDS: ReadonlySet<Change["kind"]> = new Set(["taskStatus", "nodeStatus"]);
+
+export type StateBackupControllerInput = {
+  readonly backup: () => Promise<PackedBackup>;
+  readonly seal: (header: StateBackupHeader, backup: Uint8Array) => Uint8Array;
+  /** Returns the connected nodes whose agents can store a state backup. */
+  readonly nodes: () => readonly Node[];
+  readonly send: (node: Node, name: string, encrypted: Uint8Array) => Promise<void>;
+};
+
+type SentBackup = {
+  readonly revision: number;
+  readonly sentMs: number;
+  readonly at: string;
+  readonly sizeBytes: number;
+};
+
+export class StateBackupController extends Controller {
+  readonly #input: StateBackupControllerInput;
+  readonly #lastSent = new Map<NodeId, SentBackup>();
+  readonly #problems = new Map<NodeId, string>();
+  /** The newest revision that needs a backup. A coordinator start counts as a change. */
+  #requiredRevision: number;
+  #sending: Promise<void> | undefined;
+
+  constructor(context: ControllerContext, input: StateBackupControllerInput) {
+    super(context, { name: "state-backups", firstRunAfterMs: CHECK_INTERVAL_MS, retryMs: CHECK_INTERVAL_MS });
+    this.#input = input;
+    this.#requiredRevision = context.queue.revision;
+    context.queue.onCommit((changes, revision) => {
+      if (changes.some(({ kind }) => !STATUS_KINDS.has(kind))) this.#requiredRevision = revision;
+    });
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    await this.#sendIfDue(MIN_BACKUP_INTERVAL_MS);
+    return CHECK_INTERVAL_MS;
+  }
+
+  /** Sends a final backup with the latest changes. Takes a few seconds at most. */
+  override async flush(): Promise<void> {
+    const { clock } = this.context;
+    const timeout = Promise.withResolvers<void>();
+    const timer = clock.after(FINAL_BACKUP_TIMEOUT_MS, timeout.resolve);
+    const sendFinalBackup = async (): Promise<void> => {
+      // Wait for a running backup, then send another: it may lack the latest changes. Ignore its failure.
+      await this.#sending?.catch(() => undefined);
+      await this.#sendIfDue(0);
+    };
+    await Promise.race([sendFinalBackup(), timeout.promise]).finally(() => timer.cancel());
+  }
+
+  /** Lists each node's latest backup since this coordinator started, sorted by node name. */
+  list(): RecoveryView["copies"] {
+    const { node: nodes } = this.context.queue.state;
+    return [...nodes.values()]
+      .sort((a, b) => (a.name < b.name ? -1 : 1))
+      .map(({ id, name }) => {
+        const sent = this.#lastSent.get(id);
+        const problem = this.#problems.get(id);
+        return {
+          node: name,
+          ...(sent === undefined ? {} : { at: sent.at, sizeBytes: sent.sizeBytes }),
+          ...(problem === undefined ? {} : { problem }),
+        };
+      });
+  }
+
+  #sendIfDue(minIntervalMs: number): Promise<void> {
+    this.#sending ??= this.#send(minIntervalMs).finally(() => (this.#sending = undefined));
+    return this.#sending;
+  }
+
+  async #send(minIntervalMs: number): Promise<void> {
+    const { clock } = this.context;
+    const { nodes, backup, seal } = this.#input;
+    const isDue = ({ id }: Node): boolean => {
+      const sent = this.#lastSent.get(id);
+      return (
+        sent === undefined || (sent.revision < this.#requiredRevision && clock.bootMs() - sent.sentMs >= minIntervalMs)
+      );
+    };
+    const due = nodes().filter(isDue);
+    if (due.length === 0) return;
+    const { manifest, bytes } = await backup();
+    const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
+    const encrypted = seal({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
+    const sent = { revision, sentMs: clock.bootMs(), at: createdAt, sizeBytes: encrypted.length };
+    await Promise.all(due.map((node) => this.#sendTo(node, stateBackupName(manifest), encrypted, sent)));
+  }
+
+  async #sendTo(node: Node, name: string, encrypted: Uint8Array, sent: SentBackup): Promise<void> {
+    try {
+      await this.#input.send(node, name, encrypted);
+      this.#lastSent.set(node.id, sent);
+      this.#problems.delete(node.id);
+    } catch (error) {
+      const reason = reasonOf(error);
+      if (this.#problems.get(node.id) !== reason)
+        this.context.log.warn("a node does not keep a copy of the state", { node: node.name, reason });
+      this.#problems.set(node.id, reason);
+    }
+  }
+}

@@ -1,0 +1,111 @@
+// Measures resource usage once a minute for the history, and on demand for API requests. The two use separate readings,
+// so requests do not affect the history. Nothing here uses the commit queue.
+
+import { iso } from "../../api/view-helpers.ts";
+import type { UsageBackend } from "../../api/usage-backend.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "../../core/usage/history.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { HistoryFile } from "./history-file.ts";
+import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
+
+/** A mean over a longer time no longer counts as current usage. */
+const CURRENT_USAGE_SPAN_MS = 12_000;
+/** Nodes are queried at most this often, however many requests arrive. */
+const CACHE_TTL_MS = 1_500;
+/** A crash loses at most this much of the history. Each save writes the whole file. */
+const SAVE_INTERVAL_MINUTES = 5;
+
+export type UsageControllerInput = Pick<SamplerInput, "fetchCounters"> & { readonly file: HistoryFile };
+
+export class UsageController extends Controller implements UsageBackend {
+  readonly present: UsageBackend["present"];
+  readonly readings: UsageBackend["readings"];
+  readonly #file: HistoryFile;
+  readonly #sampleMinute: UsageBackend["present"];
+  #history = emptyHistory();
+  #isSaved = true;
+  /** Serialises reads and writes of the file. Never rejects. */
+  #fileQueue: Promise<void>;
+
+  constructor(context: ControllerContext, { fetchCounters, file }: UsageControllerInput) {
+    super(context, { name: "usage", firstRunAfterMs: untilNextMinuteMs(context.clock), retryMs: MINUTE_MS });
+    const { queue, clock, log, worldOf } = this.context;
+    const input: SamplerInput = { clock, fetchCounters, world: () => worldOf(queue.state) };
+    this.#file = file;
+    this.present = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
+    this.readings = cached(clock, () =>
+      Promise.all([...queue.state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) }))),
+    );
+    this.#sampleMinute = createSampler(input, 2 * MINUTE_MS);
+    this.#fileQueue = file.read().then(
+      (history) => void (this.#history = history),
+      (error: unknown) => log.warn("cannot read the history of usage; it starts empty", { reason: reasonOf(error) }),
+    );
+  }
+
+  protected override async reconcile(): Promise<NextRunMs> {
+    await this.recordMinute();
+    return untilNextMinuteMs(this.context.clock);
+  }
+
+  /** Saves the history. */
+  override flush(): Promise<void> {
+    return this.#save();
+  }
+
+  async history(key: string, seconds: number): ReturnType<UsageBackend["history"]> {
+    await this.#fileQueue;
+    // Leave out the minute that is still being measured, so that it does not show as a gap.
+    const minute = this.#lastMinute() - (this.isReconciling ? 1 : 0);
+    const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
+    return { start: iso(startMs), ...view };
+  }
+
+  /** Measures the minute that has just ended. */
+  async recordMinute(): Promise<void> {
+    const minute = this.#lastMinute();
+    const [usage] = await Promise.all([this.#sampleMinute(), this.#fileQueue]);
+    if (this.isStopped) return;
+    const { node, service } = this.context.queue.state;
+    recordUsage(this.#history, minute, usage, (id) => node.has(id) || service.has(id));
+    this.#isSaved = false;
+    if (minute % SAVE_INTERVAL_MINUTES === 0) void this.#save();
+  }
+
+  #lastMinute(): number {
+    return Math.floor(this.context.clock.nowMs() / MINUTE_MS) - 1;
+  }
+
+  #save(): Promise<void> {
+    const { log } = this.context;
+    this.#fileQueue = this.#fileQueue.then(async () => {
+      if (this.#isSaved) return;
+      try {
+        await this.#file.write(this.#history);
+        this.#isSaved = true;
+      } catch (error) {
+        log.warn("cannot save the history of usage; a restart would leave a gap", { reason: reasonOf(error) });
+      }
+    });
+    return this.#fileQueue;
+  }
+}
+
+/** Adds a margin, because timers and the wall clock differ by milliseconds. */
+function untilNextMinuteMs(clock: Clock): number {
+  return MINUTE_MS - (clock.nowMs() % MINUTE_MS) + 50;
+}
+
+/** Caches a measurement: callers share it while it runs and for a short time afterwards. */
+function cached<Result>(clock: Clock, measure: () => Promise<Result>): () => Promise<Result> {
+  let result: Promise<Result> | undefined;
+  let expiresAtMs = 0;
+  return () => {
+    if (result !== undefined && clock.bootMs() < expiresAtMs) return result;
+    expiresAtMs = Infinity;
+    result = measure().finally(() => void (expiresAtMs = clock.bootMs() + CACHE_TTL_MS));
+    return result;
+  };
+}

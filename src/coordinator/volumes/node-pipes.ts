@@ -1,0 +1,97 @@
+// Pipes two programs on different nodes together, so that each reads the other's output. Data flows directly between
+// the nodes over SSH. If that fails, it is relayed through the coordinator, which can reach every node but needs about
+// three times the CPU time.
+
+import { PassThrough } from "node:stream";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Log } from "../../ports/log.ts";
+import { acceptArgv, connectArgv } from "../../ssh/volumes/direct-scripts.ts";
+import type { SshKeyPair } from "../../ssh/key-pair.ts";
+import { discardOutput, waitForDrain, type HostStream } from "../agent-client/host-stream.ts";
+
+/**
+ * After any failure, a pair of nodes relays through the coordinator for this long. The retry then works even on a route
+ * that drops only large packets.
+ */
+export const AVOID_DIRECT_MS = 15 * 60_000;
+
+type Program = { readonly node: Node; readonly argv: readonly string[] };
+/** `head` is input that the program reads before the other program's output. */
+type SourceProgram = Program & { readonly head?: Uint8Array };
+
+/** Resolves when both programs have exited with 0. The first failure also kills the other program. */
+export type NodePipe = (from: SourceProgram, to: Program) => Promise<void>;
+
+export type NodePipeInput = {
+  readonly stream: HostStream;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly newKey: () => SshKeyPair;
+};
+
+export function createNodePipe({ stream, clock, log, newKey }: NodePipeInput): NodePipe {
+  const avoidedUntilMs = new Map<string, number>();
+  return async (from, to) => {
+    const pair = `${from.node.id} ${to.node.id}`;
+    if (clock.bootMs() >= (avoidedUntilMs.get(pair) ?? 0)) {
+      const failure = await pipeDirectly(stream, from, to, newKey());
+      if (failure === undefined) return;
+      avoidedUntilMs.set(pair, clock.bootMs() + AVOID_DIRECT_MS);
+      const fields = { from: from.node.name, to: to.node.name, reason: reasonOf(failure.error) };
+      log.info("a direct copy between two nodes failed: their data passes through the coordinator for now", fields);
+      if (failure.hasStarted) throw failure.error;
+    }
+    await relayThroughCoordinator(stream, from, to);
+  };
+}
+
+type Failure = { readonly error: unknown; readonly hasStarted: boolean };
+
+async function pipeDirectly(
+  stream: HostStream,
+  from: SourceProgram,
+  to: Program,
+  key: SshKeyPair,
+): Promise<Failure | undefined> {
+  const { meshEndpoint, address, hostKey } = to.node;
+  const peer = { host: meshEndpoint?.host ?? address.host, port: address.port, hostKey };
+  const input = [Buffer.from(`${key.privateKey}\0`), from.head ?? new Uint8Array()];
+  const abort = new AbortController();
+  let hasStarted = false;
+  const connect = async (): Promise<void> => {
+    for await (const _ of stream(from.node, connectArgv(peer, from.argv), input, abort.signal)) hasStarted = true;
+  };
+  try {
+    const receiver = stream(to.node, acceptArgv(key.publicKey, to.argv), [], abort.signal);
+    await receiver.next();
+    await Promise.all([connect(), discardOutput(receiver)]);
+    return undefined;
+  } catch (error) {
+    return { error, hasStarted };
+  } finally {
+    abort.abort();
+  }
+}
+
+async function relayThroughCoordinator(stream: HostStream, from: SourceProgram, to: Program): Promise<void> {
+  const [forward, backward] = [new PassThrough(), new PassThrough()];
+  const abort = new AbortController();
+  const run = async ({ node, argv }: Program, input: PassThrough, output: PassThrough): Promise<void> => {
+    try {
+      for await (const bytes of stream(node, argv, input, abort.signal))
+        // Drop output for a program that has exited. Its own stream throws the reason for the exit.
+        if (!output.destroyed && !output.write(bytes)) await waitForDrain(output);
+      output.end();
+    } finally {
+      input.destroy();
+    }
+  };
+  if (from.head !== undefined) backward.write(from.head);
+  try {
+    await Promise.all([run(from, backward, forward), run(to, forward, backward)]);
+  } finally {
+    abort.abort();
+  }
+}

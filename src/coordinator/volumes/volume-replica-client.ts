@@ -1,0 +1,116 @@
+// Runs the commands on nodes that keep a replica of a volume on a second node. The commands run through the agents.
+
+import type { VolumeId } from "../../core/model/ids.ts";
+import type { Node, Volume } from "../../core/model/records.ts";
+import {
+  compareReplicaArgv,
+  type ReplicaVolumes,
+  deletedFilesArgv,
+  createStagingArgv,
+  stagingVolumeName,
+  saveSyncTimeArgv,
+  listReplicaArgv,
+  pauseArgv,
+  resumeArgv,
+  syncTimeArgv,
+  verifyReplicaArgv,
+} from "../../ssh/volumes/replica-scripts.ts";
+import { STATE_DIR } from "../../ssh/paths.ts";
+import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "../../ssh/volumes/volume-scripts.ts";
+import { discardOutput } from "../agent-client/host-stream.ts";
+import type { VolumeClientInput } from "./volume-client.ts";
+
+/** The longest time that a service is paused for a replica sync. */
+const MAX_PAUSE_S = 10;
+
+export type VolumeReplicaClient = {
+  /**
+   * Copies the changes since the last sync into the staging volume, or everything the first time. Returns false if
+   * nothing had changed. `isPaused` means that the volume cannot change during the sync.
+   */
+  readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean) => Promise<boolean>;
+  /** Pauses the containers that use the volumes, for at most MAX_PAUSE_S seconds. */
+  readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
+  /** Resumes the containers. Rejects if one of them was already running again. */
+  readonly resume: (from: Node, volumes: readonly Volume[]) => Promise<void>;
+  /** Rejects unless the staging volume matches the source at the time of the pause. */
+  readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
+  /** Replaces the replica with the staging volume, if one exists. */
+  readonly activate: (
+    to: Node,
+    volume: Volume,
+    options: { readonly transferId: string; readonly replaces: boolean },
+  ) => Promise<void>;
+  /** Deletes an incomplete staging volume. Never rejects. */
+  readonly discard: (to: Node, id: VolumeId) => Promise<void>;
+};
+
+export function createVolumeReplicaClient({
+  clusterId,
+  stream,
+  pipe,
+}: Omit<VolumeClientInput, "shell">): VolumeReplicaClient {
+  const listReplica = (to: Node, volume: Volume): AsyncIterable<Uint8Array> =>
+    stream(to, listReplicaArgv(volumeNamesOf(volume)));
+  return {
+    sync: async (from, to, volume, isPaused) => {
+      const workDir = workDirOf(volume.id);
+      const volumeNames = volumeNamesOf(volume);
+      const pass = { volume: volume.name, work: workDir, nodeId: from.id, isPaused };
+      const changed = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
+      if (Number(changed) === 0) return false;
+      await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
+      await discardOutput(
+        stream(to, removeArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
+      );
+      const send = sendArgv({ volume: volume.name, work: workDir, isLast: isPaused });
+      await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(volumeNames.staging) });
+      await discardOutput(
+        stream(to, saveSyncTimeArgv(volumeNames.staging), stream(from, syncTimeArgv(workDir, from.id))),
+      );
+      return true;
+    },
+    pause: (from, volumes) =>
+      discardOutput(stream(from, pauseArgv(pauseStateDirOf(volumes), MAX_PAUSE_S, namesOf(volumes)))),
+    resume: (from, volumes) => discardOutput(stream(from, resumeArgv(pauseStateDirOf(volumes), namesOf(volumes)))),
+    verify: (from, to, volume) =>
+      discardOutput(stream(from, verifyReplicaArgv(workDirOf(volume.id)), listReplica(to, volume))),
+    activate: async (to, volume, options) => {
+      const labels = { ...volume.labels, "davit.cluster": clusterId };
+      const placeOptions = {
+        ...options,
+        incoming: stagingVolumeName(volume.id),
+        volume: volume.name,
+        labels,
+        isOptional: true,
+      };
+      await discardOutput(stream(to, swapInArgv(placeOptions)));
+    },
+    discard: (to, id) => discardOutput(stream(to, discardArgv(stagingVolumeName(id)))).catch(() => undefined),
+  };
+}
+
+function volumeNamesOf({ id, name }: Volume): ReplicaVolumes {
+  return { staging: stagingVolumeName(id), volume: name };
+}
+
+/** Returns the directory in which a node keeps the file lists of a replicated volume. */
+function workDirOf(id: VolumeId): string {
+  return `${STATE_DIR}/copies/${id}`;
+}
+
+/** Returns the directory in which a node records the paused containers of volumes that are replicated together. */
+function pauseStateDirOf([first]: readonly Volume[]): string {
+  return `${STATE_DIR}/copies/${first?.id ?? "none"}`;
+}
+
+function namesOf(volumes: readonly Volume[]): readonly string[] {
+  return volumes.map(({ name }) => name);
+}
+
+async function readText(output: AsyncIterable<Uint8Array>): Promise<string> {
+  const decoder = new TextDecoder();
+  let text = "";
+  for await (const bytes of output) text += decoder.decode(bytes, { stream: true });
+  return text;
+}

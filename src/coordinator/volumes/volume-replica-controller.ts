@@ -1,0 +1,132 @@
+// Keeps replicas of volumes on other nodes, and promotes a replica when failover is allowed. Most data is copied while
+// the services run. If they write continuously, their containers are paused for the last changes, so that the replica
+// is a consistent snapshot. An interrupted sync leaves the previous replica intact, and the next attempt resumes it.
+
+import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
+import {
+  planVolumeReplicas,
+  recordReplicaStaged,
+  recordReplicaFailure,
+  recordReplicaSynced,
+  replicaStage,
+  type ReplicaStage,
+} from "../../core/commands/volumes/volume-replicas.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import type { Node, Volume } from "../../core/model/records.ts";
+import type { VolumeReplica } from "../../core/model/volume-replica.ts";
+import type { State, World } from "../../core/model/world.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { VolumeReplicaClient } from "./volume-replica-client.ts";
+
+const CHECK_INTERVAL_MS = 2_000;
+/**
+ * Sync passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
+ * little to copy during the pause.
+ */
+const MAX_PASSES = 4;
+const SHORT_PASS_MS = 2_000;
+
+export type VolumeReplicaControllerInput = {
+  readonly hosts: VolumeReplicaClient;
+};
+
+export class VolumeReplicaController extends Controller {
+  readonly #input: VolumeReplicaControllerInput;
+  /** The source nodes of running syncs. Each node serves one sync at a time. */
+  readonly #busySourceNodes = new Set<string>();
+
+  constructor(context: ControllerContext, input: VolumeReplicaControllerInput) {
+    super(context, { name: "volume-replicas", retryMs: CHECK_INTERVAL_MS });
+    this.#input = input;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue, worldOf, clock } = this.context;
+    const world = worldOf(queue.state);
+    if (planVolumeReplicas(world, clock.nowMs()).length > 0) this.jobs.run("records", () => this.#syncRecords());
+    for (const replica of world.state.volumeCopy.values()) this.#startJob(world, replica);
+    return CHECK_INTERVAL_MS;
+  }
+
+  #startJob(world: World, replica: VolumeReplica): void {
+    const { queue, clock, worldOf } = this.context;
+    if (shouldAutoPromote(world, replica, clock.nowMs()))
+      return this.jobs.run(`promote ${replica.id}`, async () => {
+        await queue.commit(autoPromote(replica.id, worldOf, clock.nowMs()));
+        return undefined;
+      });
+    const stage = replicaStage(world, replica, clock.nowMs());
+    const sourceNodeId = stage.kind === "copy" ? stage.from : undefined;
+    if (stage.kind === "wait" || (sourceNodeId !== undefined && this.#busySourceNodes.has(sourceNodeId))) return;
+    this.jobs.run(replica.id, async () => {
+      if (sourceNodeId !== undefined) this.#busySourceNodes.add(sourceNodeId);
+      try {
+        return await this.#runStage(world.state, replica, stage);
+      } finally {
+        if (sourceNodeId !== undefined) this.#busySourceNodes.delete(sourceNodeId);
+      }
+    });
+  }
+
+  /** Creates and deletes replica records to match the volumes' settings. */
+  async #syncRecords(): Promise<undefined> {
+    const { queue, worldOf, clock } = this.context;
+    const { hosts } = this.#input;
+    const before = queue.state;
+    const previousReplicas = [...before.volumeCopy.values()];
+    await queue.commit((state) => ({ changes: planVolumeReplicas(worldOf(state), clock.nowMs()), result: undefined }));
+    for (const { id: replicaId, nodeId, volumeIds } of previousReplicas) {
+      const to = before.node.get(nodeId);
+      const isObsolete = queue.state.volumeCopy.get(replicaId)?.nodeId !== nodeId;
+      if (isObsolete && to !== undefined) for (const id of volumeIds) await hosts.discard(to, id);
+    }
+  }
+
+  async #runStage(state: State, replica: VolumeReplica, stage: ReplicaStage): Promise<Retry | undefined> {
+    const { queue, log, clock } = this.context;
+    const to = state.node.get(replica.nodeId);
+    const volumes = replica.volumeIds.flatMap((id) => state.volume.get(id) ?? []);
+    if (to === undefined || stage.kind === "wait") return undefined;
+    try {
+      const from = stage.kind === "copy" ? state.node.get(stage.from) : undefined;
+      const atMs = stage.kind === "place" ? stage.atMs : from && (await this.#sync(from, to, volumes));
+      if (atMs === undefined) return undefined;
+      // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
+      await queue.commit(recordReplicaStaged(replica, atMs));
+      for (const volume of volumes) {
+        const replaces = state.volumePin.get(volume.id)?.old?.includes(to.id) === true;
+        await this.#input.hosts.activate(to, volume, { transferId: `${replica.id}/${atMs}`, replaces });
+      }
+      await queue.commit(recordReplicaSynced(replica, clock.nowMs()));
+      return undefined;
+    } catch (error) {
+      const reason = reasonOf(error);
+      log.warn("the second copy of a volume is not renewed", { volume: volumes[0]?.name ?? replica.id, reason });
+      await queue.commit(recordReplicaFailure(replica, reason));
+      return { reason };
+    }
+  }
+
+  /** Syncs the volumes to the replica's node, and returns the time of the snapshot. */
+  async #sync(from: Node, to: Node, volumes: readonly Volume[]): Promise<number> {
+    const { clock } = this.context;
+    const { hosts } = this.#input;
+    for (let pass = 1; pass <= MAX_PASSES; pass++) {
+      const [startedMs, atMs] = [clock.bootMs(), clock.nowMs()];
+      let hasChanged = false;
+      for (const volume of volumes) hasChanged = (await hosts.sync(from, to, volume, false)) || hasChanged;
+      if (!hasChanged) return atMs;
+      if (pass > 1 && clock.bootMs() - startedMs < SHORT_PASS_MS) break;
+    }
+    const atMs = clock.nowMs();
+    try {
+      await hosts.pause(from, volumes);
+      for (const volume of volumes) await hosts.sync(from, to, volume, true);
+    } finally {
+      await hosts.resume(from, volumes);
+    }
+    for (const volume of volumes) await hosts.verify(from, to, volume);
+    return atMs;
+  }
+}

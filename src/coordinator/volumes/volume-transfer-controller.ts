@@ -1,0 +1,183 @@
+// Transfers volume data to its target node in stages. Each stage is derived from the state and can safely be
+// interrupted and repeated, so a transfer continues after a coordinator restart.
+
+import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
+import {
+  endTransfer,
+  beginCutover,
+  transferStage,
+  completeTransfer,
+  recordTransferFailure,
+  type TransferStage,
+} from "../../core/commands/volumes/volume-transfers.ts";
+import { transferOf } from "../../core/facts/volume-transfers.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { Node, Volume } from "../../core/model/records.ts";
+import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
+import type { State } from "../../core/model/world.ts";
+import { INCOMING_DATA_MISSING_MESSAGE } from "../../ssh/volumes/volume-scripts.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+import type { VolumeClient } from "./volume-client.ts";
+
+/**
+ * Copy passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
+ * little to copy while they are stopped.
+ */
+const MAX_PASSES = 4;
+const SHORT_PASS_MS = 5_000;
+
+export type VolumeTransferControllerInput = {
+  readonly hosts: Pick<VolumeClient, "checkMove" | "copy" | "activate" | "discard" | "cleanUpSource">;
+};
+
+export class VolumeTransferController extends Controller {
+  readonly #input: VolumeTransferControllerInput;
+  /**
+   * Transfers whose temporary data has not been deleted yet. Their volumes are kept here too, because those records may
+   * be removed meanwhile.
+   */
+  readonly #needingCleanup = new Map<
+    string,
+    { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }
+  >();
+
+  constructor(context: ControllerContext, input: VolumeTransferControllerInput) {
+    super(context, { name: "volume-transfers", wakeOn: "any change" });
+    this.#input = input;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const { queue, worldOf } = this.context;
+    const { state } = queue;
+    for (const [id, { transfer, volumes }] of this.#needingCleanup) {
+      if (state.volumeTransfer.has(id) || this.jobs.isRunning(id)) continue;
+      if (!state.node.has(transfer.to) || worldOf(state).presence.get(transfer.to) === "ready")
+        this.jobs.run(`clean up ${id}`, () => this.#cleanUp(transfer, volumes));
+    }
+    for (const transfer of state.volumeTransfer.values()) {
+      const { id } = transfer;
+      if (!this.#needingCleanup.has(id))
+        this.#needingCleanup.set(id, { transfer, volumes: volumesOf(state, transfer) });
+      const stage = transferStage(worldOf(state), transfer);
+      if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer))
+        this.jobs.run(id, () => this.#runStage(transfer, stage), stage.kind);
+    }
+    return undefined;
+  }
+
+  /** Rejects with `conflict` if something on the nodes would make the last step of this move fail. */
+  async checkMove(transfer: VolumeTransfer): Promise<void> {
+    const { state } = this.context.queue;
+    const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
+    if (from === undefined || to === undefined) return;
+    for (const volume of volumesOf(state, transfer))
+      await this.#input.hosts.checkMove(from, to, volume, {
+        transferId: transfer.id,
+        replaces: hasData(state, volume, to),
+      });
+  }
+
+  /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
+  #overlapsEndedTransfer({ id, volumeIds }: VolumeTransfer): boolean {
+    return [...this.#needingCleanup].some(
+      ([otherId, { transfer }]) =>
+        otherId !== id &&
+        transfer.volumeIds.some((volumeId) => volumeIds.includes(volumeId)) &&
+        (this.jobs.isRunning(otherId) || this.jobs.isRunning(`clean up ${otherId}`)),
+    );
+  }
+
+  async #runStage(transfer: VolumeTransfer, stage: TransferStage): Promise<Retry | undefined> {
+    const { queue, log } = this.context;
+    const { id } = transfer;
+    try {
+      await this.#execute(transfer, stage);
+      return undefined;
+    } catch (error) {
+      const reason = reasonOf(error);
+      log.warn("data of a volume has not arrived yet", { transfer: id, reason });
+      const isDataLost = transfer.from === undefined && reason.includes(INCOMING_DATA_MISSING_MESSAGE);
+      await queue.commit(isDataLost ? endTransfer(id, reason) : recordTransferFailure(id, reason));
+      return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
+    }
+  }
+
+  async #execute(transfer: VolumeTransfer, stage: TransferStage): Promise<void> {
+    const { queue, clock, worldOf } = this.context;
+    const { hosts } = this.#input;
+    const { state } = queue;
+    const { id } = transfer;
+    const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
+    const volumes = volumesOf(state, transfer);
+    if (stage.kind === "end" || to === undefined) {
+      await queue.commit(endTransfer(id, stage.kind === "end" ? stage.reason : "ended"));
+    } else if (stage.kind === "release") {
+      throw new Error(stage.reason);
+    } else if (stage.kind === "copy" && from !== undefined) {
+      await this.#copyWhileRunning(id, from, to, volumes);
+      // Copying may take hours, so repeat the check that ran when the move was requested.
+      const conflict = await this.#conflictOf(transfer);
+      await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
+    } else {
+      if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
+      let keepsReplaced = false;
+      for (const volume of volumes) {
+        // a move replaces only an older copy of the same data
+        const keepAs = from === undefined ? replacedDataName(volume, transfer) : undefined;
+        keepsReplaced = await hosts.activate(to, volume, {
+          transferId: id,
+          replaces: hasData(state, volume, to),
+          keepAs,
+        });
+      }
+      await queue.commit(completeTransfer(id, keepsReplaced));
+    }
+  }
+
+  async #conflictOf(transfer: VolumeTransfer): Promise<string | undefined> {
+    try {
+      await this.checkMove(transfer);
+      return undefined;
+    } catch (error) {
+      if (error instanceof DavitError && error.code === "conflict") return error.message;
+      throw error;
+    }
+  }
+
+  /** Deletes the temporary data of a transfer that has completed, was cancelled or has failed for good. */
+  async #cleanUp(transfer: VolumeTransfer, volumes: readonly Volume[]): Promise<undefined> {
+    const { state } = this.context.queue;
+    const { hosts } = this.#input;
+    const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
+    for (const volume of volumes) {
+      // A later transfer of the volume may already use the same temporary locations.
+      if (from !== undefined && transferOf(state, volume.id)?.from !== from.id) await hosts.cleanUpSource(from, volume);
+      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await hosts.discard(to, volume);
+    }
+    this.#needingCleanup.delete(transfer.id);
+  }
+
+  async #copyWhileRunning(id: string, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
+    const { queue, clock } = this.context;
+    const { hosts } = this.#input;
+    for (let pass = 1; pass <= MAX_PASSES; pass++) {
+      const startedMs = clock.bootMs();
+      for (const volume of volumes) {
+        if (!queue.state.volumeTransfer.has(id)) return;
+        await hosts.copy(from, to, volume, false);
+      }
+      if (clock.bootMs() - startedMs < SHORT_PASS_MS) return;
+    }
+  }
+}
+
+function volumesOf({ volume }: State, { volumeIds }: VolumeTransfer): readonly Volume[] {
+  return volumeIds.flatMap((id) => volume.get(id) ?? []);
+}
+
+/** True if the node's volume of this name holds current or stale data of this volume. */
+function hasData({ volumePin }: State, { id }: Volume, node: Node): boolean {
+  const { nodeIds = [], madeOn = [], old = [] } = volumePin.get(id) ?? {};
+  return [...nodeIds, ...madeOn, ...old].includes(node.id);
+}

@@ -1,0 +1,62 @@
+// Selects the sections for the next assignments frame to a node. A change that is too large for one frame is sent as
+// several ordinary changes, so agents of all versions understand it. Pure.
+
+import type { TaskId } from "../model/ids.ts";
+import type { TaskStatus } from "../model/records.ts";
+import type { Assignments, AssignmentSection } from "../model/assignments.ts";
+import { MAX_SECTION_BYTES, ASSIGNMENTS_PART_BYTES } from "../protocol/frames.ts";
+import { jsonBytes } from "../protocol/sizes.ts";
+import { stateRank } from "./merge-status.ts";
+
+export type SizedSection = {
+  readonly key: string;
+  readonly section: Assignments["sections"][string];
+  readonly bytes: number;
+};
+
+export type AssignmentsPart = {
+  readonly put: Assignments["sections"];
+  /** The last reported status of the tasks in `put`; empty unless `statusOf` was given. */
+  readonly known: Readonly<Record<string, TaskStatus>>;
+  readonly bytes: number;
+  readonly isLast: boolean;
+};
+
+/**
+ * Takes as many of the missing sections as fit, and at least one. Pass `statusOf` if the agent has no assignments yet.
+ * Such an agent accepts statuses only in the first part, so that part is as large as a frame allows.
+ */
+export function nextAssignmentsPart(
+  missing: readonly SizedSection[],
+  statusOf?: (taskId: TaskId) => TaskStatus | undefined,
+): AssignmentsPart {
+  const maxBytes = statusOf === undefined ? ASSIGNMENTS_PART_BYTES : MAX_SECTION_BYTES;
+  const ranked = missing.map((sized) => {
+    const { content } = sized.section;
+    const status = content.kind === "task" ? statusOf?.(content.taskId) : undefined;
+    return { ...sized, status, rank: rankOf(content, status) };
+  });
+  const put: Record<string, Assignments["sections"][string]> = {};
+  const known: Record<string, TaskStatus> = {};
+  let bytes = 0;
+  for (const { key, section, status, bytes: sectionBytes } of ranked.toSorted((a, b) => a.rank - b.rank)) {
+    const addedBytes = key.length + sectionBytes + (status === undefined ? 0 : key.length + jsonBytes(status));
+    if (bytes > 0 && bytes + addedBytes > maxBytes) return { put, known, bytes, isLast: false };
+    bytes += addedBytes;
+    put[key] = section;
+    if (status !== undefined) known[status.id] = status;
+  }
+  return { put, known, bytes, isLast: true };
+}
+
+/** Lower ranks are sent first. */
+function rankOf(content: AssignmentSection, status: TaskStatus | undefined): number {
+  // Send this last. An agent touches no container until it has this section, so it cannot remove the containers of
+  // later parts.
+  if (content.kind === "node") return 3;
+  // Send logins first, because a task may need one to pull its image.
+  if (content.kind === "logins") return 0;
+  // Send terminated tasks early: without its status, a finished job would run again.
+  const hasEnded = status !== undefined && stateRank(status.state) > stateRank("running");
+  return hasEnded || content.desired !== "running" ? 1 : 2;
+}

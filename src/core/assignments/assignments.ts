@@ -1,0 +1,237 @@
+// Builds the sections of a node's assignments, which state what the node should run. They are computed from committed
+// records and are not stored. Pure.
+
+import { mountedName } from "../facts/per-replica-volumes.ts";
+import { taskLeaseMs } from "../facts/tasks.ts";
+import { isFunction, RUNTIME_VARIABLES } from "../model/function.ts";
+import type { NodeId } from "../model/ids.ts";
+import { invariant } from "../model/invariant.ts";
+import { runKey } from "../model/job.ts";
+import { LEASE_MS } from "../model/lease.ts";
+import type { GenericResourceIds, Node, Task } from "../model/records.ts";
+import {
+  type ContainerSpec,
+  DEFAULT_DRAIN_MS,
+  isJobMode,
+  type RuntimeOptions,
+  type ServiceSpec,
+  type TaskTemplate,
+} from "../model/service-spec.ts";
+import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
+import { bindablePorts } from "../model/published-port.ts";
+import { type State, versionKey } from "../model/world.ts";
+import { awaitedPorts } from "./awaited-ports.ts";
+import { fillTemplate, type TemplateValues } from "./templates.ts";
+
+/** Returns the key of a task's section. */
+export function taskSectionKey(taskId: string): string {
+  return `task/${taskId}`;
+}
+
+/** Builds the section with the node's own settings. */
+export function nodeAssignment(state: State, node: Node): NodeAssignment {
+  const [cluster] = state.cluster.values();
+  invariant(cluster !== undefined, "a node without a cluster");
+  return {
+    kind: "node",
+    nodeId: node.id,
+    nodeName: node.name,
+    subnet: node.subnet,
+    addressPool: cluster.addressPool,
+    leaseMs: LEASE_MS,
+  };
+}
+
+/** Builds a task's section, with everything that the agent needs to run it without the coordinator. */
+export function taskAssignment(state: State, task: Task): TaskAssignment {
+  const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
+  invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
+  invariant(
+    task.nodeId !== undefined && task.address !== undefined,
+    `task ${task.id} is work without a node or an address`,
+  );
+  const { spec } = version;
+  const { template } = spec;
+  const container = withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {}));
+  const awaits = awaitedPorts(spec);
+  return {
+    kind: "task",
+    taskId: task.id,
+    serviceId: task.serviceId,
+    serviceName: spec.name,
+    ...(spec.stack === undefined ? {} : { stack: spec.stack }),
+    slot: task.slot,
+    specVersion: task.specVersion,
+    templateHash: version.templateHash,
+    desired: task.desired,
+    ...(task.onlyPrepare === true ? { onlyPrepare: true } : {}),
+    ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
+    container: withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),
+    resources: template.resources,
+    health: template.health,
+    ...(spec.imageCheck === undefined ? {} : { imageCheck: spec.imageCheck }),
+    restart: template.restart,
+    isJob: isJobMode(spec.mode),
+    settleMs: template.settleMs,
+    ...(awaits === undefined ? {} : { awaits }),
+    ...leaseOf(template),
+    ...(acceptsConnections(spec) && task.isLastServing !== true
+      ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }
+      : {}),
+    address: task.address,
+    hostPorts: bindablePorts(task.hostPorts),
+    volumes: volumesOf(state, task.nodeId, task.slot, template),
+  };
+}
+
+/** For a function that is a job, sets the variables that make the runtime call `scheduled` with the due time. */
+function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
+  if (job === undefined || !isFunction(container)) return container;
+  const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.tickAtMs ?? task.createdAtMs;
+  const variables = {
+    [RUNTIME_VARIABLES.dueAtMs]: String(dueAtMs),
+    [RUNTIME_VARIABLES.cron]: job.schedule?.cron ?? "",
+  };
+  return { ...container, env: { ...container.env, ...variables } };
+}
+
+/** Resolves per-replica volumes to their actual names, so that agents need no support for them. */
+function withPerReplicaVolumes(container: ContainerSpec, slot: number): ContainerSpec {
+  if (!container.mounts.some((mount) => mount.kind === "volume" && mount.perReplica === true)) return container;
+  const mounts = container.mounts.map((mount) => {
+    if (mount.kind !== "volume") return mount;
+    const { perReplica: _perReplica, ...rest } = mount;
+    return { ...rest, volume: mountedName(mount, slot) };
+  });
+  return { ...container, mounts };
+}
+
+function leaseOf(template: TaskTemplate): { readonly leaseMs?: number } {
+  const leaseMs = taskLeaseMs(template);
+  return leaseMs === undefined ? {} : { leaseMs };
+}
+
+/**
+ * Passes generic resources to the container as Swarm does: `DOCKER_RESOURCE_GPU=2`, or a comma-separated list of IDs.
+ * The user's own variables take precedence. IDs that are device paths or Container Device Interface names also become
+ * devices.
+ */
+function withGenericResources({ container, resources }: TaskTemplate, assignedIds: GenericResourceIds): ContainerSpec {
+  const entries = Object.entries(resources.reservations.generic);
+  if (entries.length === 0) return container;
+  const variables = entries.map(([kind, amount]): [string, string] => [
+    `DOCKER_RESOURCE_${kind.toUpperCase().replaceAll(/[^A-Z0-9]/g, "_")}`,
+    assignedIds[kind]?.join(",") ?? String(amount),
+  ]);
+  return {
+    ...container,
+    env: { ...Object.fromEntries(variables), ...container.env },
+    runtime: withDevices(container, assignedIds),
+  };
+}
+
+function withDevices({ runtime }: ContainerSpec, assignedIds: GenericResourceIds): RuntimeOptions {
+  const ids = Object.values(assignedIds).flat();
+  const paths = ids.filter((id) => id.startsWith("/dev/"));
+  const names = ids.filter((id) => CDI_NAME.test(id));
+  const devices = paths.map((path) => ({ source: path, target: path, permissions: "rwm" }));
+  return {
+    ...runtime,
+    ...(devices.length === 0 ? {} : { devices: [...(runtime.devices ?? []), ...devices] }),
+    ...(names.length === 0
+      ? {}
+      : {
+          deviceRequests: [
+            ...(runtime.deviceRequests ?? []),
+            { driver: "cdi", ids: names, capabilities: [], options: {} },
+          ],
+        }),
+  };
+}
+
+/** vendor.com/class=name: https://github.com/cncf-tags/container-device-interface/blob/main/SPEC.md */
+const CDI_NAME = /^[A-Za-z0-9.-]+\/[A-Za-z0-9_-]+=[^,\s]+$/;
+
+/** True if the service's tasks can receive connections by address, name or published port. */
+function acceptsConnections({ mode, template }: ServiceSpec): boolean {
+  return !isJobMode(mode) && template.container.networkMode === undefined;
+}
+
+/** Expands placeholders in the values that can differ between tasks: environment, host name and bind mount sources. */
+function expandPlaceholders(state: State, task: Task, serviceName: string, container: ContainerSpec): ContainerSpec {
+  const { env, hostname, mounts } = container;
+  const texts = [
+    ...Object.values(env),
+    hostname ?? "",
+    ...mounts.map((mount) => (mount.kind === "bind" ? mount.source : "")),
+  ];
+  if (!texts.some((text) => text.includes("{{"))) return container;
+  const values = templateValues(state, task, serviceName);
+  const fill = (text: string): string => fillTemplate(text, values);
+  return {
+    ...container,
+    env: Object.fromEntries(Object.entries(env).map(([name, value]) => [name, fill(value)])),
+    ...(hostname === undefined ? {} : { hostname: fill(hostname) }),
+    mounts: mounts.map((mount) => (mount.kind === "bind" ? { ...mount, source: fill(mount.source) } : mount)),
+  };
+}
+
+/** Returns the values of a task's placeholders. */
+export function templateValues(
+  state: State,
+  { id, serviceId, nodeId, slot }: Pick<Task, "id" | "serviceId" | "nodeId" | "slot">,
+  serviceName: string,
+): TemplateValues {
+  const platform = nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.platform;
+  const node = nodeId === undefined ? undefined : state.node.get(nodeId);
+  return {
+    serviceId,
+    serviceName,
+    nodeId: nodeId ?? "",
+    nodeName: node?.name ?? "",
+    os: platform?.os ?? "",
+    arch: platform?.arch ?? "",
+    taskId: id,
+    taskName: `${serviceName}.${slot === 0 ? (node?.name ?? "") : slot}`,
+    slot,
+  };
+}
+
+/** Returns the IDs of the configs that these tasks mount, or that initialise their new volumes. */
+export function mountedConfigs(
+  tasks: Iterable<{
+    readonly container: Pick<ContainerSpec, "mounts">;
+    readonly volumes?: readonly Pick<VolumeAssignment, "parts">[];
+  }>,
+): ReadonlySet<string> {
+  const ids = new Set<string>();
+  for (const { container, volumes = [] } of tasks) {
+    for (const mount of container.mounts) {
+      if (mount.kind === "config") ids.add(mount.config);
+      else if (mount.kind === "folder") for (const part of mount.parts) ids.add(part);
+    }
+    for (const { parts = [] } of volumes) for (const part of parts) ids.add(part);
+  }
+  return ids;
+}
+
+function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeAssignment[] {
+  const names = new Set<string>();
+  for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedName(mount, slot));
+  const volumes: VolumeAssignment[] = [];
+  for (const volume of state.volume.values()) {
+    if (!names.has(volume.name)) continue;
+    const mustExist = volume.external || (state.volumePin.get(volume.id)?.madeOn ?? []).includes(nodeId);
+    const parts = volume.folder?.parts;
+    volumes.push({
+      name: volume.name,
+      driver: volume.driver,
+      driverOpts: volume.driverOpts,
+      labels: volume.labels,
+      external: volume.external,
+      mustExist,
+      ...(mustExist || parts === undefined ? {} : { parts }),
+    });
+  }
+  return volumes.sort((a, b) => (a.name < b.name ? -1 : 1));
+}

@@ -1,0 +1,44 @@
+// Determines the TCP ports on which a task without a health check must listen before it receives connections. Pure.
+
+import type { ReadinessPorts } from "../model/assignments.ts";
+import { FUNCTION_PORT, isFunction } from "../model/function.ts";
+import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
+
+/**
+ * Returns undefined if ports do not decide readiness: the service has a health check or a custom settle time, or davit
+ * routes no connections to it.
+ */
+export function awaitedPorts({
+  mode,
+  template,
+  ingress = [],
+  scale,
+  exposed = [],
+}: ServiceSpec): ReadinessPorts | undefined {
+  const { health, settleMs, container, ports } = template;
+  const hasHealthCheck = health.probe.kind !== "image" && health.probe.kind !== "none";
+  // davit routes nothing into the host's network, and another program there may listen on the same port.
+  if (hasHealthCheck || settleMs !== DEFAULT_SETTLE_MS || isJobMode(mode) || container.networkMode !== undefined)
+    return undefined;
+  const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
+  const functionPorts = isFunction(container) ? [FUNCTION_PORT] : [];
+  const routed = sortedUnique([...functionPorts, ...published, ...ingress.map(({ port }) => port)]);
+  return { called: routed, declared: sortedUnique(scale?.ports ?? exposed).filter((port) => !routed.includes(port)) };
+}
+
+/**
+ * A range in `expose` may have thousands of ports. No program listens on all of them, so the first hundred make a task
+ * wait just as long.
+ */
+const MAX_EXPOSED_PORTS = 100;
+
+/** Adds the `expose` ports only if they decide readiness, so that they create no new version of other services. */
+export function withExposed(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
+  const awaited = awaitedPorts(spec);
+  if (ports.length === 0 || awaited === undefined || awaited.called.length + awaited.declared.length > 0) return spec;
+  return { ...spec, exposed: sortedUnique(ports).slice(0, MAX_EXPOSED_PORTS) };
+}
+
+function sortedUnique(ports: readonly number[]): readonly number[] {
+  return [...new Set(ports)].toSorted((a, b) => a - b);
+}

@@ -1,0 +1,24 @@
+// Builds the assignment of a task that must stop. Its node will create no more containers for it, so most of the
+// specification is omitted. This way even a task that is too large to send can be stopped and removed. Pure.
+
+import type { TaskAssignment } from "../model/assignments.ts";
+import { MAX_SECTION_BYTES } from "../protocol/frames.ts";
+import { jsonBytes } from "../protocol/sizes.ts";
+
+/** Keeps what a container needs until it has stopped: its stop hooks, its files and secrets, and its DNS settings. */
+export function stoppingAssignment(assignment: TaskAssignment): TaskAssignment {
+  const { entrypoint: _entrypoint, command: _command, postStart: _postStart, ...container } = assignment.container;
+  const stopping: TaskAssignment = { ...assignment, container: { ...container, env: {}, labels: {} } };
+  return jsonBytes(stopping) > MAX_SECTION_BYTES ? minimalAssignment(assignment) : stopping;
+}
+
+/** For a task that was too large to ever be sent, and so has no container. */
+function minimalAssignment(assignment: TaskAssignment): TaskAssignment {
+  const { image, pullPolicy, stopGraceMs } = assignment.container;
+  return {
+    ...assignment,
+    container: { image, pullPolicy, stopGraceMs, env: {}, labels: {}, mounts: [], runtime: {} },
+    health: { ...assignment.health, probe: { kind: "none" } },
+    volumes: [],
+  };
+}

@@ -1,0 +1,99 @@
+// Validates a stack's configs against the mounts of its services: each config must exist exactly once, be complete and
+// be within the size limits. Pure.
+
+import { reasonOf } from "../../model/errors.ts";
+import { decodeFolder } from "../../model/folder-contents.ts";
+import { type ConfigFile, MAX_CONFIG_BYTES, MAX_STACK_CONFIG_BYTES } from "../../model/mounts.ts";
+import type { StackSpec } from "../../model/service-spec.ts";
+import { mountedConfigs } from "../../assignments/assignments.ts";
+import { type ValidationError, validationError } from "./validation-error.ts";
+
+const MAX_FILE_MODE = 0o7777;
+
+/** Returns all errors in a stack's configs and their mounts. */
+export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) => string): readonly ValidationError[] {
+  const configs = spec.configs ?? [];
+  const ids = new Set(configs.map(({ id }) => id));
+  const volumes = spec.volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
+  const mounted = mountedConfigs([
+    ...spec.services.map((service) => service.template),
+    { container: { mounts: [] }, volumes },
+  ]);
+  const errors: ValidationError[] = [];
+  let totalBytes = 0;
+  for (const [index, config] of configs.entries()) {
+    const bytes = Buffer.from(config.data, "base64");
+    totalBytes += bytes.length;
+    const problem = contentProblem(config, bytes, hashBytes);
+    if (problem !== undefined) errors.push(validationError(`configs[${index}]`, problem));
+    else if (!mounted.has(config.id))
+      errors.push(validationError(`configs[${index}]`, "is mounted by no service of the stack"));
+  }
+  if (ids.size < configs.length) errors.push(validationError("configs", "the same contents are there twice"));
+  if (totalBytes > MAX_STACK_CONFIG_BYTES)
+    errors.push({
+      code: "too_large",
+      where: "configs",
+      message: `are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
+      wayOut: "put what is large into an image or a volume",
+    });
+  const contents = new Map(configs.map(({ id, data }) => [id, data]));
+  return [
+    ...errors,
+    ...spec.services.flatMap((service) => validateConfigMounts(service, ids)),
+    ...spec.services.flatMap(({ name, template }) =>
+      template.container.mounts.flatMap((mount) =>
+        mount.kind === "folder" ? validateFolder(name, mount.name, mount.parts, contents) : [],
+      ),
+    ),
+    ...spec.volumes.flatMap(({ name, folder }) =>
+      folder?.parts === undefined ? [] : validateFolder(`volumes.${name}`, folder.path, folder.parts, contents),
+    ),
+  ];
+}
+
+function validateFolder(
+  where: string,
+  name: string,
+  parts: readonly string[],
+  contents: ReadonlyMap<string, string>,
+): readonly ValidationError[] {
+  const data = parts.flatMap((part) => contents.get(part) ?? []);
+  if (data.length < parts.length)
+    return [validationError(where, `folder '${name}': not all of its files came with the stack`)];
+  try {
+    decodeFolder(Buffer.concat(data.map((part) => Buffer.from(part, "base64"))));
+    return [];
+  } catch (error) {
+    return [validationError(where, `folder '${name}': ${reasonOf(error)}`)];
+  }
+}
+
+function contentProblem(
+  config: ConfigFile,
+  bytes: Uint8Array,
+  hashBytes: (bytes: Uint8Array) => string,
+): string | undefined {
+  if (bytes.length > MAX_CONFIG_BYTES) return `is larger than ${MAX_CONFIG_BYTES / 1024} KB`;
+  // Require canonical Base64, or the same content could have two IDs.
+  if (Buffer.from(bytes).toString("base64") !== config.data) return "is not base64";
+  return hashBytes(bytes) === config.id ? undefined : "its id is not the SHA-256 of its contents";
+}
+
+function validateConfigMounts(
+  service: StackSpec["services"][number],
+  ids: ReadonlySet<string>,
+): readonly ValidationError[] {
+  return service.template.container.mounts.flatMap((mount) => {
+    if (mount.kind !== "config") return [];
+    if (!ids.has(mount.config))
+      return [
+        validationError(service.name, `mounts config '${mount.name}', whose contents did not come with the stack`),
+      ];
+    if (!mount.target.startsWith("/"))
+      return [validationError(service.name, `config '${mount.name}': '${mount.target}' is no absolute path`)];
+    if (mount.mode > MAX_FILE_MODE)
+      return [validationError(service.name, `config '${mount.name}': mode ${mount.mode} is above 07777`)];
+    return [];
+  });
+}

@@ -1,0 +1,127 @@
+// Validates the secrets that are deployed with a stack, and how services use secrets: names, mount targets and
+// environment variables. Error messages never contain secret values. Pure.
+
+import { closestMatch } from "../../model/closest-match.ts";
+import type { Secret, SecretValue } from "../../model/secret.ts";
+import { secretUses } from "../../model/secret.ts";
+import type { Labels, ServiceSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { type ValidationError, validationError } from "./validation-error.ts";
+import { isEncryptedWith, ownerOfSecret } from "../secret-users.ts";
+
+const SECRET_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
+const VARIABLE_NAME_PATTERN = /^[^=\p{Cc}]+$/u;
+const MAX_FILE_MODE = 0o7777;
+
+/** A secret sent by a client. Its value is encrypted before any command sees it. */
+export type IncomingSecret = { readonly name: string; readonly labels?: Labels; readonly value: SecretValue };
+
+/**
+ * Returns an error if a secret's name is invalid. `where` is its location in the Compose file, if it comes from one.
+ */
+export function validateSecretName(name: string, where = `secrets.${name.slice(0, 60)}`): readonly ValidationError[] {
+  if (SECRET_NAME_PATTERN.test(name)) return [];
+  return [
+    validationError(where, "a secret's name has 1–255 characters of [a-zA-Z0-9_.-], and starts with a letter or digit"),
+  ];
+}
+
+/** Returns all errors in a service's use of secrets that do not depend on their values. */
+export function validateSecretUse({ name, template }: ServiceSpec): readonly ValidationError[] {
+  const { mounts, secretEnv = [], env } = template.container;
+  const errors: ValidationError[] = [];
+  for (const mount of mounts) {
+    if (mount.kind !== "secret") continue;
+    if (!mount.target.startsWith("/"))
+      errors.push(validationError(name, `secret '${mount.secret}': '${mount.target}' is no absolute path`));
+    if (mount.mode > MAX_FILE_MODE)
+      errors.push(validationError(name, `secret '${mount.secret}': mode ${mount.mode} is above 07777`));
+  }
+  const seen = new Set(Object.keys(env));
+  for (const { variable } of secretEnv) {
+    if (!VARIABLE_NAME_PATTERN.test(variable))
+      errors.push(validationError(name, `x-davit.secret_env: '${variable.slice(0, 60)}' is no name of a variable`));
+    if (seen.has(variable)) errors.push(validationError(name, `variable ${variable} is there twice: once as a secret`));
+    seen.add(variable);
+  }
+  return errors;
+}
+
+/** Returns all errors in a stack's secrets, both those sent with it and those that its services refer to. */
+export function validateStackSecrets(
+  state: State,
+  stack: string,
+  services: readonly ServiceSpec[],
+  incoming: readonly IncomingSecret[],
+): readonly ValidationError[] {
+  const errors: ValidationError[] = [];
+  const stored = new Map([...state.secret.values()].map((secret) => [secret.name, secret]));
+  const used = new Set(services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)));
+  const names = new Set<string>();
+  for (const { name, value } of incoming) {
+    const where = `secrets.${name}`;
+    errors.push(...validateSecretName(name), ...validateSecretChange(state, stored.get(name), stack, value));
+    if (names.has(name)) errors.push(validationError(where, "is there twice"));
+    else if (!used.has(name)) errors.push(validationError(where, "is used by no service of the stack"));
+    names.add(name);
+  }
+  for (const name of [...used].sort()) {
+    if (names.has(name) || stored.has(name)) continue;
+    const suggestion = closestMatch(name, stored.keys());
+    errors.push({
+      code: "not_found",
+      where: `secrets.${name}`,
+      message: `there is no secret '${name}'${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
+      wayOut: `create it: davit secret create ${name}`,
+    });
+  }
+  return errors;
+}
+
+/** Returns an error if this stack may not set an existing secret to this value. */
+function validateSecretChange(
+  state: State,
+  existing: Secret | undefined,
+  stack: string,
+  value: SecretValue,
+): readonly ValidationError[] {
+  if (existing === undefined) return [];
+  const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
+  if (existing.stack !== stack && !isAbandoned) return nameTakenErrors(existing);
+  const encrypted = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, existing.name));
+  if (existing.value === value.id || encrypted.length === 0) return [];
+  const error = {
+    code: "in_use",
+    where: `secrets.${existing.name}`,
+    message: `its value cannot change: backups of ${encrypted.map(({ name }) => name).join(", ")} can be read with its present value only`,
+    wayOut: "keep the value, or give the secret with the new value another name",
+  } as const;
+  return [error];
+}
+
+function nameTakenErrors(existing: Secret): readonly ValidationError[] {
+  const owner =
+    existing.stack === undefined ? "is shared, and belongs to no stack" : `belongs to stack ${existing.stack}`;
+  const error = {
+    code: "already_exists",
+    where: `secrets.${existing.name}`,
+    message: `the name is taken: that secret ${owner}`,
+    wayOut: "write external: true to use it, or give yours another name",
+  } as const;
+  return [error];
+}
+
+/** Returns an error for each environment variable whose secret has a binary value. */
+export function validateSecretVariables(
+  { name, template }: ServiceSpec,
+  valueOf: (secret: string) => SecretValue | undefined,
+): readonly ValidationError[] {
+  return (template.container.secretEnv ?? [])
+    .filter(({ secret }) => valueOf(secret)?.isText === false)
+    .map(({ variable, secret }) =>
+      validationError(
+        name,
+        `variable ${variable}: secret '${secret}' is binary, which only a file can hold: list it in secrets:`,
+      ),
+    );
+}

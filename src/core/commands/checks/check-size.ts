@@ -1,0 +1,46 @@
+// Enforces size limits on a service. Each task is sent to its node in a single frame, and so are the service's ingress
+// routes. Pure.
+
+import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
+import { describeSize, jsonBytes } from "../../protocol/sizes.ts";
+import type { ValidationError } from "./validation-error.ts";
+
+/**
+ * Linux cannot start a program with more than 2 MiB of environment and arguments. A task of this size still fits into
+ * one frame after its placeholders are expanded.
+ */
+const MAX_SERVICE_BYTES = 2 * 1024 * 1024;
+/** Enough for the maximum number of routes, each with two pages of the maximum size. */
+const MAX_INGRESS_BYTES = 2 * 1024 * 1024;
+
+/**
+ * `volumes` are the stack's volumes. The settings of the mounted ones are sent with each task, so they count towards
+ * the limit.
+ */
+export function validateSize(
+  { ingress = [], ...spec }: ServiceSpec,
+  volumes: readonly VolumeSpec[],
+): readonly ValidationError[] {
+  const names = new Set(
+    spec.template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : [])),
+  );
+  const mounted = volumes.filter(({ name }) => names.has(name)).map(({ driverOpts, labels }) => [driverOpts, labels]);
+  const serviceBytes = jsonBytes([spec, mounted]);
+  const ingressBytes = jsonBytes(ingress);
+  const errors: ValidationError[] = [];
+  if (serviceBytes > MAX_SERVICE_BYTES)
+    errors.push({
+      code: "too_large",
+      where: spec.name,
+      message: `its specification has ${describeSize(serviceBytes)}, and the limit is ${describeSize(MAX_SERVICE_BYTES)}`,
+      wayOut: "move large values of environment, command and labels into configs. A YAML alias counts at each use",
+    });
+  if (ingressBytes > MAX_INGRESS_BYTES)
+    errors.push({
+      code: "too_large",
+      where: spec.name,
+      message: `its ingress routes have ${describeSize(ingressBytes)}, and the limit is ${describeSize(MAX_INGRESS_BYTES)}`,
+      wayOut: "shorten their headers and pages. A YAML alias counts at each use",
+    });
+  return errors;
+}

@@ -1,0 +1,32 @@
+// Validates the settings for volume replicas (`x-davit.copies`), which keep a volume's data on a second node. Pure.
+
+import { uncopyableReason } from "../../facts/volume-transfers.ts";
+import type { StackSpec } from "../../model/service-spec.ts";
+import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volume-replica.ts";
+import { type ValidationError, validationError } from "./validation-error.ts";
+
+/** Each sync scans all files of the volume on both nodes. */
+const MIN_SYNC_INTERVAL_MS = 60_000;
+
+export function validateVolumeReplicas({ services, volumes }: StackSpec): readonly ValidationError[] {
+  return volumes.flatMap((volume) => {
+    if (volume.copy === undefined) return [];
+    const where = `volumes.${volume.name}`;
+    const reason = uncopyableReason(volume);
+    if (reason !== undefined) return [validationError(where, `x-davit.copies: davit cannot copy the data: ${reason}`)];
+    const { everyMs = DEFAULT_REPLICA_SYNC_INTERVAL_MS } = volume.copy;
+    const isMountedByGlobalService = services.some(
+      ({ mode, template }) =>
+        mode.kind.startsWith("global") &&
+        template.container.mounts.some((mount) => mount.kind === "volume" && mount.volume === volume.name),
+    );
+    return [
+      ...(isMountedByGlobalService
+        ? [validationError(where, "x-davit.copies: a global service has separate data on each node")]
+        : []),
+      ...(everyMs < MIN_SYNC_INTERVAL_MS
+        ? [validationError(where, "x-davit.copy_every is too short: the minimum is 1m")]
+        : []),
+    ];
+  });
+}

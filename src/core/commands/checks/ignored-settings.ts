@@ -1,0 +1,26 @@
+// Finds stored settings that earlier releases accepted but this one rejects. Nodes receive the specification without
+// them, and the coordinator logs them at start-up. Pure.
+
+import { ERROR_PAGE_STATUSES } from "../../model/ingress.ts";
+import { hostIpProblem } from "../../model/published-port.ts";
+import type { State } from "../../model/world.ts";
+import { specOf } from "../versions.ts";
+
+export type IgnoredSetting = { readonly service: string; readonly reason: string };
+
+/** Lists the invalid published ports and error pages of all services. */
+export function findIgnoredSettings(state: State): readonly IgnoredSetting[] {
+  return [...state.service.values()].flatMap((service) => {
+    const { template, ingress = [] } = specOf(state, service);
+    const ports = template.ports.flatMap(({ published, hostIp }) => {
+      const problem = hostIpProblem(hostIp);
+      return problem === undefined ? [] : [`port ${published.from}: ${problem}`];
+    });
+    const pages = ingress.flatMap(({ host, path, errorPages = {} }) =>
+      Object.keys(errorPages)
+        .filter((status) => !ERROR_PAGE_STATUSES.includes(status))
+        .map((status) => `ingress ${host}${path}: '${status.slice(0, 60)}' is not a status code with an error page`),
+    );
+    return [...ports, ...pages].map((reason) => ({ service: service.name, reason }));
+  });
+}

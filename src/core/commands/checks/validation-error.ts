@@ -1,0 +1,25 @@
+// Defines validation errors for specifications, and combines them into one DavitError. Pure.
+
+import { DavitError, type ErrorCode, type ErrorDetail } from "../../model/errors.ts";
+
+export type ValidationError = ErrorDetail & { readonly code: ErrorCode };
+
+export function validationError(where: string, message: string): ValidationError {
+  return { code: "invalid_input", where, message };
+}
+
+/** Throws one DavitError with all validation errors, if there are any. Its code is that of the most serious one. */
+export function throwIfInvalid(action: string, errors: readonly ValidationError[]): void {
+  const [first] = errors;
+  if (first === undefined) return;
+  const mostSerious = errors.find((error) => error.code === "invalid_input") ?? first;
+  const message =
+    errors.length === 1
+      ? `cannot ${action}: ${first.where === undefined || action.endsWith(first.where) ? "" : `${first.where}: `}${first.message}`
+      : `cannot ${action}: ${errors.length} problems`;
+  const wayOut = errors.length === 1 ? first.wayOut : "nothing was changed. Correct these problems, then try again";
+  throw new DavitError(mostSerious.code, message, {
+    ...(wayOut === undefined ? {} : { wayOut }),
+    details: errors.map(({ code: _code, ...detail }) => detail),
+  });
+}

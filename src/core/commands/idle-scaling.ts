@@ -1,0 +1,87 @@
+// Implements scale to zero: decides which services are idle and when to check again, scales them down, and wakes them
+// on a connection. A service that has changed since it was selected is skipped. Pure.
+
+import { isLost } from "../facts/nodes.ts";
+import type { ServiceId } from "../model/ids.ts";
+import type { Service } from "../model/records.ts";
+import { withoutSleep } from "../model/scale.ts";
+import type { State, World } from "../model/world.ts";
+import { type CommandOutcome, unchanged } from "./command.ts";
+import { ChangeSet } from "./change-set.ts";
+import { serviceEvent } from "./services.ts";
+import { currentVersion } from "./versions.ts";
+
+/**
+ * True if scaling to zero applies to the service and would stop tasks. A service stays active while a rollout is in
+ * progress.
+ */
+export function canScaleDown(state: State, service: Service): boolean {
+  const { scale } = currentVersion(state, service).spec;
+  const rollout = state.rollout.get(service.id)?.state;
+  const isStable = rollout === undefined || rollout === "completed" || rollout === "rolled_back";
+  const { mode, asleep } = service;
+  return (
+    scale !== undefined && asleep === undefined && isStable && mode.kind === "replicated" && mode.replicas > scale.min
+  );
+}
+
+/** Scales down these services, which have had no connections for their idle time. */
+export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
+  for (const id of ids) {
+    const service = state.service.get(id);
+    if (service === undefined || !canScaleDown(state, service)) continue;
+    const min = currentVersion(state, service).spec.scale?.min ?? 0;
+    const next = changeSet.replace("service", service, { ...service, asleep: min });
+    changeSet.event(serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next one`));
+  }
+  return changeSet.finish(undefined);
+}
+
+/** Scales these services up again, because a connection arrived on the named node. */
+export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: string): CommandOutcome<void> {
+  const sleeping = ids.flatMap((id) => state.service.get(id) ?? []).filter((service) => service.asleep !== undefined);
+  if (sleeping.length === 0) return unchanged(undefined);
+  const changeSet = new ChangeSet();
+  for (const service of sleeping) {
+    changeSet.event(
+      serviceEvent(
+        "service.woken",
+        changeSet.replace("service", service, withoutSleep(service)),
+        `connection on ${nodeName}`,
+      ),
+    );
+  }
+  return changeSet.finish(undefined);
+}
+
+function formatTaskCount(count: number): string {
+  return count === 0 ? "no task" : count === 1 ? "one task" : `${count} tasks`;
+}
+
+export type ScalePlan = {
+  readonly idle: readonly ServiceId[];
+  /** When to check again (boot time in milliseconds). If undefined, check only after an event. */
+  readonly nextMs: number | undefined;
+};
+
+/**
+ * Finds the idle services. `lastActivityMs` returns the time of a service's last known connection. All times use the
+ * coordinator's boot clock.
+ */
+export function planScale(world: World, lastActivityMs: (id: ServiceId) => number, nowMs: number): ScalePlan {
+  const idle: ServiceId[] = [];
+  let nextMs: number | undefined;
+  // Scale down only if all live nodes are connected, because a disconnected node cannot report its traffic.
+  const areAllNodesReporting = [...world.state.node.values()].every(
+    ({ id }) => world.presence.get(id) === "ready" || isLost(world, id),
+  );
+  for (const service of world.state.service.values()) {
+    if (!canScaleDown(world.state, service)) continue;
+    const { scale } = currentVersion(world.state, service).spec;
+    const idleAtMs = lastActivityMs(service.id) + (scale?.idleMs ?? 0);
+    if (idleAtMs > nowMs) nextMs = Math.min(nextMs ?? idleAtMs, idleAtMs);
+    else if (areAllNodesReporting) idle.push(service.id);
+  }
+  return { idle, nextMs };
+}

@@ -1,0 +1,50 @@
+// Resumes a failed update when the same specification is deployed again, and ignores its earlier failures. Their cause
+// may have been fixed, for example by pushing a missing image. Pure.
+
+import { isPausedByFailure } from "../facts/rollouts.ts";
+import type { Service } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import type { DeployStepView } from "../../contract/stacks.ts";
+import type { ChangeSet } from "./change-set.ts";
+
+/**
+ * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
+ * undefined if there is nothing to retry.
+ */
+export function retryFailedRollout(
+  state: State,
+  changeSet: ChangeSet,
+  service: Service,
+  nowMs: number,
+): { readonly next: Service; readonly failure: string } | undefined {
+  const rollout = state.rollout.get(service.id);
+  const { resumes, promotions } = service.asked ?? { resumes: 0, promotions: 0 };
+  if (rollout?.toVersion !== service.version || rollout.force !== service.force || !isPausedByFailure(rollout))
+    return undefined;
+  if (resumes > (rollout.answered?.resumes ?? 0)) return undefined;
+  const request = { paused: false, promotions, resumes: resumes + 1 };
+  const next = changeSet.replace("service", service, { ...service, asked: request, updatedAtMs: nowMs });
+  changeSet.event({
+    type: "service.rollout_resumed",
+    subject: { kind: "service", id: service.id, name: service.name },
+    message: `service ${service.name} rollout resumed: it was deployed again`,
+  });
+  return { next, failure: rollout.message };
+}
+
+/**
+ * Returns the deployment step for a service whose specification is unchanged, and retries its failed update if there is
+ * one.
+ */
+export function deployUnchangedService(
+  state: State,
+  changeSet: ChangeSet,
+  service: Service,
+  nowMs: number,
+): DeployStepView {
+  const subject = { kind: "service", name: service.name } as const;
+  const retry = retryFailedRollout(state, changeSet, service, nowMs);
+  if (retry === undefined) return { kind: "unchanged", subject, description: "", replacesTasks: false };
+  const description = `its update is tried again (${retry.failure})`;
+  return { kind: "update", subject, description, replacesTasks: true, eventType: "service.rollout_resumed" };
+}

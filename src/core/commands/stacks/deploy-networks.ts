@@ -1,0 +1,81 @@
+// Creates, updates and removes a stack's networks during a deployment. A network exists until the last stack has
+// stopped using it. Pure.
+
+import { deepEqual } from "../../model/canonical.ts";
+import type { Network } from "../../model/records.ts";
+import type { NetworkSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import {
+  byName,
+  type DeployContext,
+  isOwnedByAnother,
+  addStepWithEvent,
+  addStep,
+  nameTakenError,
+} from "./deployment.ts";
+import { specOf } from "../versions.ts";
+
+export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
+  const existing = [...deploy.state.network.values()].find((network) => network.name === spec.name);
+  if (existing === undefined) {
+    const id = deploy.context.newId<"network">();
+    deploy.changeSet.create("network", { ...spec, id, createdAtMs: deploy.context.nowMs });
+    addStepWithEvent(
+      deploy,
+      "create",
+      "network",
+      { id, name: spec.name },
+      spec.external ? "external" : `driver ${spec.driver}`,
+    );
+    return;
+  }
+  if (isOwnedByAnother(existing, spec) && !isAbandoned(deploy.state, existing))
+    throw nameTakenError("network", spec.name, existing.stack);
+  const { id: _id, index: _index, createdAtMs: _created, ...existingSpec } = existing;
+  if (spec.external || deepEqual(existingSpec, spec)) {
+    addStep(deploy, "unchanged", "network", spec.name, "");
+    return;
+  }
+  deploy.changeSet.replace("network", existing, { ...spec, id: existing.id, createdAtMs: existing.createdAtMs });
+  addStepWithEvent(deploy, "update", "network", existing, "its settings changed");
+}
+
+/**
+ * True if the stack that created the network no longer uses it, but other stacks do. Any stack may then define the
+ * network.
+ */
+function isAbandoned(state: State, network: Network): boolean {
+  return network.external && !stacksUsing(state, network).has(network.stack);
+}
+
+/**
+ * Removes the networks that the stack no longer uses. A network that other stacks still use keeps its settings and
+ * becomes external.
+ */
+export function removeNetworks(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
+  const { state, stack, changeSet } = deploy;
+  const unused = [...state.network.values()].filter(
+    (network) =>
+      !namesToKeep.has(network.name) &&
+      (network.stack === stack || (network.external && stacksUsing(state, network).has(stack))),
+  );
+  for (const network of unused.sort(byName)) {
+    const others = [...stacksUsing(state, network)].filter((other) => other !== stack);
+    if (others.length === 0) {
+      changeSet.remove("network", network);
+      addStepWithEvent(deploy, "remove", "network", network, "");
+    } else if (!network.external) {
+      changeSet.replace("network", network, { ...network, external: true });
+      const names = others.map((other) => other ?? "services without a stack").sort();
+      addStepWithEvent(deploy, "update", "network", network, `it stays, because it is used by ${names.join(", ")}`);
+    }
+  }
+}
+
+/** Returns the stacks that have a service on the network. Undefined represents services without a stack. */
+function stacksUsing(state: State, { name }: Network): ReadonlySet<string | undefined> {
+  const members = [...state.service.values()].filter((service) =>
+    specOf(state, service).template.networks.some(({ network }) => network === name),
+  );
+  return new Set(members.map(({ stack }) => stack));
+}

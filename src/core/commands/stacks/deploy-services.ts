@@ -1,0 +1,148 @@
+// Creates, updates and removes a stack's services during a deployment. Pure.
+
+import { DavitError } from "../../model/errors.ts";
+import { shortReference } from "../../model/image.ts";
+import { isPublishedBy, type PublishedPort } from "../../model/published-port.ts";
+import type { Service } from "../../model/records.ts";
+import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/service-spec.ts";
+import { specHashes } from "../../model/spec-hash.ts";
+import type { State } from "../../model/world.ts";
+import { canResize } from "../../plan/rollout/resize.ts";
+import type { CommandContext } from "../command.ts";
+import { describeMode, describeSpecChange, joinDifferences, renderMode, renderRoutes } from "./describe-change.ts";
+import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
+import { applySpec, checkPorts, serviceEvent } from "../services.ts";
+import { deployUnchangedService } from "../retry-rollout.ts";
+import { currentVersion, specOf, versionRecord } from "../versions.ts";
+import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
+
+export function deployService(deploy: DeployContext, spec: ServiceSpec, all: readonly ServiceSpec[]): void {
+  const { state } = deploy;
+  const existing = [...state.service.values()].find((service) => service.name === spec.name);
+  if (existing !== undefined && existing.stack !== spec.stack) {
+    throw nameTakenError("service", spec.name, existing.stack);
+  }
+  checkPorts(spec, [...specsOutside(state, deploy.stack), ...all.slice(0, all.indexOf(spec))]);
+  if (existing === undefined) createService(deploy, spec);
+  else if (!updateExisting(deploy, existing, spec))
+    deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
+}
+
+function createService(deploy: DeployContext, spec: ServiceSpec): void {
+  const { context, changeSet } = deploy;
+  const id = context.newId<"service">();
+  const { nowMs } = context;
+  const record = {
+    id,
+    name: spec.name,
+    ...(spec.stack === undefined ? {} : { stack: spec.stack }),
+    createdAtMs: nowMs,
+    updatedAtMs: nowMs,
+    mode: spec.mode,
+    version: 1,
+    force: 0,
+    isRollback: false,
+    changeReason: "created",
+    ...(needsVirtualAddress(spec) ? { address: deploy.nextAddress() } : {}),
+    ...portsOf(deploy, spec),
+    ...(isJobMode(spec.mode) ? { job: { suspended: false, requested: 0 } } : {}),
+  };
+  changeSet.create("service", record);
+  changeSet.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+  const chosen = chosenPorts(spec, deploy.ports.get(spec.name) ?? []);
+  const description = [
+    shortReference(spec.template.container.image),
+    renderMode(spec.mode),
+    ...chosen,
+    ...renderRoutes(spec.ingress ?? []),
+  ].join(", ");
+  changeSet.event(serviceEvent("service.created", record, description));
+  addStep(deploy, "create", "service", spec.name, description, "service.created");
+}
+
+/** Returns the names of the existing services whose tasks the deployment replaces. */
+export function changedTemplates(state: State, spec: StackSpec, context: CommandContext): ReadonlySet<string> {
+  const changed = new Set<string>();
+  for (const service of state.service.values()) {
+    const next = spec.services.find(({ name }) => name === service.name && service.stack === spec.name);
+    if (next === undefined || isJobMode(next.mode)) continue;
+    const { templateHash } = specHashes(next, context.hash);
+    const current = currentVersion(state, service);
+    if (templateHash !== current.templateHash && !canResize(current.spec.template, next.template))
+      changed.add(service.name);
+  }
+  return changed;
+}
+
+/** Updates the service to match `spec`. Returns false if nothing differs. */
+function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSpec): boolean {
+  const { state, context, changeSet } = deploy;
+  const current = currentVersion(state, service);
+  if (service.mode.kind !== spec.mode.kind) {
+    throw new DavitError(
+      "not_supported",
+      `cannot deploy ${spec.name}: its mode cannot change from ${service.mode.kind} to ${spec.mode.kind}`,
+      {
+        wayOut: `remove the service first (davit service rm ${spec.name}), or give it another name`,
+      },
+    );
+  }
+  const hashes = specHashes(spec, context.hash);
+  const isNewVersion = hashes.hash !== current.hash;
+  const modeChange = describeMode(service.mode, spec.mode);
+  const force = deploy.restarted.has(spec.name) && !isJobMode(spec.mode);
+  if (!isNewVersion && modeChange === undefined && !force) return false;
+  const description = joinDifferences([
+    ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
+    ...(modeChange === undefined ? [] : [modeChange]),
+    ...(force ? ["restarted with a service that it depends on"] : []),
+  ]);
+  const change = { isNew: isNewVersion, force, reason: description };
+  const next = applySpec(state, changeSet, withAddressAndPorts(deploy, service, spec), spec, change, context);
+  changeSet.event(serviceEvent("service.updated", next, description));
+  const isInPlace = canResize(current.spec.template, spec.template);
+  const replacesTasks = force || (hashes.templateHash !== current.templateHash && !isInPlace);
+  addStep(deploy, "update", "service", spec.name, description, "service.updated", replacesTasks);
+  return true;
+}
+
+/** Describes which port was assigned to the service from each range. */
+function chosenPorts({ template }: ServiceSpec, assigned: readonly PublishedPort[]): readonly string[] {
+  const ranges = template.ports.filter(({ published }) => published.from !== published.to);
+  return assigned
+    .filter((port) => ranges.some((range) => isPublishedBy(port, range)))
+    .map(({ published, target, protocol }) => `port ${published} for ${target}/${protocol}`);
+}
+
+/** Assigns the service its published ports, and allocates or releases its virtual address as needed. */
+function withAddressAndPorts(deploy: DeployContext, service: Service, spec: ServiceSpec): Service {
+  const { address, ports: _ports, ...rest } = service;
+  const withPorts = { ...rest, ...portsOf(deploy, spec) };
+  if (needsVirtualAddress(spec)) return { ...withPorts, address: address ?? deploy.nextAddress() };
+  releaseAddress(deploy.changeSet, service);
+  return withPorts;
+}
+
+function portsOf({ ports }: DeployContext, { name }: ServiceSpec): Pick<Service, "ports"> {
+  const assigned = ports.get(name);
+  return assigned === undefined ? {} : { ports: assigned };
+}
+
+export function removeServices(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
+  const removed = [...deploy.state.service.values()].filter(
+    (service) => service.stack === deploy.stack && !namesToKeep.has(service.name),
+  );
+  for (const service of removed.sort(byName)) {
+    deploy.changeSet.remove("service", service);
+    releaseAddress(deploy.changeSet, service);
+    deploy.changeSet.event(serviceEvent("service.removed", service, "its tasks stop"));
+    addStep(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
+  }
+}
+
+/** Returns the specifications of all services outside the stack. */
+export function specsOutside(state: State, stack: string): readonly ServiceSpec[] {
+  return [...state.service.values()]
+    .filter((service) => service.stack !== stack)
+    .map((service) => specOf(state, service));
+}

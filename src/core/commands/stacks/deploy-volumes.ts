@@ -1,0 +1,127 @@
+// Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
+
+import { DavitError } from "../../model/errors.ts";
+import type { Volume } from "../../model/records.ts";
+import type { VolumeSpec } from "../../model/service-spec.ts";
+import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
+import { deepEqual } from "../../model/canonical.ts";
+import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
+import {
+  describeSettingsChange,
+  hasSameSettings,
+  hasBackupOrReplica,
+  settingsOwnerOf,
+  ownerOf,
+  desiredVolume,
+  withSettings,
+} from "../volumes/volume-settings.ts";
+import { planDataDeletion } from "../volumes/volume-deletions.ts";
+import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent, addStep } from "./deployment.ts";
+import { mountsVolume } from "../volumes/volume-users.ts";
+
+export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
+  const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
+  if (existing === undefined) {
+    checkPerReplicaNames(deploy.state, spec);
+    const id = deploy.context.newId<"volume">();
+    const settingsOwner =
+      ownerOf(spec) === undefined && hasBackupOrReplica(spec) ? { settingsStack: deploy.stack } : {};
+    deploy.changeSet.create("volume", { ...spec, ...settingsOwner, id, createdAtMs: deploy.context.nowMs });
+    addStepWithEvent(
+      deploy,
+      "create",
+      "volume",
+      { id, name: spec.name },
+      spec.external ? "external" : `driver ${spec.driver}`,
+    );
+    return;
+  }
+  if (isOwnedByAnother(existing, spec)) throw nameTakenError("volume", spec.name, existing.stack);
+  checkSettingsOwner(deploy, existing, spec);
+  const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
+  const { index: _index, settingsStack: previousSettingsOwner, ...before } = existing;
+  const { settingsStack: settingsOwner, ...after } = next;
+  if (
+    settingsOwner === undefined &&
+    ownerOf(next) === undefined &&
+    existing.stack === deploy.stack &&
+    hasBackupOrReplica(next)
+  )
+    deploy.warnings.push(
+      `volume ${spec.name} keeps its backups and second copy, because another stack that mounts it may have set them. To end them, deploy once with the present settings, then without them`,
+    );
+  if (deepEqual(before, after)) {
+    if (settingsOwner !== previousSettingsOwner) deploy.changeSet.replace("volume", existing, next);
+    addStep(deploy, "unchanged", "volume", spec.name, "");
+    return;
+  }
+  const hasDifferentKind = existing.driver !== next.driver || existing.perReplica !== next.perReplica;
+  if (hasDifferentKind || !deepEqual(existing.driverOpts, next.driverOpts)) {
+    throw new DavitError(
+      "conflict",
+      `cannot deploy ${deploy.stack}: volume ${spec.name} exists, and the driver, options and per_replica of a volume cannot change`,
+      {
+        wayOut:
+          "give the new volume another name and copy the data. Or first remove the stack with its volumes: davit stack rm --volumes",
+      },
+    );
+  }
+  deploy.changeSet.replace("volume", existing, next);
+  for (const perReplicaVolume of perReplicaVolumesOf(deploy.state, existing))
+    deploy.changeSet.replace("volume", perReplicaVolume, withSettings(perReplicaVolume, next));
+  addStepWithEvent(deploy, "update", "volume", existing, describeSettingsChange(existing, next));
+}
+
+/**
+ * Throws `conflict` if the deployment would change volume settings that another stack manages. Repeating the owning
+ * stack's settings only causes a warning.
+ */
+function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing: Volume, spec: VolumeSpec): void {
+  const manager = settingsOwnerOf(state, existing);
+  if (manager === undefined || manager === stack || ownerOf(existing) === stack) return;
+  const isOwned = ownerOf(existing) === manager;
+  const ownership = isOwned ? `belongs to stack ${manager}` : `gets its backups and second copy from stack ${manager}`;
+  const message = `cannot deploy ${stack}: volume ${spec.name} ${ownership}`;
+  if (ownerOf(spec) !== undefined)
+    throw new DavitError("conflict", message, { wayOut: "declare it with external: true" });
+  if (!hasBackupOrReplica(spec)) return;
+  if (!hasSameSettings(existing, spec))
+    throw new DavitError("conflict", `${message}, so this file cannot set x-davit.backup or x-davit.copies for it`, {
+      wayOut: `remove these keys here, and set them in the file of stack ${manager}`,
+    });
+  if (isOwned)
+    warnings.push(
+      `volume ${spec.name} ${ownership}, so x-davit.backup and x-davit.copies have no effect here: set them in the file of stack ${manager}`,
+    );
+}
+
+/** Removes a volume together with its stack. Returns warnings about data that cannot be deleted. */
+export function removeStackVolume(deploy: DeployContext, volume: Volume): readonly string[] {
+  const mountingService = [...deploy.state.service.values()].find(
+    (service) => service.stack !== deploy.stack && mountsVolume(deploy.state, service, volume),
+  );
+  if (mountingService !== undefined) {
+    throw new DavitError("in_use", `cannot remove volume ${volume.name}: service ${mountingService.name} mounts it`, {
+      wayOut: "keep the volumes, or remove that service first",
+    });
+  }
+  deploy.changeSet.remove("volume", volume);
+  deploy.changeSet.change({ op: "delete", kind: "volumePin", id: volume.id });
+  if (volume.external) {
+    addStepWithEvent(deploy, "remove", "volume", volume, "its data stays, because it is external");
+    return [];
+  }
+  const { changes, deletedOn, keptOn } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
+  for (const change of changes) deploy.changeSet.change(change);
+  addStepWithEvent(
+    deploy,
+    "remove",
+    "volume",
+    volume,
+    deletedOn.length === 0 ? "" : `its data on ${deletedOn.join(", ")} is deleted`,
+  );
+  return keptOn.map(
+    (node) =>
+      `volume ${volume.name}: its data stays on ${node}, whose agent is too old to delete it: on that host, run docker volume rm ${volume.name}`,
+  );
+}

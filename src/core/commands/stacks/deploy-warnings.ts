@@ -1,0 +1,22 @@
+// Collects the warnings for a deployment that is valid but may surprise the user. Pure.
+
+import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
+import type { StackSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { placementWarnings } from "../checks/placement-warnings.ts";
+import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
+import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
+
+/** `state` is the state before the deployment. */
+export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
+  const names = new Set(spec.volumes.map((volume) => volume.name));
+  const orphaned = volumesWithData(state).filter(
+    (volume) => volume.stack === spec.name && !names.has(declaredName(volume)),
+  );
+  return [
+    ...orphaned.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
+    ...placementWarnings(state, spec.services),
+    ...spec.services.flatMap((service) => sharedVolumeWarning(service) ?? []),
+    ...spec.services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
+  ];
+}

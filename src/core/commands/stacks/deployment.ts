@@ -1,0 +1,76 @@
+// Defines the context of a deployment that is being computed: its inputs, and the steps and events collected so far.
+// Pure.
+
+import { DavitError } from "../../model/errors.ts";
+import type { PublishedPort } from "../../model/published-port.ts";
+import type { Network, Volume } from "../../model/records.ts";
+import type { NetworkSpec, VolumeSpec } from "../../model/service-spec.ts";
+import type { DeployStepView } from "../../../contract/stacks.ts";
+import type { State } from "../../model/world.ts";
+import type { CommandContext } from "../command.ts";
+import { ChangeSet } from "../change-set.ts";
+
+export type DeployContext = {
+  readonly state: State;
+  readonly context: CommandContext;
+  readonly changeSet: ChangeSet;
+  readonly steps: DeployStepView[];
+  readonly warnings: string[];
+  readonly stack: string;
+  /** Services that restart because a dependency changes. */
+  readonly restarted: ReadonlySet<string>;
+  readonly nextAddress: () => string;
+  readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
+};
+
+export function nameTakenError(resourceKind: string, name: string, owner: string | undefined): DavitError {
+  const ownership = owner === undefined ? "belongs to no stack" : `belongs to stack ${owner}`;
+  return new DavitError("already_exists", `cannot create ${resourceKind} ${name}: it exists and ${ownership}`, {
+    wayOut: `give the stack or the ${resourceKind} another name`,
+  });
+}
+
+/** An external volume or network may belong to any stack. All others must belong to this one. */
+export function isOwnedByAnother(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
+  return !spec.external && existing.stack !== spec.stack;
+}
+
+export function byName(a: { readonly name: string }, b: { readonly name: string }): number {
+  return a.name < b.name ? -1 : 1;
+}
+
+/** Adds a step for a volume or network, together with its event. */
+export function addStepWithEvent(
+  deploy: DeployContext,
+  kind: "create" | "update" | "remove",
+  resourceKind: "volume" | "network",
+  subject: { readonly id: string; readonly name: string },
+  description: string,
+): void {
+  const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
+  const message = `${resourceKind} ${subject.name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
+  deploy.changeSet.event({
+    type: `${resourceKind}.${pastTense}`,
+    subject: { kind: resourceKind, id: subject.id, name: subject.name },
+    message,
+  });
+  addStep(deploy, kind, resourceKind, subject.name, description, `${resourceKind}.${pastTense}`);
+}
+
+export function addStep(
+  deploy: DeployContext,
+  kind: DeployStepView["kind"],
+  resourceKind: DeployStepView["subject"]["kind"],
+  name: string,
+  description: string,
+  eventType?: string,
+  replacesTasks = false,
+): void {
+  deploy.steps.push({
+    kind,
+    subject: { kind: resourceKind, name },
+    description,
+    replacesTasks,
+    ...(eventType === undefined ? {} : { eventType }),
+  });
+}

@@ -1,0 +1,223 @@
+// Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Values of
+// environment variables are omitted, because they may be secret. Pure.
+
+import { formatSpan } from "../../facts/rollouts.ts";
+import { BUNDLE_FOLDER } from "../../model/function.ts";
+import { deepEqual } from "../../model/canonical.ts";
+import { shortDigest, shortReference } from "../../model/image.ts";
+import { type IngressSpec, needsReload, routeKey } from "../../model/ingress.ts";
+import type { Mount } from "../../model/mounts.ts";
+import type { PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
+import type { UpdateStrategy } from "../../model/update-policy.ts";
+
+/** The number of differences that are listed. Further ones are only counted. */
+const MAX_LISTED = 8;
+/** Longer values are truncated. */
+const MAX_VALUE_CHARS = 60;
+
+/**
+ * Custom descriptions of settings, matched by exact path. An empty description, or no entry, falls back to comparing
+ * field by field.
+ */
+const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: unknown, after: unknown) => string }[] =
+  [
+    {
+      path: "template.container.image",
+      describe: (before, after) => `image ${formatValue(before)} → ${formatValue(after)}`,
+    },
+    { path: "template.container.env", describe: (before, after) => `environment ${describeKeyChanges(before, after)}` },
+    { path: "template.container.secretEnv", describe: () => "secrets in environment variables" },
+    {
+      path: "template.container.labels",
+      describe: (before, after) => `container labels ${describeKeyChanges(before, after)}`,
+    },
+    { path: "template.container.mounts", describe: (before, after) => describeMountChanges(before, after) },
+    { path: "template.container.postStart", describe: () => "post_start hooks" },
+    { path: "template.container.preStop", describe: () => "pre_stop hooks" },
+    { path: "template.container", describe: () => "" },
+    { path: "template.ports", describe: (before, after) => `ports ${formatPorts(before)} → ${formatPorts(after)}` },
+    { path: "template.placement.constraints", describe: () => "placement constraints" },
+    { path: "template.health", describe: () => "health check" },
+    { path: "template.restart", describe: () => "restart policy" },
+    { path: "template.networks", describe: () => "networks" },
+    { path: "template", describe: () => "" },
+    { path: "imageCheck", describe: () => "timing of the image's health check" },
+    { path: "exposed", describe: () => "ports of expose that new tasks wait for" },
+    { path: "reach.policy", describe: () => "network policy" },
+    { path: "reach.names", describe: () => "network aliases" },
+    { path: "reach", describe: () => "" },
+    { path: "dependsOn", describe: () => "depends_on" },
+    { path: "links", describe: () => "links" },
+    {
+      path: "update.strategy",
+      describe: (before, after) => `update strategy ${formatStrategy(before)} → ${formatStrategy(after)}`,
+    },
+    { path: "ingress", describe: (before, after) => describeIngressChanges(before, after) },
+    { path: "scale", describe: () => "scale-down when idle" },
+    { path: "labels", describe: (before, after) => `labels ${describeKeyChanges(before, after)}` },
+  ];
+
+/** Returns the differences in a fixed order. Ignores `mode`: see `describeMode`. */
+export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): readonly string[] {
+  const { mode: _before, ...left } = before;
+  const { mode: _after, ...right } = after;
+  return differences("", left, right);
+}
+
+/** Returns text like "replicas 2 → 3", or undefined if the modes are equal. */
+export function describeMode(before: ServiceMode, after: ServiceMode): string | undefined {
+  if (deepEqual(before, after)) return undefined;
+  if (before.kind === "replicated" && after.kind === "replicated")
+    return `replicas ${before.replicas} → ${after.replicas}`;
+  return before.kind === after.kind
+    ? `${renderMode(before)} → ${renderMode(after)}`
+    : `mode ${before.kind} → ${after.kind}`;
+}
+
+/** Returns text like "a job" or "a job of 100 tasks, 4 at once". */
+function renderJob({ completions, concurrency }: Extract<ServiceMode, { kind: "replicated-job" }>): string {
+  const atOnce = concurrency === 0 || concurrency === completions ? "" : `, ${concurrency} at once`;
+  return completions === 1 ? "a job" : `a job of ${completions} tasks${atOnce}`;
+}
+
+/** Returns text like "2 replicas" or "one task on every node". */
+export function renderMode(mode: ServiceMode): string {
+  switch (mode.kind) {
+    case "replicated":
+      return mode.replicas === 1 ? "1 replica" : `${mode.replicas} replicas`;
+    case "global":
+      return "one task on every node";
+    case "replicated-job":
+      return renderJob(mode);
+    case "global-job":
+      return "a job on every node";
+  }
+}
+
+/** Joins several differences into one line. */
+export function joinDifferences(descriptions: readonly string[]): string {
+  const listed = descriptions.slice(0, MAX_LISTED).join(", ");
+  return descriptions.length > MAX_LISTED ? `${listed} and ${descriptions.length - MAX_LISTED} more` : listed;
+}
+
+function differences(path: string, before: unknown, after: unknown): readonly string[] {
+  if (deepEqual(before, after)) return [];
+  const describer = DESCRIBERS.find((entry) => entry.path === path);
+  const description = describer?.describe(before, after) ?? "";
+  if (description !== "") return [description];
+  if (!isObject(before) || !isObject(after))
+    return [`${shortName(path)} ${formatValue(before)} → ${formatValue(after)}`];
+  const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(byImportance);
+  return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
+}
+
+/** Sorts the path to the image first, and the other fields by name. */
+function byImportance(a: string, b: string): number {
+  const first = ["template", "container", "image"];
+  return Number(first.includes(b)) - Number(first.includes(a)) || (a < b ? -1 : 1);
+}
+
+function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+function shortName(path: string): string {
+  return path.replace(/^template\.(container\.)?|^reach\./, "");
+}
+
+function formatValue(value: unknown): string {
+  if (value === undefined) return "none";
+  const text = typeof value === "string" ? shortDigest(shortReference(value)) : JSON.stringify(value);
+  return text.length > MAX_VALUE_CHARS ? `${text.slice(0, MAX_VALUE_CHARS)}…` : text;
+}
+
+/** Returns text like "+A -B ~C" for added, removed and changed keys. */
+function describeKeyChanges(before: unknown, after: unknown): string {
+  const left = isObject(before) ? before : {};
+  const right = isObject(after) ? after : {};
+  const all = [...new Set([...Object.keys(left), ...Object.keys(right)])].sort();
+  const changed = all.filter((key) => left[key] !== right[key]);
+  const listed = changed.slice(0, MAX_LISTED).map((key) => `${key in left ? (key in right ? "~" : "-") : "+"}${key}`);
+  return `${listed.join(" ")}${changed.length > MAX_LISTED ? ` and ${changed.length - MAX_LISTED} more` : ""}`;
+}
+
+/** Returns text like "config nginx.conf changed, mounts +/data -/cache". */
+function describeMountChanges(before: unknown, after: unknown): string {
+  const left = mountsByTarget(before);
+  const right = mountsByTarget(after);
+  const targets = [...new Set([...left.keys(), ...right.keys()])].sort();
+  const descriptions: string[] = [];
+  const changedTargets: string[] = [];
+  for (const target of targets) {
+    const [oldMount, newMount] = [left.get(target), right.get(target)];
+    if (deepEqual(oldMount, newMount)) continue;
+    if (oldMount?.kind === "config" && newMount?.kind === "config")
+      descriptions.push(`config ${newMount.name} changed`);
+    else if (oldMount?.kind === "secret" && newMount?.kind === "secret" && oldMount.value !== newMount.value)
+      descriptions.push(`secret ${newMount.secret} changed`);
+    else if (oldMount?.kind === "folder" && newMount?.kind === "folder")
+      descriptions.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${newMount.name} changed`);
+    else changedTargets.push(`${oldMount === undefined ? "+" : newMount === undefined ? "-" : "~"}${target}`);
+  }
+  if (descriptions.length === 0 && changedTargets.length === 0) return "order of mounts";
+  return [...descriptions, ...(changedTargets.length === 0 ? [] : [`mounts ${changedTargets.join(" ")}`])].join(", ");
+}
+
+function mountsByTarget(value: unknown): ReadonlyMap<string, Mount> {
+  const list = Array.isArray(value) ? (value as readonly Mount[]) : [];
+  return new Map(list.map((mount) => [mount.target, mount]));
+}
+
+/** Returns text like "canary of 20 %, weight 10, waits 5 min". */
+function formatStrategy(value: unknown): string {
+  if (value === undefined) return "rolling";
+  const { holdMs, ...rest } = value as UpdateStrategy;
+  const holdText =
+    holdMs === undefined ? "waits until promoted" : holdMs === 0 ? "no wait" : `waits ${formatSpan(holdMs)}`;
+  if (rest.kind === "blue-green")
+    return `${rest.kind}, ${holdText}, keeps the old tasks for ${formatSpan(rest.keepMs)}`;
+  const { canaries, weight } = rest;
+  const canarySize = "tasks" in canaries ? canaries.tasks : `${canaries.percent} %`;
+  return `${rest.kind} of ${canarySize}, weight ${weight}, ${holdText}`;
+}
+
+/** Returns text like "ingress +shop.example.com/ ~api.example.com/", with a note if the change needs a proxy reload. */
+function describeIngressChanges(before: unknown, after: unknown): string {
+  const [left, right] = [routesByKey(before), routesByKey(after)];
+  const changed = [...new Set([...left.keys(), ...right.keys()])]
+    .sort()
+    .filter((key) => !deepEqual(left.get(key), right.get(key)));
+  const listed = changed.slice(0, MAX_LISTED).map((key) => {
+    const { host = "", path = "" } = right.get(key) ?? left.get(key) ?? {};
+    return `${left.has(key) ? (right.has(key) ? "~" : "-") : "+"}${host}${path}`;
+  });
+  const more = changed.length > MAX_LISTED ? ` and ${changed.length - MAX_LISTED} more` : "";
+  return `ingress ${listed.join(" ")}${more}${reloadNote(changed.flatMap((key) => right.get(key) ?? []))}`;
+}
+
+/** Describes the routes of a new service. */
+export function renderRoutes(routes: readonly IngressSpec[]): readonly string[] {
+  if (routes.length === 0) return [];
+  return [`ingress ${routes.map(({ host, path }) => `${host}${path}`).join(" ")}${reloadNote(routes)}`];
+}
+
+/** Returns a note if any of these routes needs a reload of the ingress proxies, otherwise an empty string. */
+function reloadNote(routes: readonly IngressSpec[]): string {
+  return routes.some(needsReload) ? " (applied when the ingress proxies reload, within a minute)" : "";
+}
+
+function routesByKey(value: unknown): ReadonlyMap<string, IngressSpec> {
+  const list = Array.isArray(value) ? (value as readonly IngressSpec[]) : [];
+  return new Map(list.map((route) => [routeKey(route), route]));
+}
+
+function formatPorts(value: unknown): string {
+  const list = Array.isArray(value) ? (value as readonly PortSpec[]) : [];
+  if (list.length === 0) return "none";
+  return list
+    .map(
+      ({ published: { from, to }, target, protocol }) =>
+        `${from === to ? from : `${from}-${to}`}:${target}/${protocol}`,
+    )
+    .join(" ");
+}

@@ -1,0 +1,153 @@
+// Updates a stack's secrets during a deployment. Each service specification stores the IDs of its secrets' current
+// values, so a changed value creates a new version. Secrets that are no longer in the Compose file are removed. Pure.
+
+import type { DeployStepView } from "../../../contract/stacks.ts";
+import { deepEqual } from "../../model/canonical.ts";
+import type { Volume } from "../../model/records.ts";
+import { type Secret, type SecretValue, secretUses } from "../../model/secret.ts";
+import type { ContainerSpec, ServiceSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { type IncomingSecret, validateStackSecrets, validateSecretVariables } from "../checks/check-secrets.ts";
+import type { CommandContext } from "../command.ts";
+import { byName, type DeployContext } from "./deployment.ts";
+import type { ChangeSet, Unindexed } from "../change-set.ts";
+import { throwIfInvalid } from "../checks/validation-error.ts";
+import { isEncryptedWith, servicesUsingSecret, volumesUsingSecret } from "../secret-users.ts";
+
+/** Writes the IDs of the current secret values into the services. Throws if a secret is missing or used incorrectly. */
+export function resolveSecrets(
+  state: State,
+  stack: string,
+  services: readonly ServiceSpec[],
+  incoming: readonly IncomingSecret[],
+): readonly ServiceSpec[] {
+  if (incoming.length === 0 && services.every(({ template }) => secretUses(template.container).length === 0))
+    return services;
+  throwIfInvalid(`deploy ${stack}`, validateStackSecrets(state, stack, services, incoming));
+  const valueOf = secretValueLookup(state, incoming);
+  throwIfInvalid(
+    `deploy ${stack}`,
+    services.flatMap((service) => validateSecretVariables(service, valueOf)),
+  );
+  return services.map((service) => withSecretValues(service, valueOf));
+}
+
+/** Returns a lookup of secret values by name. `incoming` values override the stored ones. */
+export function secretValueLookup(
+  state: State,
+  incoming: readonly IncomingSecret[],
+): (secret: string) => SecretValue | undefined {
+  const values = new Map([...state.secret.values()].map(({ name, value }) => [name, state.secretValue.get(value)]));
+  for (const { name, value } of incoming) values.set(name, value);
+  return (secret) => values.get(secret);
+}
+
+/** Returns the service with the IDs of these secret values filled in. */
+export function withSecretValues(
+  service: ServiceSpec,
+  valueOf: (secret: string) => SecretValue | undefined,
+): ServiceSpec {
+  const { template } = service;
+  const { container } = template;
+  const withValueId = <Use extends { readonly secret: string; readonly value?: string }>(use: Use): Use => {
+    const value = valueOf(use.secret)?.id;
+    return value === undefined ? use : { ...use, value };
+  };
+  const next: ContainerSpec = {
+    ...container,
+    mounts: container.mounts.map((mount) => (mount.kind === "secret" ? withValueId(mount) : mount)),
+    ...(container.secretEnv === undefined ? {} : { secretEnv: container.secretEnv.map(withValueId) }),
+  };
+  return { ...service, template: { ...template, container: next } };
+}
+
+/**
+ * Stores the stack's own secrets, and removes those that it no longer uses, unless another service or a backup needs
+ * them.
+ */
+export function deploySecrets(
+  deploy: DeployContext,
+  services: readonly ServiceSpec[],
+  incoming: readonly IncomingSecret[],
+  removedVolumes: readonly Volume[] = [],
+): void {
+  const { state, stack, context, changeSet, steps, warnings } = deploy;
+  const inUse = new Set([
+    ...incoming.map(({ name }) => name),
+    ...services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
+  ]);
+  steps.push(...incoming.map((secret) => storeSecret(state, secret, stack, context, changeSet)));
+  const unused = [...state.secret.values()].filter((secret) => secret.stack === stack && !inUse.has(secret.name));
+  for (const secret of unused.sort(byName)) {
+    const users = [
+      ...servicesUsingSecret(state, secret.name).filter((service) => service.stack !== stack),
+      ...volumesUsingSecret(state, secret.name).filter(
+        (volume) =>
+          !removedVolumes.includes(volume) &&
+          ((volume.settingsStack ?? volume.stack) !== stack || isEncryptedWith(state, volume, secret.name)),
+      ),
+    ];
+    if (users.length > 0) {
+      warnings.push(`secret ${secret.name} stays, because it is used by ${users.map(({ name }) => name).join(", ")}`);
+      continue;
+    }
+    changeSet.remove("secret", secret);
+    steps.push(recordSecretChange(changeSet, "remove", secret, ""));
+  }
+}
+
+/** Creates or updates a secret. `stack` is undefined for a shared secret. */
+export function storeSecret(
+  state: State,
+  { name, labels, value }: IncomingSecret,
+  stack: string | undefined,
+  { nowMs, newId }: CommandContext,
+  changeSet: ChangeSet,
+): DeployStepView {
+  const existing = secretNamed(state, name);
+  const labelFields = labels === undefined || Object.keys(labels).length === 0 ? {} : { labels };
+  const isStored = existing !== undefined && existing.stack === stack && existing.value === value.id;
+  if (isStored && deepEqual(existing.labels, labelFields.labels))
+    return { kind: "unchanged", subject: { kind: "secret", name }, description: "", replacesTasks: false };
+  if (!state.secretValue.has(value.id)) changeSet.change({ op: "put", kind: "secretValue", record: value });
+  const secret: Unindexed<"secret"> = {
+    id: existing?.id ?? newId<"secret">(),
+    name,
+    ...(stack === undefined ? {} : { stack }),
+    ...labelFields,
+    value: value.id,
+    createdAtMs: existing?.createdAtMs ?? nowMs,
+    updatedAtMs: existing?.value === value.id ? existing.updatedAtMs : nowMs,
+  };
+  if (existing === undefined) {
+    changeSet.create("secret", secret);
+    return recordSecretChange(changeSet, "create", secret, "");
+  }
+  changeSet.replace("secret", existing, secret);
+  const changedField = existing.stack === stack ? "labels" : "owner";
+  return recordSecretChange(
+    changeSet,
+    "update",
+    secret,
+    `its ${existing.value === value.id ? changedField : "value"} changed`,
+  );
+}
+
+export function secretNamed(state: State, name: string): Secret | undefined {
+  for (const secret of state.secret.values()) if (secret.name === name) return secret;
+  return undefined;
+}
+
+/** Adds the event for a change to a secret, and returns the matching deployment step. */
+function recordSecretChange(
+  changeSet: ChangeSet,
+  kind: "create" | "update" | "remove",
+  { id, name }: Pick<Secret, "id" | "name">,
+  description: string,
+): DeployStepView {
+  const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
+  const eventType = `secret.${pastTense}`;
+  const message = `secret ${name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
+  changeSet.event({ type: eventType, subject: { kind: "secret", id, name }, message });
+  return { kind, subject: { kind: "secret", name }, description, eventType, replacesTasks: false };
+}

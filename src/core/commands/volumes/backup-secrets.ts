@@ -1,0 +1,74 @@
+// Resolves the passwords and keys for volume backups, which are stored as cluster secrets. If a user sets no repository
+// password, davit generates one shared default, which `davit backup` saves with the coordinator's state. Pure.
+
+import { DavitError } from "../../model/errors.ts";
+import type { Volume } from "../../model/records.ts";
+import type { SecretValue } from "../../model/secret.ts";
+import type { State } from "../../model/world.ts";
+import { SSH_KEY_VARIABLE, type VolumeBackup } from "../../model/volume-backup.ts";
+import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
+import { ChangeSet } from "../change-set.ts";
+import { isEncryptedWith } from "../secret-users.ts";
+import { secretNamed, storeSecret } from "../stacks/stack-secrets.ts";
+
+/** The name of the secret that holds the generated repository password. */
+export const PASSWORD_SECRET = "volume_backup_password";
+
+/**
+ * Stores the generated password unless one exists. Throws `not_found` if the secret was deleted although backups are
+ * encrypted with it.
+ */
+export function ensureDefaultPassword(state: State, value: SecretValue, context: CommandContext): CommandOutcome<void> {
+  if (secretNamed(state, PASSWORD_SECRET) !== undefined) return unchanged(undefined);
+  const encryptedVolume = [...state.volume.values()].find((volume) => isEncryptedWith(state, volume, PASSWORD_SECRET));
+  if (encryptedVolume !== undefined)
+    throw new DavitError(
+      "not_found",
+      `the secret ${PASSWORD_SECRET} is gone, with which ${encryptedVolume.name} was backed up`,
+      {
+        wayOut: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
+      },
+    );
+  const changeSet = new ChangeSet();
+  storeSecret(state, { name: PASSWORD_SECRET, value }, undefined, context, changeSet);
+  return changeSet.finish(undefined);
+}
+
+/** Returns the name of the secret that holds the password of a volume's repository. */
+function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
+  return backup?.password ?? PASSWORD_SECRET;
+}
+
+/** Returns the settings that a later restore needs to read the backups now written to `repository`. */
+export function repositoryAccess(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
+  const { secretEnv, sshKey } = volume.backup ?? {};
+  return {
+    repository,
+    password: passwordSecretOf(volume),
+    ...(secretEnv === undefined ? {} : { secretEnv }),
+    ...(sshKey === undefined ? {} : { sshKey }),
+  };
+}
+
+/** Returns the environment variables for restic, with Base64 values. Throws `not_found` if a secret is missing. */
+export function backupSecrets(
+  state: State,
+  volume: Volume,
+  unseal: (sealed: string) => string,
+): Readonly<Record<string, string>> {
+  const { secretEnv = {}, sshKey } = volume.backup ?? {};
+  const secretByVariable = {
+    ...secretEnv,
+    RESTIC_PASSWORD: passwordSecretOf(volume),
+    ...(sshKey === undefined ? {} : { [SSH_KEY_VARIABLE]: sshKey }),
+  };
+  return Object.fromEntries(
+    Object.entries(secretByVariable).map(([variable, name]) => {
+      const value = state.secretValue.get(secretNamed(state, name)?.value ?? "");
+      if (value !== undefined) return [variable, unseal(value.sealed)];
+      throw new DavitError("not_found", `the backups of ${volume.name} need the secret ${name}, which is not there`, {
+        wayOut: `create it: davit secret create ${name}`,
+      });
+    }),
+  );
+}

@@ -1,0 +1,177 @@
+// Starts scheduled volume backups when they are due, and decides whether a run can proceed now. A run and the
+// schedule's next time are saved in one transaction. Of several missed times, only the newest causes a run. Pure.
+
+import { transferOf } from "../../facts/volume-transfers.ts";
+import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
+import type { IdSource, NodeId } from "../../model/ids.ts";
+import type { JobSchedule, NextRunTime } from "../../model/job.ts";
+import type { Node, Volume } from "../../model/records.ts";
+import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volume-backup.ts";
+import type { State, World } from "../../model/world.ts";
+import type { CommandOutcome } from "../command.ts";
+import { ChangeSet } from "../change-set.ts";
+import { backupOf, withReadSettings, repositoryOf, volumeEvent } from "./volume-backups.ts";
+
+/** A scheduled run that has waited this long is reported as overdue. */
+const OVERDUE_MS = 3_600_000;
+/** A stored due time that is this much later than the schedule's next time was computed with a wrong clock. */
+const CLOCK_ERROR_THRESHOLD_MS = 86_400_000;
+
+export type DueBackupsInput = {
+  readonly worldOf: (state: State) => World;
+  readonly nowMs: number;
+  readonly nextRunTime: NextRunTime;
+  readonly newId: IdSource;
+};
+
+/**
+ * Returns the next due time, or 0 if a schedule has not been evaluated yet. Times in the past are ignored, because they
+ * wait for the active run.
+ */
+export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): number {
+  let nextMs = Infinity;
+  for (const { id, backup, perReplica } of volume.values()) {
+    if (backup?.schedule === undefined || perReplica === true) continue;
+    const due = volumeBackup.get(id)?.due;
+    if (due?.backup === undefined) return 0;
+    for (const atMs of [due.backup.atMs, due.verify?.atMs])
+      if (atMs !== undefined && atMs > nowMs) nextMs = Math.min(nextMs, atMs);
+  }
+  return nextMs;
+}
+
+/** Starts due runs, reports overdue ones, and deletes the backup records of removed volumes. */
+export function startDueBackups(input: DueBackupsInput): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const changeSet = new ChangeSet();
+    for (const id of state.volumeBackup.keys())
+      if (!state.volume.has(id)) changeSet.change({ op: "delete", kind: "volumeBackup", id });
+    for (const volume of state.volume.values()) {
+      // Skip the template of per-replica volumes: the individual volumes hold the data.
+      if (volume.perReplica === true) continue;
+      const before = backupOf(state, volume.id);
+      const next = markIfOverdue(input, state, advanceSchedules(input, volume, before));
+      if (next === before) continue;
+      changeSet.change({ op: "put", kind: "volumeBackup", record: next });
+      if (next.run?.isOverdue === true && before.run?.isOverdue !== true)
+        changeSet.event(
+          volumeEvent(
+            volume,
+            "volume.backup_overdue",
+            `the backup of volume ${volume.name} waits for more than an hour`,
+          ),
+        );
+    }
+    return changeSet.finish(undefined);
+  };
+}
+
+/** Advances the due times and starts a due run. Returns the same record if nothing has changed. */
+function advanceSchedules(
+  { nowMs, nextRunTime, newId }: DueBackupsInput,
+  { backup }: Volume,
+  before: VolumeBackup,
+): VolumeBackup {
+  const schedules = { backup: backup?.schedule, verify: backup?.verify };
+  let record = before;
+  for (const kind of ["backup", "verify"] as const) {
+    const due = record.due?.[kind];
+    const next = nextDue(schedules[kind], due, nowMs, nextRunTime);
+    if (next === due) continue;
+    // An active run continues, and a run that has become due meanwhile starts after it.
+    const isDue = due !== undefined && due.schedule === next?.schedule && (due.atMs ?? Infinity) <= nowMs;
+    if (isDue && record.run !== undefined) continue;
+    const { [kind]: _before, ...others } = record.due ?? {};
+    const { due: _due, ...rest } = record;
+    const dueTimes = next === undefined ? others : { ...others, [kind]: next };
+    record = { ...rest, ...(Object.keys(dueTimes).length === 0 ? {} : { due: dueTimes }) };
+    if (isDue && (kind === "backup" || record.last !== undefined))
+      record = { ...record, run: { id: newId(), kind, sinceMs: nowMs, isScheduled: true } };
+  }
+  return record;
+}
+
+/** Returns the same object until its time is reached. A new schedule starts from now. */
+function nextDue(
+  schedule: JobSchedule | undefined,
+  before: NextScheduledRun | undefined,
+  nowMs: number,
+  nextRunTime: NextRunTime,
+): NextScheduledRun | undefined {
+  if (schedule === undefined) return undefined;
+  const key = `${schedule.cron} ${schedule.timezone}`;
+  const atMs = nextRunTime(schedule, nowMs);
+  if (before?.schedule === key) {
+    if (before.atMs === undefined && atMs === undefined) return before;
+    const isInFuture = before.atMs !== undefined && before.atMs > nowMs;
+    if (isInFuture && !(atMs !== undefined && before.atMs - atMs > CLOCK_ERROR_THRESHOLD_MS)) return before;
+  }
+  return { schedule: key, ...(atMs === undefined ? {} : { atMs }) };
+}
+
+function markIfOverdue({ worldOf, nowMs }: DueBackupsInput, state: State, record: VolumeBackup): VolumeBackup {
+  const { run } = record;
+  if (run?.isScheduled !== true || run.isOverdue === true || nowMs - run.sinceMs < OVERDUE_MS) return record;
+  if (stageOfBackup(worldOf(state), record, run).kind !== "wait") return record;
+  return { ...record, run: { ...run, isOverdue: true } };
+}
+
+/** The next action for a backup run: proceed, wait or fail. */
+export type BackupStage =
+  | {
+      readonly kind: "go";
+      readonly volume: Volume;
+      readonly node: Node;
+      readonly repository: BackupRepository;
+      /** Set if the repository is on a node. */
+      readonly repositoryNode?: Node;
+    }
+  | { readonly kind: "wait"; readonly reason: string }
+  /** The run is impossible, and waiting would not help. */
+  | { readonly kind: "fail"; readonly reason: string };
+
+export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun): BackupStage {
+  const { state } = world;
+  const { nodeIds = [] } = state.volumePin.get(record.id) ?? {};
+  const [nodeId, ...others] = run.nodeId === undefined ? nodeIds : [run.nodeId];
+  if (nodeId === undefined) return fail("no node has data of it yet");
+  if (others.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
+  if (transferOf(state, record.id) !== undefined) return { kind: "wait", reason: "other data of it is on its way" };
+  return repositoryStage(world, record, nodeId, run.kind === "backup" ? "write" : "read");
+}
+
+/** Decides whether a node can access a volume's backup repository now. */
+export function repositoryStage(
+  { state, presence }: World,
+  record: VolumeBackup,
+  nodeId: NodeId,
+  access: "read" | "write",
+): BackupStage {
+  const stored = state.volume.get(record.id);
+  if (stored === undefined) return fail("the volume was removed");
+  const volume = access === "read" ? withReadSettings(stored, record) : stored;
+  const node = state.node.get(nodeId);
+  if (node === undefined) return fail("the node with its data was removed");
+  const repositoryText = repositoryOf(volume, record);
+  const repository = repositoryText === undefined ? undefined : parseRepository(repositoryText);
+  if (repository === undefined) return fail("it is not known where its backups are");
+  const isDisconnected = (candidate: Node): boolean => presence.get(candidate.id) !== "ready";
+  if (isDisconnected(node)) return { kind: "wait", reason: `${node.name} does not answer` };
+  if (repository.kind !== "node") return { kind: "go", volume, node, repository };
+  const repositoryNode = [...state.node.values()].find(({ name }) => name === repository.node);
+  if (repositoryNode === undefined) return fail(`there is no node ${repository.node}, where its backups are`);
+  if (isDisconnected(repositoryNode))
+    return { kind: "wait", reason: `${repositoryNode.name}, which has its backups, does not answer` };
+  return { kind: "go", volume, node, repository, repositoryNode };
+}
+
+/** Chooses a connected node for reading a volume's backups, preferably the one that has its data. */
+export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["id"]): Node | undefined {
+  const { nodeIds = [] } = state.volumePin.get(id) ?? {};
+  const ready = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");
+  return ready.find((node) => nodeIds.includes(node.id)) ?? ready[0];
+}
+
+function fail(reason: string): BackupStage {
+  return { kind: "fail", reason };
+}

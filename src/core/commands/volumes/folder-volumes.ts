@@ -1,0 +1,80 @@
+// Maps bind-mounted folders next to the Compose file to volumes. The first deployment creates the volumes and stores
+// which one belongs to which folder, so later deployments from any machine use the same data. Pure.
+
+import { DavitError } from "../../model/errors.ts";
+import { unusedVolumeName } from "../../model/folder-volume.ts";
+import type { Volume } from "../../model/records.ts";
+import type { Mount } from "../../model/mounts.ts";
+import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { mountedConfigs } from "../../assignments/assignments.ts";
+
+/** Assigns each folder its existing volume, or a new volume with an unused name. */
+export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text: string) => string): StackSpec {
+  const folderVolumes = [...state.volume.values()].filter(
+    ({ stack, folder }) => stack === spec.name && folder !== undefined,
+  );
+  const declared = spec.volumes.filter(({ folder }) => folder === undefined);
+  for (const { name } of declared) throwIfNameConflict(folderVolumes.find((volume) => volume.name === name));
+  if (declared.length === spec.volumes.length) return spec;
+  const byFolder = new Map(folderVolumes.map((volume) => [volume.folder?.path, volume]));
+  const taken = new Set([...declared, ...state.volume.values()].map(({ name }) => name));
+  const names = new Map<string, string>();
+  const volumes = spec.volumes.map((volume): VolumeSpec => {
+    if (volume.folder === undefined) return volume;
+    const { path, isDevice } = volume.folder;
+    const legacy = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
+    if (legacy !== undefined) return legacy;
+    const existing = byFolder.get(path);
+    const name = existing?.name ?? unusedVolumeName(volume.name, path, taken, hash);
+    names.set(volume.name, name);
+    return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };
+  });
+  const services = spec.services.map((service) => withRenamedVolumes(service, names));
+  return { ...spec, volumes, services, ...withoutUnneededFiles(spec, volumes) };
+}
+
+/**
+ * Returns the existing volume if it was deployed before a `device` path could mean a folder on the user's machine. Its
+ * node then has such a folder too, so the volume is kept as it is.
+ */
+function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSpec | undefined {
+  const legacy = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);
+  if (legacy === undefined || legacy.folder !== undefined || legacy.driverOpts["device"]?.startsWith("/") !== true)
+    return undefined;
+  const { id: _id, index: _index, createdAtMs: _created, ...spec } = legacy;
+  return spec;
+}
+
+/** Drops the initial files of volumes that already exist. */
+function withoutUnneededFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
+  const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);
+  const used = mountedConfigs(spec.services.map(({ template }) => template));
+  const kept = new Set(partsOf(volumes));
+  const unneeded = new Set(partsOf(spec.volumes).filter((id) => !kept.has(id) && !used.has(id)));
+  return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !unneeded.has(id)) };
+}
+
+/** Throws because a declared volume has the same name as this folder volume. Does nothing if `volume` is undefined. */
+function throwIfNameConflict(volume: Volume | undefined): void {
+  if (volume === undefined) return;
+  const { name, folder, stack } = volume;
+  throw new DavitError(
+    "conflict",
+    `cannot deploy ${stack ?? ""}: volume ${name} already has the data of the folder '${folder?.path ?? ""}'`,
+    {
+      wayOut: "set another name for the volume that is declared under volumes: at the top level",
+    },
+  );
+}
+
+function withRenamedVolumes(service: ServiceSpec, names: ReadonlyMap<string, string>): ServiceSpec {
+  const { template } = service;
+  const { mounts } = template.container;
+  if (!mounts.some((mount) => mount.kind === "volume" && (names.get(mount.volume) ?? mount.volume) !== mount.volume))
+    return service;
+  const renamed = mounts.map((mount): Mount =>
+    mount.kind === "volume" ? { ...mount, volume: names.get(mount.volume) ?? mount.volume } : mount,
+  );
+  return { ...service, template: { ...template, container: { ...template.container, mounts: renamed } } };
+}

@@ -1,0 +1,211 @@
+// Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID. So
+// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. Pure.
+
+import type { NodeId } from "../../model/ids.ts";
+import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
+import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
+import type { VolumePin } from "../../model/volume-pin.ts";
+import type { State } from "../../model/world.ts";
+import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
+
+/** The result of cleaning a node's host during its removal. */
+export type NodeRemoval = {
+  /** False if the host was unreachable, so the agent and its containers may still run. */
+  readonly isCleaned: boolean;
+  /** The names of the volumes whose data was deleted from the host. */
+  readonly deleted: ReadonlySet<string>;
+};
+
+/** Returns the volumes whose data is only on this node, sorted by name. Their services cannot run without it. */
+export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
+  return [...state.volume.values()]
+    .filter((volume) => {
+      const pin = state.volumePin.get(volume.id);
+      return pin !== undefined && isOnlyOn(state, volume, pin, id);
+    })
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/**
+ * A node that a volume was pinned to but never created on has no data. An external volume, or one whose node a user
+ * chose, may have existed there already.
+ */
+function isOnlyOn(state: State, volume: Volume, { nodeIds, madeOn = [], isRenewed }: VolumePin, id: NodeId): boolean {
+  if (!nodeIds.includes(id) || !(madeOn.includes(id) || volume.external || isRenewed === true)) return false;
+  return !nodeIds.some((other) => other !== id && state.node.has(other));
+}
+
+/**
+ * Returns the changes to volume pins and pending deletions for a node's removal, plus a record of the removed node if
+ * one is still needed.
+ */
+export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemoval, nowMs: number): readonly Change[] {
+  const pins = [...state.volumePin.values()].flatMap((pin) => pinWithout(state, pin, node.id, removal.deleted));
+  // Drop pending deletions on this node, unless the data is known to exist there.
+  const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
+    removeNodeFromDeletion(deletion, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(deletion.id)),
+  );
+  const changes = [...pins, ...deletions];
+  const { id, name, address, hostKey, jump } = node;
+  const cleanup = removal.isCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } };
+  const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...cleanup };
+  if (!isRemovedNodeNeeded(stateAfter(state, changes), record)) return changes;
+  return [...changes, { op: "put", kind: "removedNode", record }];
+}
+
+type PinChange = Extract<Change, { kind: "volumePin" }>;
+
+function pinWithout(state: State, pin: VolumePin, id: NodeId, deleted: ReadonlySet<string>): readonly PinChange[] {
+  const volume = state.volume.get(pin.id);
+  const isDeleted = volume === undefined || (deleted.has(volume.name) && !volume.external);
+  if (!nodeIdsOf(pin).has(id) || (!isDeleted && isOnlyOn(state, volume, pin, id))) return [];
+  const old = (pin.old ?? []).filter((other) => other !== id || !isDeleted);
+  return [
+    putPin({
+      ...pin,
+      nodeIds: pin.nodeIds.filter((other) => other !== id),
+      madeOn: (pin.madeOn ?? []).filter((other) => other !== id),
+      old,
+    }),
+  ];
+}
+
+/** Returns a change that saves a volume pin, or deletes it if it lists no node. */
+export function putPin({ id, nodeIds, madeOn = [], old = [], isRenewed }: VolumePin): PinChange {
+  if (nodeIds.length + old.length === 0) return { op: "delete", kind: "volumePin", id };
+  const record: VolumePin = {
+    id,
+    nodeIds,
+    ...(madeOn.length === 0 ? {} : { madeOn }),
+    ...(old.length === 0 ? {} : { old }),
+    ...(isRenewed === undefined ? {} : { isRenewed }),
+  };
+  return { op: "put", kind: "volumePin", record };
+}
+
+function nodeIdsOf({ nodeIds, madeOn = [], old = [] }: VolumePin): ReadonlySet<NodeId> {
+  return new Set([...nodeIds, ...madeOn, ...old]);
+}
+
+/** True if a removed node's record must be kept: its host still needs cleaning, or has data that a volume refers to. */
+export function isRemovedNodeNeeded(
+  state: Pick<State, "volumePin" | "volumeDeletion">,
+  { id, cleanup }: RemovedNode,
+): boolean {
+  if (cleanup !== undefined) return true;
+  if ([...state.volumePin.values()].some((pin) => nodeIdsOf(pin).has(id))) return true;
+  return [...state.volumeDeletion.values()].some(({ copies }) => copies.some(({ nodeId }) => nodeId === id));
+}
+
+/** The properties by which a joining host is recognised. */
+export type HostIdentity = {
+  readonly hostKey: string;
+  readonly address: SshAddress;
+  /** The previous node ID, according to davit's own files on the host. */
+  readonly formerId?: string;
+};
+
+/**
+ * Finds the removed node that a joining host used to be. Files that davit left on the host are conclusive. A host key
+ * alone is not, because machines cloned from one image may share it. In that case the address must match too. A known
+ * address with a different key means that the host was reinstalled, and its volumes then show whether it still has
+ * data.
+ */
+export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
+  const byFormerId = state.removedNode.get(formerId ?? "");
+  if (byFormerId !== undefined) return byFormerId;
+  const removed = [...state.removedNode.values()].sort(
+    (a, b) => b.removedAtMs - a.removedAtMs || (a.id < b.id ? -1 : 1),
+  );
+  const atAddress = removed.find(
+    (candidate) => candidate.address.host === address.host && candidate.address.port === address.port,
+  );
+  const withSameKey = removed.filter((candidate) => candidate.hostKey === hostKey);
+  const isKeyShared = withSameKey.length > 1 || [...state.node.values()].some((node) => node.hostKey === hostKey);
+  return isKeyShared ? atAddress : (withSameKey[0] ?? atAddress);
+}
+
+/** Returns the names of the volumes whose data a joining host may have. */
+export function volumesOnRemovedNodes(state: State): readonly string[] {
+  const isRemoved = (id: NodeId): boolean => state.removedNode.has(id);
+  const pinned = [...state.volume.values()].filter(({ id }) => {
+    const pin = state.volumePin.get(id);
+    return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
+  });
+  const deleted = [...state.volumeDeletion.values()].filter(({ copies }) =>
+    copies.some(({ nodeId }) => isRemoved(nodeId)),
+  );
+  return [...new Set([...pinned.map(({ name }) => name), ...deleted.map(({ id }) => id)])].sort();
+}
+
+export type RecoveredData = {
+  readonly changes: readonly Change[];
+  /** The names of the volumes whose data is on the host. */
+  readonly found: readonly string[];
+  /** The names of the volumes that wait for data that the host no longer has. */
+  readonly missing: readonly string[];
+};
+
+/**
+ * Reassigns a removed node's volume data to the new node of the same host. `volumes` states for each queried volume
+ * whether the host still has it.
+ */
+export function recoverData(
+  state: State,
+  removed: RemovedNode,
+  id: NodeId,
+  volumes: ReadonlyMap<string, boolean>,
+): RecoveredData {
+  const changes: Change[] = [];
+  const found: string[] = [];
+  const missing: string[] = [];
+  const withNewId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
+    ids.map((nodeId) => (nodeId === removed.id ? id : nodeId));
+  const withoutOldId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
+    ids.filter((nodeId) => nodeId !== removed.id);
+  for (const volume of state.volume.values()) {
+    const pin = state.volumePin.get(volume.id);
+    if (pin === undefined || !nodeIdsOf(pin).has(removed.id)) continue;
+    const isOnHost = volumes.get(volume.name);
+    const isPinnedHere = pin.nodeIds.includes(removed.id);
+    if (isOnHost === true) {
+      changes.push(
+        putPin({ ...pin, nodeIds: withNewId(pin.nodeIds), madeOn: withNewId(pin.madeOn), old: withNewId(pin.old) }),
+      );
+      if (isPinnedHere) found.push(volume.name);
+    } else if (isOnHost === false && isPinnedHere) missing.push(volume.name);
+    else if (isOnHost === false) changes.push(putPin({ ...pin, old: withoutOldId(pin.old) }));
+  }
+  for (const deletion of state.volumeDeletion.values()) {
+    const copies = deletion.copies.flatMap((target) => {
+      if (target.nodeId !== removed.id) return [target];
+      return volumes.get(deletion.id) === false ? [] : [{ ...target, nodeId: id }];
+    });
+    if (deletion.copies.some(({ nodeId }) => nodeId === removed.id))
+      changes.push(...putDeletion({ ...deletion, copies }));
+  }
+  // The join has cleaned the host.
+  const { cleanup: _cleanup, ...rest } = removed;
+  const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { isWithoutData: true }) };
+  changes.push(
+    isRemovedNodeNeeded(stateAfter(state, changes), record)
+      ? { op: "put", kind: "removedNode", record }
+      : { op: "delete", kind: "removedNode", id: removed.id },
+  );
+  return { changes, found: found.sort(), missing: missing.sort() };
+}
+
+/** Returns the volume pins and pending deletions as they will be after these changes. */
+function stateAfter(
+  { volumePin, volumeDeletion }: State,
+  changes: readonly Change[],
+): Pick<State, "volumePin" | "volumeDeletion"> {
+  const after = { volumePin: new Map(volumePin), volumeDeletion: new Map(volumeDeletion) };
+  for (const change of changes) {
+    if (change.kind !== "volumePin" && change.kind !== "volumeDeletion") continue;
+    if (change.op === "delete") after[change.kind].delete(change.id);
+    else if (change.kind === "volumePin") after.volumePin.set(change.record.id, change.record);
+    else after.volumeDeletion.set(change.record.id, change.record);
+  }
+  return after;
+}

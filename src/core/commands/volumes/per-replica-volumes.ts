@@ -1,0 +1,114 @@
+// Handles per-replica volumes (`x-davit.per_replica`), where each replica of a service has its own volume. Validates
+// their settings, resolves which volume a command refers to, and reports the data that remains after scaling down.
+// Pure.
+
+import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { Volume } from "../../model/records.ts";
+import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { type ValidationError, validationError } from "../checks/validation-error.ts";
+import { findByNameOrId } from "../resolve.ts";
+
+const PER_REPLICA_KEY = "x-davit.per_replica";
+
+export function validatePerReplicaVolumes({ services, volumes }: StackSpec): readonly ValidationError[] {
+  const perReplicaVolumes = volumes.filter(({ perReplica }) => perReplica === true);
+  const names = new Set(perReplicaVolumes.map(({ name }) => name));
+  return [
+    ...perReplicaVolumes.flatMap(validateVolume),
+    ...volumes.flatMap(({ name }) => {
+      const baseName = /^(.*)\.\d+$/.exec(name)?.[1] ?? "";
+      return names.has(baseName)
+        ? [validationError(`volumes.${name}`, `has the name of a replica's own volume of ${baseName}`)]
+        : [];
+    }),
+    ...services.flatMap((service) => validateMounts(service, names)),
+  ];
+}
+
+function validateVolume({ name, external, folder, driver, driverOpts }: VolumeSpec): readonly ValidationError[] {
+  const where = `volumes.${name}`;
+  if (external) return [validationError(where, `${PER_REPLICA_KEY} cannot be combined with external`)];
+  const isSingleLocation = folder !== undefined || (driver === "local" && driverOpts["device"] !== undefined);
+  return isSingleLocation
+    ? [validationError(where, `${PER_REPLICA_KEY} cannot be combined with a device: all replicas would share it`)]
+    : [];
+}
+
+function validateMounts(
+  { name, mode, template }: ServiceSpec,
+  perReplicaNames: ReadonlySet<string>,
+): readonly ValidationError[] {
+  return template.container.mounts.flatMap((mount) => {
+    if (mount.kind !== "volume") return [];
+    if (perReplicaNames.has(mount.volume) !== (mount.perReplica === true))
+      return [validationError(name, `mounts volume ${mount.volume}, and only one of both has perReplica`)];
+    if (mount.perReplica !== true || mode.kind === "replicated") return [];
+    const hint = mode.kind === "global" ? ": a global service has a separate volume on each node anyway" : "";
+    return [
+      validationError(
+        name,
+        `mounts volume ${mount.volume}: ${PER_REPLICA_KEY} works only for replicated services${hint}`,
+      ),
+    ];
+  });
+}
+
+/** Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. */
+export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeSpec): void {
+  const baseName = /^(.*)\.\d+$/.exec(name)?.[1];
+  if ([...state.volume.values()].some((volume) => volume.name === baseName && volume.perReplica === true))
+    throw new DavitError(
+      "conflict",
+      `cannot create volume ${name}: the name is reserved for a replica of ${baseName}`,
+      {
+        wayOut: "give the volume another name. To mount the volume of that replica, scale its service up first",
+      },
+    );
+  if (perReplica !== true) return;
+  const conflicting = [...state.volume.values()].find(
+    (volume) => volume.replica?.of !== name && volume.name.startsWith(`${name}.`) && /\.\d+$/.test(volume.name),
+  );
+  if (conflicting !== undefined)
+    throw new DavitError(
+      "conflict",
+      `cannot create volume ${name}: a replica's own volume would be ${conflicting.name}`,
+      {
+        wayOut: "give the volume another name",
+      },
+    );
+}
+
+/**
+ * Resolves a volume that holds data. Throws `conflict` for a declared volume that is only the template of per-replica
+ * volumes. `verb` starts the error message, for example "export".
+ */
+export function resolveDataVolume(state: State, ref: string, verb: string): Volume {
+  const volume = findByNameOrId("volume", state.volume.values(), ref);
+  if (volume.perReplica !== true) return volume;
+  const names = perReplicaVolumesOf(state, volume).map(({ name }) => name);
+  throw new DavitError("conflict", `${verb} ${volume.name}: each replica has a volume of its own`, {
+    wayOut: names.length === 0 ? "scale its service up first" : `name one of them: ${names.join(", ")}`,
+  });
+}
+
+/** Returns a note about volumes whose replicas no longer exist after scaling down, or undefined if there are none. */
+export function retainedDataNote(
+  { name, mode, template }: ServiceSpec,
+  volumes: Iterable<Pick<Volume, "name">>,
+): string | undefined {
+  if (mode.kind !== "replicated") return undefined;
+  const perReplicaMounts = template.container.mounts.flatMap((mount) =>
+    mount.kind === "volume" && mount.perReplica ? [mount] : [],
+  );
+  const retained = [...volumes].filter((volume) =>
+    perReplicaMounts.some((mount) => {
+      const slot = volume.name.startsWith(`${mount.volume}.`) ? volume.name.slice(mount.volume.length + 1) : "";
+      return /^\d+$/.test(slot) && Number(slot) > mode.replicas;
+    }),
+  );
+  if (retained.length === 0) return undefined;
+  const names = retained.map((volume) => volume.name).sort();
+  return `${name}: ${names.join(", ")} ${names.length === 1 ? "keeps its" : "keep their"} data for when you scale up again; davit volume rm deletes it`;
+}

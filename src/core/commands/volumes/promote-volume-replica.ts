@@ -1,0 +1,110 @@
+// Promotes a volume replica when the node with the primary data is lost, so that services start from the replica. This
+// happens on request, or automatically if the replica is recent enough. The data on the lost node remains as stale data
+// and is never reused automatically. Pure.
+
+import { isLost } from "../../facts/nodes.ts";
+import { formatSpan } from "../../facts/rollouts.ts";
+import { volumeReplicaOf, primaryNodeOf, replicationLagMs } from "../../facts/volume-replicas.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { Volume } from "../../model/records.ts";
+import type { VolumeReplica } from "../../model/volume-replica.ts";
+import type { State, World } from "../../model/world.ts";
+import { targetNodeProblem } from "../../place/volume-move.ts";
+import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { ChangeSet } from "../change-set.ts";
+import { putPin } from "./node-data.ts";
+import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { nodeName } from "./volume-deletions.ts";
+import { stopTasksOnOtherNodes } from "./volumes.ts";
+
+/** A host that is only rebooting returns within this time, with all of its data. */
+const AUTO_PROMOTE_DELAY_MS = 300_000;
+
+/**
+ * Promotes the replica on request. Throws `conflict` if there is no complete replica or the primary node is connected,
+ * and `unavailable` if the replica cannot be used now.
+ */
+export function promoteVolumeReplica(ref: string, worldOf: (state: State) => World): Command<Volume> {
+  return (state, { nowMs }) => {
+    const volume = resolveDataVolume(state, ref, "promote the copy of");
+    const prefix = `cannot promote the copy of ${volume.name}`;
+    const replica = volumeReplicaOf(state, volume.id);
+    if (replica?.atMs === undefined)
+      throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
+        wayOut: `wait for its node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
+      });
+    const world = worldOf(state);
+    const primaryNodeId = primaryNodeOf(state, replica);
+    if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready")
+      throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
+        wayOut: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
+      });
+    const blocker = promotionBlocker(world, replica, nowMs);
+    if (blocker !== undefined)
+      throw new DavitError("unavailable", `${prefix}: ${blocker}`, { wayOut: "see davit node ls" });
+    return { ...promote(state, replica, nowMs), result: volume };
+  };
+}
+
+function promotionBlocker(
+  world: World,
+  { nodeId, volumeIds, arrivedAtMs }: VolumeReplica,
+  nowMs: number,
+): string | undefined {
+  const name = nodeName(world.state, nodeId);
+  if (world.presence.get(nodeId) !== "ready") return `${name} does not answer`;
+  if (arrivedAtMs !== undefined) return `a newer copy takes its place on ${name}: try again in a moment`;
+  return targetNodeProblem(world, nowMs, volumeIds, nodeId);
+}
+
+/**
+ * Promotes the replica if automatic promotion is enabled, the primary node has been lost for long enough, and the
+ * replica's lag is within the limit.
+ */
+export function autoPromote(
+  id: VolumeReplica["id"],
+  worldOf: (state: State) => World,
+  nowMs: number,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const replica = state.volumeCopy.get(id);
+    return replica !== undefined && shouldAutoPromote(worldOf(state), replica, nowMs)
+      ? promote(state, replica, nowMs)
+      : unchanged(undefined);
+  };
+}
+
+export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: number): boolean {
+  const { state, failoverSuspended } = world;
+  const maxLagsMs = replica.volumeIds.flatMap((id) => state.volume.get(id)?.copy?.promoteMs ?? []);
+  const primaryNodeId = primaryNodeOf(state, replica);
+  const node = state.node.get(primaryNodeId ?? "");
+  const replicaLagMs = replicationLagMs(state, replica, nowMs);
+  if (maxLagsMs.length === 0 || node === undefined || replicaLagMs === undefined || failoverSuspended) return false;
+  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs)) return false;
+  const isPresumedDead = node.confirmedDeadAtMs !== undefined || world.silentMs(node.id) >= AUTO_PROMOTE_DELAY_MS;
+  return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
+}
+
+function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
+  const { id, volumeIds, nodeId } = replica;
+  const changeSet = new ChangeSet();
+  changeSet.change({ op: "delete", kind: "volumeCopy", id });
+  const age = formatSpan(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
+  for (const volumeId of volumeIds) {
+    const volume = state.volume.get(volumeId);
+    const pin = state.volumePin.get(volumeId);
+    if (volume === undefined || pin === undefined) continue;
+    const staleNodeIds = new Set([...(pin.old ?? []), ...pin.nodeIds]);
+    staleNodeIds.delete(nodeId);
+    changeSet.change(
+      putPin({ id: volumeId, nodeIds: [nodeId], madeOn: [nodeId], old: [...staleNodeIds], isRenewed: true }),
+    );
+    stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
+    const { name } = volume;
+    const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: what was written in the last ${age} is only on ${lostNodeNames}`;
+    changeSet.event({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
+  }
+  return changeSet.finish(undefined);
+}

@@ -1,0 +1,299 @@
+// Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
+// result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
+
+import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { NodeId, VolumeId } from "../../model/ids.ts";
+import type { EventDraft, Volume } from "../../model/records.ts";
+import type { BackupRun, BackupOperation, VolumeBackup } from "../../model/volume-backup.ts";
+import { applyChanges, copyState, type State, type World } from "../../model/world.ts";
+import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
+import { ChangeSet } from "../change-set.ts";
+import { findByNameOrId } from "../resolve.ts";
+import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
+import { forgetData } from "./volumes.ts";
+
+/** A run is abandoned after this many failures, until a user or its schedule requests a new one. */
+const MAX_FAILURES = 3;
+
+type BackupCommandInput = { readonly ref: string; readonly worldOf: (state: State) => World };
+
+export type BackUpInput = BackupCommandInput & {
+  /** The repository, if the Compose file sets none. Defaults to the one used last. */
+  readonly repository?: string | undefined;
+  readonly node?: string | undefined;
+};
+
+/**
+ * Requests a backup. Throws `conflict` if the source node or the repository is ambiguous or unknown, and `unavailable`
+ * if the node is disconnected.
+ */
+export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUpInput): Command<Volume> {
+  return (state, context) => {
+    const { volume, node } = resolveDataSource(state, { ref, node: nodeRef, worldOf }, "back up");
+    const before = backupOf(state, volume.id);
+    const prefix = `cannot back up ${volume.name}`;
+    if (repository !== undefined && parseRepository(repository) === undefined)
+      throw new DavitError("invalid_input", `${prefix}: '${repository}' is no place for backups`, {
+        wayOut: `write one of ${REPOSITORY_FORMS}`,
+      });
+    if (repository !== undefined && volume.backup !== undefined && volume.backup.repository !== repository)
+      throw new DavitError(
+        "conflict",
+        `${prefix}: its Compose file says that backups go to ${volume.backup.repository}`,
+        {
+          wayOut: "leave out --to, or change x-davit.backup and deploy",
+        },
+      );
+    const next = repository === undefined || volume.backup !== undefined ? before : { ...before, repository };
+    if (repositoryOf(volume, next) === undefined)
+      throw new DavitError("conflict", `${prefix}: it is not known where backups go`, {
+        wayOut: `name a place: davit volume backup ${volume.name} --to NODE:/PATH`,
+      });
+    return requestRun(next, volume, { kind: "backup", nodeId: node.id }, context);
+  };
+}
+
+/** Requests a test restore of the newest backup. */
+export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volume> {
+  return (state, context) => {
+    const { volume, node } = resolveDataSource(state, { ref, worldOf }, "try a restore of");
+    const before = backupOf(state, volume.id);
+    if (before.last === undefined)
+      throw new DavitError("conflict", `try a restore of ${volume.name}: it has no backup yet`, {
+        wayOut: `make one: davit volume backup ${volume.name}`,
+      });
+    return requestRun(before, volume, { kind: "verify", nodeId: node.id }, context);
+  };
+}
+
+export type RestoreInput = BackupCommandInput & {
+  /** A snapshot ID, or "latest". */
+  readonly snapshot: string;
+  /** Defaults to the node that has the volume. Naming another node moves the volume there. */
+  readonly node?: string | undefined;
+  readonly isConnected: (id: NodeId) => boolean;
+};
+
+/** Requests a restore. Throws `in_use` if the volume would move away from a node on which a task still uses it. */
+export function restoreVolume(input: RestoreInput): Command<Volume> {
+  return (state, context) => {
+    const { ref, snapshot, node: nodeRef, worldOf } = input;
+    const volume = findByNameOrId("volume", state.volume.values(), ref);
+    const prefix = `cannot restore ${volume.name}`;
+    const before = backupOf(state, volume.id);
+    if (!/^(latest|[0-9a-f]{4,64})$/.test(snapshot))
+      throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is no id of a backup`, {
+        wayOut: `see them: davit volume snapshots ${volume.name}`,
+      });
+    if (repositoryOf(withReadSettings(volume, before), before) === undefined)
+      throw new DavitError("conflict", `${prefix}: it has no backups`, { wayOut: "see davit volume ls" });
+    const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef).id;
+    const [primaryNodeId = "", ...others] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+    if (node === undefined && others.length === 0 && primaryNodeId !== "" && !input.isConnected(primaryNodeId))
+      throw new DavitError(
+        "unavailable",
+        `${prefix}: ${state.node.get(primaryNodeId)?.name ?? "its node"} does not answer`,
+        {
+          wayOut: `restore it to another node: davit volume restore ${volume.name} --node NODE`,
+        },
+      );
+    const importInput = { ref: volume.id, node, worldOf };
+    const target = resolveImportTarget(
+      node === undefined ? state : abandonOtherData(state, volume, node, input, context).state,
+      importInput,
+      "restore",
+    );
+    return requestRun(before, volume, { kind: "restore", nodeId: target.node.id, snapshot }, context);
+  };
+}
+
+/** Marks the volume's data on all other nodes as stale. Returns the changes, the events and the resulting state. */
+function abandonOtherData(
+  state: State,
+  { id }: Volume,
+  node: NodeId,
+  { isConnected }: Pick<RestoreInput, "isConnected">,
+  context: CommandContext,
+): Pick<CommandOutcome<unknown>, "changes" | "events"> & { readonly state: State } {
+  const { nodeIds = [] } = state.volumePin.get(id) ?? {};
+  if (nodeIds.every((nodeId) => nodeId === node)) return { state, changes: [], events: [] };
+  const { changes, events } = forgetData({ ref: id, node, isConnected })(state, context);
+  const next = copyState(state);
+  applyChanges(next, changes);
+  return { state: next, changes, events };
+}
+
+/** A run with a higher priority replaces the current run. */
+const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, backup: 1, restore: 2 };
+
+/** Starts a run, unless an identical one is already active. */
+function requestRun(
+  before: VolumeBackup,
+  volume: Volume,
+  run: Pick<BackupRun, "kind" | "nodeId" | "snapshot">,
+  { nowMs, newId }: CommandContext,
+): CommandOutcome<Volume> {
+  const { run: active } = before;
+  if (active !== undefined && RUN_PRIORITY[active.kind] >= RUN_PRIORITY[run.kind]) {
+    if (active.kind === run.kind && active.snapshot === run.snapshot && active.nodeId === run.nodeId)
+      return unchanged(volume);
+    if (active.kind !== "backup" || run.kind !== "backup")
+      throw new DavitError("conflict", `${volume.name}: a ${active.kind} of it is under way`, {
+        wayOut: `wait for its end: davit volume inspect ${volume.name}`,
+      });
+  }
+  const changeSet = new ChangeSet();
+  const record: VolumeBackup = { ...before, run: { id: newId(), sinceMs: nowMs, ...run } };
+  changeSet.change({ op: "put", kind: "volumeBackup", record });
+  return changeSet.finish(volume);
+}
+
+/** Returns the backup record of a volume, or an empty one if none is stored. */
+export function backupOf(state: State, id: VolumeId): VolumeBackup {
+  return state.volumeBackup.get(id) ?? { id };
+}
+
+/** Returns the volume's backup repository as the user wrote it. */
+export function repositoryOf(
+  { backup }: Pick<Volume, "backup">,
+  record: Pick<VolumeBackup, "repository"> | undefined,
+): string | undefined {
+  return backup?.repository ?? record?.repository;
+}
+
+/**
+ * Returns the volume with the settings needed to read its backups. If the Compose file no longer has any, those of the
+ * last backup are used.
+ */
+export function withReadSettings(volume: Volume, { used }: VolumeBackup): Volume {
+  return volume.backup !== undefined || used === undefined ? volume : { ...volume, backup: used };
+}
+
+type Update = (state: State) => CommandOutcome<void>;
+
+type RunEnd = {
+  readonly id: VolumeId;
+  readonly runId: BackupRun["id"];
+  readonly nowMs: number;
+};
+
+export type CompletedBackup = RunEnd & {
+  readonly used: NonNullable<VolumeBackup["used"]>;
+  readonly snapshot: string;
+  readonly bytes: number;
+  /** A summary for the event, like "2 MiB of 10 MiB were new". */
+  readonly description: string;
+};
+
+/** Records a completed backup, even if another run was requested meanwhile. */
+export function recordBackup({ id, runId, nowMs, used, snapshot, bytes, description }: CompletedBackup): Update {
+  return (state) => {
+    const before = withoutRun(backupOf(state, id), runId, "backup");
+    const record = { ...before, used, last: { atMs: nowMs, snapshot, bytes } };
+    return saveWithEvent(state, record, "volume.backed_up", (name) => `volume ${name} is backed up: ${description}`);
+  };
+}
+
+export type CompletedVerification = RunEnd & { readonly files: number; readonly bytes: number };
+
+export function recordVerification({ id, runId, nowMs, files, bytes }: CompletedVerification): Update {
+  return (state) => {
+    const before = withoutRun(backupOf(state, id), runId, "verify");
+    const record = { ...before, verified: { atMs: nowMs, files, bytes } };
+    const message = (name: string): string => `the newest backup of volume ${name} can be restored: ${files} files`;
+    return saveWithEvent(state, record, "volume.backup_verified", message);
+  };
+}
+
+/**
+ * Records that the restored data is in the staging volume. The volume's services then stop until the data is in place.
+ */
+export function recordRestoreStaged(
+  { id, runId }: RunEnd,
+  input: Pick<RestoreInput, "isConnected" | "worldOf">,
+  context: CommandContext,
+): Update {
+  return (state) => {
+    const before = backupOf(state, id);
+    const volume = state.volume.get(id);
+    const { run } = before;
+    if (run?.id !== runId || run.nodeId === undefined || volume === undefined) return unchanged(undefined);
+    const { worldOf } = input;
+    const abandoned = abandonOtherData(state, volume, run.nodeId, input, context);
+    const imported = importVolume({ ref: id, node: run.nodeId, worldOf })(abandoned.state, context);
+    const finished = saveWithEvent(state, withoutRun(before, runId, "restore"), "volume.restoring", (name) => {
+      return `backup ${run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
+    });
+    return {
+      ...finished,
+      changes: [...abandoned.changes, ...imported.changes, ...finished.changes],
+      events: [...abandoned.events, ...finished.events],
+    };
+  };
+}
+
+/** Saves the reason why a run is waiting, so that users can see it. */
+export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: string): Update {
+  return (state) => {
+    const record = state.volumeBackup.get(id);
+    if (record?.run?.id !== runId || record.run.message === message) return unchanged(undefined);
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "put", kind: "volumeBackup", record: { ...record, run: { ...record.run, message } } });
+    return changeSet.finish(undefined);
+  };
+}
+
+/** Records a failed attempt. `isPermanent` means that a retry would fail in the same way. */
+export function recordRunFailure({ id, runId, nowMs }: RunEnd, message: string, isPermanent: boolean): Update {
+  return (state) => {
+    const before = backupOf(state, id);
+    const { run } = before;
+    if (run?.id !== runId) return unchanged(undefined);
+    const failures = (run.failures ?? 0) + 1;
+    if (!isPermanent && failures < MAX_FAILURES) {
+      const changeSet = new ChangeSet();
+      changeSet.change({ op: "put", kind: "volumeBackup", record: { ...before, run: { ...run, failures, message } } });
+      return changeSet.finish(undefined);
+    }
+    const rest = withoutRun(before, runId, run.kind);
+    const record = { ...rest, failed: { ...rest.failed, [run.kind]: { atMs: nowMs, message } } };
+    const operation = run.kind === "verify" ? "trial restore" : run.kind;
+    return saveWithEvent(
+      state,
+      record,
+      `volume.${run.kind}_failed`,
+      (name) => `${operation} of volume ${name}: ${message}`,
+    );
+  };
+}
+
+/** Returns the record without the finished run, and without the earlier failure of its kind. */
+function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
+  const { run, failed = {}, ...rest } = record;
+  const { [kind]: _cleared, ...others } = failed;
+  return {
+    ...rest,
+    ...(run === undefined || run.id === runId ? {} : { run }),
+    ...(Object.keys(others).length === 0 ? {} : { failed: others }),
+  };
+}
+
+/** Saves the record and adds an event. Does nothing if the volume was removed meanwhile. */
+function saveWithEvent(
+  state: State,
+  record: VolumeBackup,
+  type: string,
+  messageOf: (name: string) => string,
+): CommandOutcome<void> {
+  const volume = state.volume.get(record.id);
+  if (volume === undefined) return unchanged(undefined);
+  const changeSet = new ChangeSet();
+  changeSet.change({ op: "put", kind: "volumeBackup", record });
+  changeSet.event(volumeEvent(volume, type, messageOf(volume.name)));
+  return changeSet.finish(undefined);
+}
+
+export function volumeEvent({ id, name }: Volume, type: string, message: string): EventDraft {
+  return { type, subject: { kind: "volume", id, name }, message };
+}

@@ -1,0 +1,150 @@
+// Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty. Data
+// that cannot be deleted now is retried later. Pure.
+
+import type { NodeId } from "../../model/ids.ts";
+import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
+import type { Change, Volume } from "../../model/records.ts";
+import type { State, World } from "../../model/world.ts";
+import { type CommandOutcome, unchanged } from "../command.ts";
+import { ChangeSet } from "../change-set.ts";
+
+/** Agents of the first release cannot run commands, so they cannot delete data. */
+export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
+
+export type DeletionPlan = {
+  readonly changes: readonly Change[];
+  /** The names of the nodes whose data will be deleted, including removed nodes. */
+  readonly deletedOn: readonly string[];
+  /** The names of the nodes that keep their data because their agent is too old to delete it. */
+  readonly keptOn: readonly string[];
+};
+
+/** Marks a volume's data for deletion on every node. */
+export function planDataDeletion(state: State, volume: Volume, nowMs: number): DeletionPlan {
+  const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+  const used = new Set([...madeOn, ...old, ...nodeIds.filter((id) => isRemoved(state, id))]);
+  return planDeletionOn(
+    state,
+    volume,
+    used,
+    nowMs,
+    [...state.node.values()].map(({ id }) => id),
+  );
+}
+
+function isRemoved(state: State, id: NodeId): boolean {
+  return !state.node.has(id) && state.removedNode.has(id);
+}
+
+/** Marks the volume's data on the `used` nodes for deletion, and anything that davit created for it on `others`. */
+export function planDeletionOn(
+  state: State,
+  volume: Volume,
+  used: ReadonlySet<NodeId>,
+  nowMs: number,
+  others: readonly NodeId[] = [],
+): DeletionPlan {
+  const existingTargets = state.volumeDeletion.get(volume.name)?.copies ?? [];
+  const ids = new Set([...others, ...used, ...existingTargets.map(({ nodeId }) => nodeId)]);
+  const copies: PendingDataDeletion[] = [];
+  const keptOn: string[] = [];
+  for (const nodeId of [...ids].sort()) {
+    const wasUsed =
+      used.has(nodeId) || existingTargets.some((target) => target.nodeId === nodeId && target.wasUsed === true);
+    const canDelete =
+      isRemoved(state, nodeId) || (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
+    if (canDelete) copies.push({ nodeId, ...(wasUsed ? { wasUsed } : {}) });
+    else if (wasUsed) keptOn.push(nodeName(state, nodeId));
+  }
+  const deletedOn = copies.filter(({ wasUsed }) => wasUsed === true).map(({ nodeId }) => nodeName(state, nodeId));
+  const { name, stack } = volume;
+  const record: VolumeDeletion = { id: name, copies, askedAtMs: nowMs, ...(stack === undefined ? {} : { stack }) };
+  return { changes: putDeletion(record), deletedOn: deletedOn.sort(), keptOn: keptOn.sort() };
+}
+
+/** Saves a pending deletion, or removes it when nothing is left to delete. */
+export function putDeletion(record: VolumeDeletion): readonly Change[] {
+  if (record.copies.length === 0) return [{ op: "delete", kind: "volumeDeletion", id: record.id }];
+  return [{ op: "put", kind: "volumeDeletion", record }];
+}
+
+/**
+ * Removes a node from a pending deletion, unless `shouldKeep` returns true for its entry. Returns no change if nothing
+ * is removed.
+ */
+export function removeNodeFromDeletion(
+  deletion: VolumeDeletion,
+  id: NodeId,
+  shouldKeep: (target: PendingDataDeletion) => boolean = () => false,
+): readonly Change[] {
+  const copies = deletion.copies.filter((target) => target.nodeId !== id || shouldKeep(target));
+  return copies.length === deletion.copies.length ? [] : putDeletion({ ...deletion, copies });
+}
+
+/** Records that a node no longer has data of a removed volume. `isDeleted` is true if it had any. */
+export function recordDataDeleted(
+  volume: string,
+  nodeId: NodeId,
+  isDeleted: boolean,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const deletion = state.volumeDeletion.get(volume);
+    if (deletion === undefined) return unchanged(undefined);
+    const changeSet = new ChangeSet();
+    for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.change(change);
+    if (isDeleted)
+      changeSet.event({
+        type: "volume.data_deleted",
+        subject: { kind: "volume", id: volume, name: volume },
+        message: `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`,
+      });
+    return changeSet.finish(undefined);
+  };
+}
+
+/** Records why the data of a removed volume could not be deleted. */
+export function recordDeletionFailure(
+  volume: string,
+  nodeId: NodeId,
+  failure: string,
+): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const deletion = state.volumeDeletion.get(volume);
+    const target = deletion?.copies.find((entry) => entry.nodeId === nodeId);
+    if (deletion === undefined || target === undefined || target.failure === failure) return unchanged(undefined);
+    const copies = deletion.copies.map((entry) => (entry === target ? { ...target, failure } : entry));
+    const changeSet = new ChangeSet();
+    for (const change of putDeletion({ ...deletion, copies })) changeSet.change(change);
+    changeSet.event({
+      type: "volume.data_kept",
+      subject: { kind: "volume", id: volume, name: volume },
+      message: `${describeData(state, volume)} cannot be deleted on ${nodeName(state, nodeId)}: ${failure}`,
+    });
+    return changeSet.finish(undefined);
+  };
+}
+
+/** Describes the deleted data for an event. If the volume still exists, only stale data is deleted. */
+function describeData(state: State, name: string): string {
+  return volumeExists(state, name) ? `old data of volume ${name}` : `data of removed volume ${name}`;
+}
+
+export function volumeExists(state: State, name: string): boolean {
+  return [...state.volume.values()].some((volume) => volume.name === name);
+}
+
+/** Returns the reason why the data on a node cannot be deleted yet, or undefined if it can. */
+export function deletionBlocker(
+  { state, presence }: Pick<World, "state" | "presence">,
+  volume: string,
+  { nodeId }: PendingDataDeletion,
+): "removed" | "down" | "used" | undefined {
+  if (!state.node.has(nodeId)) return "removed";
+  if (presence.get(nodeId) !== "ready") return "down";
+  for (const task of state.task.values()) if (task.nodeId === nodeId && task.volumes.includes(volume)) return "used";
+  return undefined;
+}
+
+export function nodeName(state: State, id: NodeId): string {
+  return state.node.get(id)?.name ?? state.removedNode.get(id)?.name ?? id;
+}

@@ -1,0 +1,104 @@
+// Decides which settings of an existing volume a deployment changes. Only one stack's Compose file controls a volume's
+// backups and replica: the owner's or, for a volume without an owner, that of the stack that set them. Other stacks
+// only mount the volume. Pure.
+
+import { deepEqual } from "../../model/canonical.ts";
+import type { Volume } from "../../model/records.ts";
+import type { VolumeSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import type { Unindexed } from "../change-set.ts";
+import { stacksMounting } from "./volume-users.ts";
+
+type Settings = {
+  readonly labels: VolumeSpec["labels"];
+  readonly backup?: VolumeSpec["backup"] | undefined;
+  readonly copy?: VolumeSpec["copy"] | undefined;
+};
+
+/** True if the volume has backups or a replica. */
+export function hasBackupOrReplica({ backup, copy }: Settings): boolean {
+  return backup !== undefined || copy !== undefined;
+}
+
+/** True if two volumes have the same backup and replica settings. */
+export function hasSameSettings(a: Settings, b: Settings): boolean {
+  return deepEqual(a.backup, b.backup) && deepEqual(a.copy, b.copy);
+}
+
+/**
+ * Returns the stack that created the volume. An external volume has no owner: its `stack` is only the first stack that
+ * referred to it.
+ */
+export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
+  return external ? undefined : stack;
+}
+
+/**
+ * Returns the stack that controls the volume's backup and replica settings. Returns undefined if any stack may set
+ * them, for example because the owner was removed.
+ */
+export function settingsOwnerOf(state: State, volume: Volume): string | undefined {
+  const owner = ownerOf(volume);
+  if (owner !== undefined && [...state.service.values()].some(({ stack }) => stack === owner)) return owner;
+  const setter = volume.settingsStack ?? volume.stack;
+  return setter !== undefined && hasBackupOrReplica(volume) && stacksMounting(state, volume).has(setter)
+    ? setter
+    : undefined;
+}
+
+/**
+ * Returns the volume as it should be after `stack` is deployed. For an external volume or a folder volume, only the
+ * backup and replica settings change.
+ */
+export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
+  const { id, index: _index, createdAtMs, settingsStack, ...existingSpec } = existing;
+  // The initial files no longer matter once the volume exists.
+  const isFolder = existing.folder !== undefined && spec.folder !== undefined;
+  const base = { ...(spec.external || isFolder ? existingSpec : spec), id, createdAtMs };
+  const isOwner = ownerOf(base) === stack;
+  if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {
+    const kept = withSettings(base, { ...existing, labels: base.labels });
+    return settingsStack === undefined ? kept : { ...kept, settingsStack };
+  }
+  const next = withSettings(base, { ...spec, labels: base.labels });
+  return isOwner || !hasBackupOrReplica(next) ? next : { ...next, settingsStack: stack };
+}
+
+/** True if a stack that does not own the volume may replace its settings with those in `spec`. */
+function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
+  // Version 0.2.0 did not store which stack set the settings.
+  const isSetterUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
+  if (!hasBackupOrReplica(spec))
+    return isSetterUnknown
+      ? (existing.stack ?? stack) === stack && [...stacksMounting(state, existing)].every((other) => other === stack)
+      : existing.settingsStack === stack;
+  return (settingsOwnerOf(state, existing) ?? stack) === stack || (isSetterUnknown && hasSameSettings(existing, spec));
+}
+
+/** Returns the volume with the labels, backup settings and replica settings of another one. */
+export function withSettings<One extends Settings>(volume: One, { labels, backup, copy }: Settings): One {
+  const { backup: _backup, copy: _copy, ...rest } = volume;
+  return {
+    ...rest,
+    labels,
+    ...(backup === undefined ? {} : { backup }),
+    ...(copy === undefined ? {} : { copy }),
+  } as One;
+}
+
+/** Describes a change for the deployment plan, like "its backups end, its second copy changed". */
+export function describeSettingsChange(before: Settings, after: Settings): string {
+  const changes = [
+    deepEqual(before.labels, after.labels) ? undefined : "its labels changed",
+    describeBackupChange(before, after),
+    deepEqual(before.copy, after.copy) ? undefined : `its second copy ${after.copy === undefined ? "ends" : "changed"}`,
+  ];
+  return changes.filter((change) => change !== undefined).join(", ") || "its settings changed";
+}
+
+function describeBackupChange({ backup: before }: Settings, { backup: after }: Settings): string | undefined {
+  if (deepEqual(before, after)) return undefined;
+  if (after === undefined) return "its backups end";
+  const endsSchedule = before?.schedule !== undefined && after.schedule === undefined;
+  return endsSchedule ? "its scheduled backups end" : "its backups changed";
+}

@@ -1,0 +1,359 @@
+// Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
+// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. Pure.
+
+import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { canMountTogether } from "../../facts/per-replica-volumes.ts";
+import { isInUse, transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { NodeId, VolumeId } from "../../model/ids.ts";
+import type { Change, EventDraft, Node, Volume } from "../../model/records.ts";
+import type { VolumePin } from "../../model/volume-pin.ts";
+import type { VolumeTransfer } from "../../model/volume-transfer.ts";
+import type { State, World } from "../../model/world.ts";
+import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
+import { type Command, type CommandOutcome, unchanged } from "../command.ts";
+import { recordReplacedData, replacedDataName } from "./replaced-data.ts";
+import { mountsVolume } from "./volume-users.ts";
+import { ChangeSet } from "../change-set.ts";
+import { putPin } from "./node-data.ts";
+import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { findByNameOrId } from "../resolve.ts";
+import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
+
+type WorldOf = (state: State) => World;
+
+/** Without `node`, the best node is chosen. */
+export type MoveInput = { readonly ref: string; readonly node?: string | undefined; readonly worldOf: WorldOf };
+
+/**
+ * Starts moving a volume, together with the other volumes that its services mount. Naming the node that currently has
+ * the data cancels an unfinished move. Throws `conflict` if the volume cannot move, and `unavailable` if a node is
+ * disconnected.
+ */
+export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
+  return (state, { nowMs, newId }) => {
+    const volume = resolveDataVolume(state, ref, "move volume");
+    const existing = transferOf(state, volume.id);
+    if (node === undefined && existing?.from !== undefined) return unchanged(volume);
+    const prefix = `cannot move volume ${volume.name}${node === undefined ? "" : ` to ${node}`}`;
+    const from = dataNodeOf(state, volume, prefix);
+    const world = worldOf(state);
+    const volumes = volumeGroupOf(state, volume, from.id);
+    const to =
+      node === undefined
+        ? chooseTargetNode(world, nowMs, volumes, from, prefix)
+        : findByNameOrId("node", state.node.values(), node);
+    if (existing !== undefined && from.id === to.id && existing.from !== undefined)
+      return endTransfer(existing.id, `stays on ${from.name}, as you asked`, volume)(state);
+    if (existing?.to === to.id || (existing === undefined && from.id === to.id)) return unchanged(volume);
+    if (existing !== undefined)
+      throw new DavitError("conflict", `${prefix}: other data of it is on its way`, {
+        wayOut: `see davit volume ls; davit volume move ${volume.name} ${from.name} ends a move`,
+      });
+    for (const item of volumes)
+      checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
+    for (const item of [from, to]) checkNodeCanCopy(world, item, prefix);
+    const volumeIds = volumes.map(({ id }) => id);
+    const reason = targetNodeProblem(world, nowMs, volumeIds, to.id);
+    if (reason !== undefined)
+      throw new DavitError("conflict", `${prefix}: ${reason}`, {
+        wayOut: "davit service explain SERVICE shows what its tasks need",
+      });
+    const record: VolumeTransfer = { id: newId(), volumeIds, from: from.id, to: to.id, startedAtMs: nowMs };
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "put", kind: "volumeTransfer", record });
+    const names = volumes.map(({ name }) => name).join(", ");
+    changeSet.event(
+      transferEvent(volume, "volume.moving", `${names}: the data is copied from ${from.name} to ${to.name}`),
+    );
+    return changeSet.finish(volume);
+  };
+}
+
+function chooseTargetNode(world: World, nowMs: number, volumes: readonly Volume[], from: Node, prefix: string): Node {
+  const volumeIds = volumes.map(({ id }) => id);
+  const placement = bestNodeFor(world, nowMs, volumeIds, from.id);
+  const node = "nodeId" in placement ? world.state.node.get(placement.nodeId) : undefined;
+  if (node !== undefined) return node;
+  throw new DavitError(
+    "conflict",
+    `${prefix}: no other node takes it: ${"reason" in placement ? placement.reason : ""}`,
+    {
+      wayOut: "davit service explain SERVICE shows what its tasks need",
+    },
+  );
+}
+
+/** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
+function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
+  const { nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const [id, ...others] = nodeIds;
+  if (others.length > 0)
+    throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
+      wayOut: "the volumes of a global service stay on their nodes",
+    });
+  const node = id === undefined ? undefined : state.node.get(id);
+  if (node !== undefined) return node;
+  throw new DavitError("conflict", `${prefix}: no node has data of it yet`, {
+    wayOut: "start a service that uses it. To bring data in before, name a node with --node",
+  });
+}
+
+/** Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. */
+export function volumeGroupOf(state: State, volume: Volume, from: NodeId): readonly Volume[] {
+  const group = new Set([volume]);
+  const others = [...state.volume.values()].filter(({ id }) => state.volumePin.get(id)?.nodeIds.includes(from));
+  const services = [...state.service.values()];
+  // The loop also visits the volumes that it adds to the set.
+  for (const member of group)
+    for (const service of services.filter((candidate) => mountsVolume(state, candidate, member)))
+      for (const other of others)
+        if (mountsVolume(state, service, other) && canMountTogether(member, other)) group.add(other);
+  return [...group].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+function checkCopyable(volume: Volume, prefix: string): void {
+  const reason = uncopyableReason(volume);
+  if (reason === undefined) return;
+  throw new DavitError("conflict", `${prefix}: davit cannot copy the data of ${volume.name}: ${reason}`, {
+    wayOut: "copy the data yourself",
+  });
+}
+
+function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
+  if (presence.get(id) !== "ready")
+    throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { wayOut: "see davit node ls" });
+  if ((state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS) return;
+  throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
+    wayOut: "run davit upgrade, then try again",
+  });
+}
+
+export type ImportInput = { readonly ref: string; readonly node?: string | undefined; readonly worldOf: WorldOf };
+export type ImportTarget = {
+  readonly volume: Volume;
+  readonly node: Node;
+  /** True if the node already has data of the volume, which the import replaces. */
+  readonly replaces: boolean;
+};
+
+/**
+ * Resolves a volume and the node to read its data from. Throws `conflict` if that is ambiguous or impossible, and
+ * `unavailable` if the node is disconnected.
+ */
+export function resolveDataSource(
+  state: State,
+  { ref, node: nodeRef, worldOf }: ImportInput,
+  verb = "export",
+): Omit<ImportTarget, "replaces"> {
+  const volume = resolveDataVolume(state, ref, verb);
+  const prefix = `cannot ${verb} ${volume.name}`;
+  checkCopyable(volume, prefix);
+  const node =
+    nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
+  checkNodeCanCopy(worldOf(state), node, prefix);
+  return { volume, node };
+}
+
+/** Resolves a volume and the node that receives its imported data. Throws like `moveVolume`. */
+export function resolveImportTarget(
+  state: State,
+  { ref, node: nodeRef, worldOf }: ImportInput,
+  verb?: "restore",
+): ImportTarget {
+  const volume = resolveDataVolume(state, ref, verb ?? "import into");
+  const prefix = verb === undefined ? `cannot import ${volume.name}` : `cannot ${verb} ${volume.name}`;
+  checkCopyable(volume, prefix);
+  const node =
+    nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
+  checkNodeCanCopy(worldOf(state), node, prefix);
+  if (transferOf(state, volume.id) !== undefined)
+    throw new DavitError("conflict", `${prefix}: other data of it is on its way`, { wayOut: "see davit volume ls" });
+  const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+  const isGlobal = [...state.service.values()].some(
+    (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
+  );
+  if (nodeIds.length > 0 && !nodeIds.includes(node.id) && !isGlobal)
+    throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
+      wayOut: `import it there, then run davit volume move ${volume.name} ${node.name}`,
+    });
+  return { volume, node, replaces: [...nodeIds, ...madeOn, ...old].includes(node.id) };
+}
+
+/** Records that the upload is complete. The volume's services then stop until the data is in place. */
+export function importVolume(input: ImportInput): Command<Volume> {
+  return (state, { nowMs, newId }) => {
+    const { volume, node } = resolveImportTarget(state, input);
+    const changeSet = new ChangeSet();
+    const record: VolumeTransfer = {
+      id: newId(),
+      volumeIds: [volume.id],
+      to: node.id,
+      startedAtMs: nowMs,
+      isHeld: true,
+    };
+    changeSet.change({ op: "put", kind: "volumeTransfer", record });
+    changeSet.event(
+      transferEvent(volume, "volume.importing", `new data of volume ${volume.name} has arrived on ${node.name}`),
+    );
+    return changeSet.finish(volume);
+  };
+}
+
+/** The next action for a transfer. */
+export type TransferStage =
+  | { readonly kind: "copy" | "place" | "wait" }
+  /** The transfer can no longer complete. */
+  | { readonly kind: "end"; readonly reason: string }
+  /** The stopped services must restart on their old node. */
+  | { readonly kind: "release"; readonly reason: string };
+
+export function transferStage({ state, presence }: World, transfer: VolumeTransfer): TransferStage {
+  const { volumeIds, from, to, isHeld } = transfer;
+  const isStillOnSource = (id: VolumeId): boolean =>
+    from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
+  if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "end", reason: "ended: the volume was removed" };
+  if (!state.node.has(to)) return { kind: "end", reason: "ended: the node was removed" };
+  if (!volumeIds.every(isStillOnSource)) return { kind: "end", reason: "ended: the data was given up" };
+  const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
+  if (disconnectedId !== undefined)
+    return isHeld === true && from !== undefined
+      ? { kind: "release", reason: `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer` }
+      : { kind: "wait" };
+  if (isHeld !== true) return { kind: "copy" };
+  return { kind: isInUse(state, transfer) ? "wait" : "place" };
+}
+
+type Update = (state: State) => CommandOutcome<void>;
+
+/**
+ * Stops the volumes' services for the final pass, once most of the data is copied. Throws `conflict` if they could not
+ * start on the new node.
+ */
+export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): Update {
+  return (state) => {
+    const transfer = state.volumeTransfer.get(id);
+    if (transfer === undefined || transfer.isHeld === true) return unchanged(undefined);
+    const reason = targetNodeProblem(worldOf(state), nowMs, transfer.volumeIds, transfer.to);
+    if (reason !== undefined) throw new DavitError("conflict", reason);
+    const { failure: _failure, ...rest } = transfer;
+    return saveTransfer({ ...rest, isHeld: true });
+  };
+}
+
+/** Each of these failures interrupts the services, so a transfer is abandoned after this many. */
+const MAX_FAILED_STOPS = 3;
+
+/**
+ * Records a failed attempt. After a failed move, the services restart on the old node. After a failed import, they wait
+ * for the next attempt.
+ */
+export function recordTransferFailure(id: VolumeTransfer["id"], failure: string): Update {
+  return (state) => {
+    const transfer = state.volumeTransfer.get(id);
+    if (transfer === undefined) return unchanged(undefined);
+    const { isHeld, ...rest } = transfer;
+    if (isHeld !== true && transfer.failure === failure) return unchanged(undefined);
+    const failedStops = (transfer.failedStops ?? 0) + (isHeld === true ? 1 : 0);
+    if (failedStops >= MAX_FAILED_STOPS)
+      return endTransfer(id, `given up after ${failedStops} failures: ${failure}`)(state);
+    const staysHeld = isHeld === true && transfer.from === undefined;
+    const changeSet = new ChangeSet();
+    const record = { ...rest, failure, ...(failedStops > 0 ? { failedStops } : {}), ...(staysHeld ? { isHeld } : {}) };
+    changeSet.change({ op: "put", kind: "volumeTransfer", record });
+    if (transfer.failure === undefined || isHeld === true)
+      addEvents(changeSet, state, transfer, "volume.transfer_failed", `a try failed and will be repeated: ${failure}`);
+    return changeSet.finish(undefined);
+  };
+}
+
+function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
+  changeSet.change({ op: "put", kind: "volumeTransfer", record });
+  return changeSet.finish(undefined);
+}
+
+/** The data is in place: services use it from now on. What a move leaves behind becomes an old copy. `keepsReplaced`: the node has kept the data that an import replaced. */
+export function completeTransfer(id: VolumeTransfer["id"], keepsReplaced = false): Update {
+  return (state) => {
+    const transfer = state.volumeTransfer.get(id);
+    if (transfer === undefined) return unchanged(undefined);
+    const { volumeIds, from, to } = transfer;
+    const changeSet = new ChangeSet();
+    changeSet.change({ op: "delete", kind: "volumeTransfer", id });
+    const replica = volumeIds.flatMap((memberId) => volumeReplicaOf(state, memberId) ?? [])[0];
+    // If the volume moved to its replica's node, the two swap roles, because the source node has identical data.
+    if (replica?.nodeId === to && from !== undefined)
+      changeSet.change({
+        op: "put",
+        kind: "volumeCopy",
+        record: { id: replica.id, volumeIds: replica.volumeIds, nodeId: from },
+      });
+    const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
+    for (const volumeId of volumeIds) {
+      const volume = state.volume.get(volumeId);
+      if (volume === undefined) continue;
+      const pin = state.volumePin.get(volumeId) ?? { id: volumeId, nodeIds: [] };
+      changeSet.change(from === undefined ? importedPin(pin, to) : movedPin(pin, from, to));
+      if (keepsReplaced) recordReplacedData(changeSet, volume, transfer);
+      const kept = keepsReplaced
+        ? `; its previous data stays as volume ${replacedDataName(volume, transfer)} until davit volume prune`
+        : "";
+      changeSet.event(
+        from === undefined
+          ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${kept}`)
+          : transferEvent(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}`),
+      );
+    }
+    return changeSet.finish(undefined);
+  };
+}
+
+function importedPin({ nodeIds, madeOn = [], old = [], ...pin }: VolumePin, to: NodeId): Change {
+  return putPin({
+    ...pin,
+    nodeIds: [...new Set([...nodeIds, to])],
+    madeOn: [...new Set([...madeOn, to])],
+    old: old.filter((id) => id !== to),
+  });
+}
+
+function movedPin({ id, old = [] }: VolumePin, from: NodeId, to: NodeId): Change {
+  const staleNodeIds = new Set([...old, from]);
+  staleNodeIds.delete(to);
+  return putPin({ id, nodeIds: [to], madeOn: [to], old: [...staleNodeIds], isRenewed: true });
+}
+
+/** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */
+export function endTransfer<Result = void>(
+  id: VolumeTransfer["id"],
+  reason: string,
+  result?: Result,
+): (state: State) => CommandOutcome<Result> {
+  return (state) => {
+    const changeSet = new ChangeSet();
+    const transfer = state.volumeTransfer.get(id);
+    if (transfer !== undefined) {
+      changeSet.change({ op: "delete", kind: "volumeTransfer", id });
+      addEvents(changeSet, state, transfer, "volume.transfer_ended", reason);
+    }
+    return changeSet.finish(result as Result);
+  };
+}
+
+/** Adds one event for each volume of the transfer. */
+function addEvents(
+  changeSet: ChangeSet,
+  state: State,
+  { volumeIds, from }: VolumeTransfer,
+  type: string,
+  text: string,
+): void {
+  const operation = from === undefined ? "import of" : "move of";
+  for (const volume of volumeIds.flatMap((id) => state.volume.get(id) ?? []))
+    changeSet.event(transferEvent(volume, type, `${operation} volume ${volume.name}: ${text}`));
+}
+
+function transferEvent({ id, name }: Volume, type: string, message: string): EventDraft {
+  return { type, subject: { kind: "volume", id, name }, message };
+}

@@ -1,0 +1,22 @@
+// Finds the services that mount a volume. Pure.
+
+import type { Service, Volume } from "../../model/records.ts";
+import { declaredName } from "../../facts/per-replica-volumes.ts";
+import type { State } from "../../model/world.ts";
+import { specOf } from "../versions.ts";
+
+/**
+ * True if the service's current version mounts the volume. Another stack can mount a per-replica volume by its full
+ * name.
+ */
+export function mountsVolume(state: State, service: Service, volume: Volume): boolean {
+  return specOf(state, service).template.container.mounts.some(
+    (mount) => mount.kind === "volume" && (mount.volume === declaredName(volume) || mount.volume === volume.name),
+  );
+}
+
+/** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */
+export function stacksMounting(state: State, volume: Volume): ReadonlySet<string | undefined> {
+  const users = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  return new Set(users.map(({ stack }) => stack));
+}

@@ -1,0 +1,211 @@
+// Defines the commands that remove a volume, delete its stale data, or abandon its data so that its services can start
+// elsewhere. davit never deletes data on nodes unless a user requests it. Pure.
+
+import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
+import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
+import { staleDataNodesOf } from "../../facts/volume-replicas.ts";
+import { deepEqual } from "../../model/canonical.ts";
+import { DavitError } from "../../model/errors.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Service, Task, Volume } from "../../model/records.ts";
+import { isPinnedVolume } from "../../model/service-spec.ts";
+import type { VolumePin } from "../../model/volume-pin.ts";
+import type { State } from "../../model/world.ts";
+import { stepToChanges } from "../../plan/step.ts";
+import { type Command, unchanged } from "../command.ts";
+import { mountsVolume } from "./volume-users.ts";
+import { ChangeSet } from "../change-set.ts";
+import { putPin } from "./node-data.ts";
+import { resolveDataVolume } from "./per-replica-volumes.ts";
+import { findByNameOrId } from "../resolve.ts";
+import { planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
+
+/**
+ * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
+ * its data unless it is external, and throws `not_supported` if a node's agent is too old for that.
+ */
+export function removeVolume(ref: string, withData = false): Command<Volume> {
+  return (state, { nowMs }) => {
+    const volume = findByNameOrId("volume", state.volume.values(), ref);
+    const users = [...state.service.values()]
+      .filter((service) => mountsVolume(state, service, volume) && hasReplica(service, volume))
+      .map((service) => service.name);
+    if (users.length > 0) {
+      throw new DavitError(
+        "in_use",
+        `cannot remove volume ${volume.name}: ${users.join(", ")} ${users.length === 1 ? "mounts" : "mount"} it`,
+        { wayOut: "remove the services first" },
+      );
+    }
+    const volumes = volumesToRemove(state, volume);
+    const isUsedByTask = [...state.task.values()].some(
+      (task) => task.desired === "running" && volumes.some(({ name }) => task.volumes.includes(name)),
+    );
+    if (isUsedByTask)
+      throw new DavitError("in_use", `cannot remove volume ${volume.name}: a task that is stopping still has it`, {
+        wayOut: "try again when it has stopped",
+      });
+    const changeSet = new ChangeSet();
+    for (const member of volumes) removeOne(state, changeSet, member, withData, nowMs);
+    return changeSet.finish(volume);
+  };
+}
+
+/** False for a per-replica volume whose replica no longer exists. */
+function hasReplica({ mode }: Service, { replica }: Volume): boolean {
+  return replica === undefined || mode.kind !== "replicated" || replica.slot <= mode.replicas;
+}
+
+/**
+ * Returns the volumes to remove: the volume and its per-replica volumes. The last per-replica volume also removes its
+ * template, if no service mounts that any more.
+ */
+function volumesToRemove(state: State, volume: Volume): readonly Volume[] {
+  const declared = [...state.volume.values()].find(({ name }) => name === volume.replica?.of);
+  const isLast =
+    declared !== undefined &&
+    perReplicaVolumesOf(state, declared).length === 1 &&
+    ![...state.service.values()].some((service) => mountsVolume(state, service, declared));
+  return [volume, ...perReplicaVolumesOf(state, volume), ...(isLast ? [declared] : [])];
+}
+
+function removeOne(state: State, changeSet: ChangeSet, volume: Volume, withData: boolean, nowMs: number): void {
+  changeSet.remove("volume", volume);
+  changeSet.change({ op: "delete", kind: "volumePin", id: volume.id });
+  let consequence = "forgotten; its data stays on the node";
+  if (withData && !volume.external) {
+    const { changes, deletedOn, keptOn } = planDataDeletion(state, volume, nowMs);
+    throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, keptOn);
+    for (const change of changes) changeSet.change(change);
+    consequence = deletedOn.length === 0 ? "it had no data" : `its data on ${deletedOn.join(", ")} is deleted`;
+  }
+  changeSet.event({
+    type: "volume.removed",
+    subject: { kind: "volume", id: volume.id, name: volume.name },
+    message: `volume ${volume.name} removed: ${consequence}`,
+  });
+}
+
+/** Deletes a volume's stale data, which was abandoned or left behind by a move. The current data is kept. */
+export function removeStaleData(ref: string): Command<Volume> {
+  return (state, { nowMs }) => {
+    const volume = findByNameOrId("volume", state.volume.values(), ref);
+    const pin = state.volumePin.get(volume.id);
+    const staleNodeIds = staleDataNodesOf(state, volume);
+    if (pin === undefined || staleNodeIds.length === 0) return unchanged(volume);
+    const { changes, deletedOn, keptOn } = planDeletionOn(state, volume, new Set(staleNodeIds), nowMs);
+    throwIfAgentsTooOld(`delete old copies of ${volume.name}`, keptOn);
+    const changeSet = new ChangeSet();
+    // Keep the pin even if it lists no node: `isRenewed` records that terminated tasks prove nothing about new data.
+    const { id, nodeIds } = pin;
+    const old = (pin.old ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
+    if (nodeIds.length + old.length > 0) changeSet.change(putPin({ ...pin, old }));
+    else changeSet.change({ op: "put", kind: "volumePin", record: { id, nodeIds, isRenewed: true } });
+    for (const change of changes) changeSet.change(change);
+    changeSet.event({
+      type: "volume.old_copies_removed",
+      subject: { kind: "volume", id: volume.id, name: volume.name },
+      message: `old copies of volume ${volume.name} on ${deletedOn.join(", ")} are deleted`,
+    });
+    return changeSet.finish(volume);
+  };
+}
+
+function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
+  if (nodes.length === 0) return;
+  const agents = nodes.length === 1 ? "the agent is" : "the agents are";
+  throw new DavitError("not_supported", `${prefix}: ${agents} too old to delete data on ${nodes.join(", ")}`, {
+    wayOut: "run davit upgrade, then try again",
+  });
+}
+
+export type ForgetInput = {
+  readonly ref: string;
+  /**
+   * The node on which to use the volume from now on, with its data there or empty. If absent, the volume starts empty
+   * on any suitable node.
+   */
+  readonly node?: string | undefined;
+  readonly isConnected: (id: NodeId) => boolean;
+};
+
+/**
+ * Abandons a volume's data on its current node, so that its services start with an empty volume or with another node's
+ * data. The stale data stays on its host and is reused only if a user names that node. Throws `in_use` while a task on
+ * another connected node uses the volume.
+ */
+export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Command<Volume> {
+  return (state, { nowMs }) => {
+    const volume = resolveDataVolume(state, ref, "forget the data of");
+    const prefix = `forget the data of ${volume.name}`;
+    if (!isPinnedVolume(volume))
+      throw new DavitError("conflict", `${prefix}: it is not on one node's disk, so every node can use it`, {
+        wayOut: `see why its service waits: davit service explain SERVICE`,
+      });
+    const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
+    const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
+    const next = repin(pin, volume.external, node?.id);
+    if (deepEqual(putPin(pin), putPin(next))) return unchanged(volume);
+    const activeTask = findTaskOnOtherNode(state, volume, node?.id, isConnected);
+    if (activeTask !== undefined) {
+      const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
+      throw new DavitError("in_use", `${prefix}: ${taskName(activeTask, state)} uses it on ${nodeName}`, {
+        wayOut: `stop it first: davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0, or davit node drain ${nodeName}`,
+      });
+    }
+    const changeSet = new ChangeSet();
+    changeSet.change(putPin(next));
+    stopTasksOnOtherNodes(state, changeSet, volume, node?.id, nowMs);
+    const consequence =
+      node === undefined ? "its services start with an empty volume" : `it is used on ${node.name} from now on`;
+    changeSet.event({
+      type: "volume.forgotten",
+      subject: { kind: "volume", id: volume.id, name: volume.name },
+      message: `data of volume ${volume.name} given up: ${consequence}`,
+    });
+    return changeSet.finish(volume);
+  };
+}
+
+/** Stops the volume's tasks on all other nodes. Otherwise a returning node would continue its task with stale data. */
+export function stopTasksOnOtherNodes(
+  state: State,
+  changeSet: ChangeSet,
+  { name }: Volume,
+  to: NodeId | undefined,
+  nowMs: number,
+): void {
+  for (const { id: taskId, nodeId, desired, volumes } of state.task.values()) {
+    if (nodeId === undefined || nodeId === to || desired !== "running" || !volumes.includes(name)) continue;
+    const reason = `the data of ${name} there was given up`;
+    for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state)) changeSet.change(change);
+  }
+}
+
+/** Pins the volume to `to`, or to no node. Nodes that still have data are recorded as having stale data. */
+function repin({ id, nodeIds, madeOn = [], old = [] }: VolumePin, isExternal: boolean, to?: NodeId): VolumePin {
+  const staleNodeIds = new Set([...madeOn, ...old, ...(isExternal ? nodeIds : [])]);
+  return {
+    id,
+    nodeIds: to === undefined ? [] : [to],
+    old: [...staleNodeIds].filter((nodeId) => nodeId !== to),
+    isRenewed: true,
+  };
+}
+
+/** Finds a task on another connected node that may still write to the data being abandoned. */
+function findTaskOnOtherNode(
+  state: State,
+  volume: Volume,
+  to: NodeId | undefined,
+  isConnected: (id: NodeId) => boolean,
+): Task | undefined {
+  return [...state.task.values()].find(
+    (task) =>
+      task.volumes.includes(volume.name) &&
+      task.nodeId !== undefined &&
+      task.nodeId !== to &&
+      isConnected(task.nodeId) &&
+      !hasReleasedResources(state, task),
+  );
+}

@@ -1,0 +1,35 @@
+// Looks up volume replicas (second copies of a volume on another node), their lag, and stale volume data on nodes.
+// Pure.
+
+import type { NodeId, VolumeId } from "../model/ids.ts";
+import type { Volume } from "../model/records.ts";
+import type { VolumeReplica } from "../model/volume-replica.ts";
+import type { State } from "../model/world.ts";
+
+/** Returns the volume replica that includes this volume. */
+export function volumeReplicaOf({ volumeCopy }: State, id: VolumeId): VolumeReplica | undefined {
+  if (volumeCopy.size === 0) return undefined;
+  return volumeCopy.get(id) ?? [...volumeCopy.values()].find(({ volumeIds }) => volumeIds.includes(id));
+}
+
+/** Returns the nodes that hold stale data of a volume. The node with the volume replica is excluded. */
+export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
+  const { old = [] } = state.volumePin.get(id) ?? {};
+  const replica = volumeReplicaOf(state, id);
+  return replica === undefined ? old : old.filter((nodeId) => nodeId !== replica.nodeId);
+}
+
+/** Returns the node that currently holds the primary data of the replicated volumes. */
+export function primaryNodeOf({ volumePin }: State, { volumeIds }: VolumeReplica): NodeId | undefined {
+  return volumePin.get(volumeIds[0] ?? "")?.nodeIds[0];
+}
+
+/**
+ * Returns how far a volume replica lags behind, measured up to the time when the primary node was last seen. Returns
+ * undefined if no sync has completed.
+ */
+export function replicationLagMs(state: State, replica: VolumeReplica, nowMs: number): number | undefined {
+  if (replica.atMs === undefined) return undefined;
+  const { unseenSinceMs = nowMs } = state.nodeStatus.get(primaryNodeOf(state, replica) ?? "") ?? {};
+  return Math.max(0, unseenSinceMs - replica.atMs);
+}

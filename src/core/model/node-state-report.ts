@@ -1,0 +1,23 @@
+// Defines the report that a node sends to a coordinator restored from a backup, before it accepts that coordinator. The
+// node may have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
+
+import type { EpochChain } from "./lease.ts";
+import type { TaskStatus } from "./records.ts";
+import type { RoutesSection } from "./routes.ts";
+import type { TaskAssignment } from "./assignments.ts";
+
+export type NodeStateReport = {
+  /**
+   * The coordinator epochs that the node has stored, oldest first. The last is the newest that it accepted. Empty if it
+   * never accepted a coordinator.
+   */
+  readonly chain: EpochChain;
+  /** True if another coordinator is connected and renews the node's lease. */
+  readonly isDriven: boolean;
+  readonly tasks: readonly TaskAssignment[];
+  readonly statuses: readonly TaskStatus[];
+  /** The node's routes, without secrets. */
+  readonly routes: readonly RoutesSection[];
+  /** Names of the encrypted state backups that the node stores. */
+  readonly copies: readonly string[];
+};

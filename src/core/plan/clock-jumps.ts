@@ -1,0 +1,128 @@
+// Keeps timers correct when the wall clock jumps. It shifts the stored timestamps by the size of the jump, in the
+// commit that records the jump, so that delays and deadlines continue where they were. Pure.
+
+import type { Change, Cluster, NodeStatus, Task } from "../model/records.ts";
+import type { JobRun } from "../model/job.ts";
+import { mapConditions } from "../model/node-conditions.ts";
+import type { Rollout } from "../model/rollout.ts";
+import type { VolumeReplica } from "../model/volume-replica.ts";
+import type { State } from "../model/world.ts";
+
+/** The smallest difference that counts as a clock jump. Smaller ones come from slewing and rounding. */
+const MIN_CLOCK_JUMP_MS = 1_000;
+
+/** A simultaneous reading of a machine's wall clock and boot clock. */
+export type ClockReading = NonNullable<Cluster["clock"]>;
+
+/**
+ * Returns the changes that compensate for a jump of the wall clock. The boot clock shows how much time really passed.
+ * It restarts at a reboot, so the wall clock is trusted then, unless stored timestamps would lie in the future. In that
+ * case the newest stored timestamp counts as now.
+ */
+export function clockChanges(state: State, { bootId, wallMs, bootMs }: ClockReading): readonly Change[] {
+  const [cluster] = state.cluster.values();
+  if (cluster === undefined) return [];
+  const { clock } = cluster;
+  const updatedCluster: Cluster = { ...cluster, clock: { bootId, wallMs, bootMs } };
+  const clockUpdate: Change = { op: "put", kind: "cluster", record: updatedCluster };
+  const isSameBoot = clock?.bootId === bootId;
+  const jumpMs = isSameBoot
+    ? wallMs - clock.wallMs - (bootMs - clock.bootMs)
+    : Math.min(0, wallMs - newestTimestampMs(state, clock?.wallMs));
+  const isJump = Math.abs(jumpMs) >= MIN_CLOCK_JUMP_MS;
+  if (isJump) return [clockUpdate, ...shiftTimestamps(state, jumpMs)];
+  return isSameBoot ? [] : [clockUpdate];
+}
+
+function newestTimestampMs(state: State, lastWallMs = 0): number {
+  let newestMs = lastWallMs;
+  mapTimestamps(state, (atMs) => {
+    newestMs = Math.max(newestMs, atMs);
+    return atMs;
+  });
+  return newestMs;
+}
+
+function shiftTimestamps(state: State, offsetMs: number): readonly Change[] {
+  return mapTimestamps(state, (atMs) => atMs + offsetMs);
+}
+
+/** Maps a stored timestamp to its new value. */
+type TimeMapper = (atMs: number) => number;
+
+/** Returns a change for every record with timers, with each timestamp passed through `mapTime`. */
+function mapTimestamps(state: State, mapTime: TimeMapper): readonly Change[] {
+  return [
+    ...[...state.rollout.values()].map((rollout): Change => put("rollout", mapRolloutTimes(rollout, mapTime))),
+    ...[...state.task.values()].map((task): Change => put("task", mapTaskTimes(task, mapTime))),
+    ...[...state.nodeStatus.values()]
+      .filter(({ lostAtMs, conditions }) => lostAtMs.length > 0 || conditions !== undefined)
+      .map((status): Change => put("nodeStatus", mapNodeStatusTimes(status, mapTime))),
+    ...[...state.run.values()]
+      .filter(({ endedAtMs }) => endedAtMs === undefined)
+      .map((run): Change => put("run", mapRunTimes(run, mapTime))),
+    ...[...state.volumeCopy.values()].map((replica): Change =>
+      put("volumeCopy", mapVolumeReplicaTimes(replica, mapTime)),
+    ),
+  ];
+}
+
+function put<Kind extends "rollout" | "task" | "nodeStatus" | "run" | "volumeCopy">(
+  kind: Kind,
+  record: Extract<Change, { op: "put"; kind: Kind }>["record"],
+): Change {
+  return { op: "put", kind, record } as Change;
+}
+
+function mapRolloutTimes(rollout: Rollout, mapTime: TimeMapper): Rollout {
+  const { progress, paused } = rollout;
+  const names = ["startedAtMs", "batchDoneAtMs", "convergedAtMs", "healthySinceMs", "promotedAtMs"] as const;
+  return {
+    ...mapTimeFields(rollout, names, mapTime),
+    ...(progress === undefined ? {} : { progress: { ...progress, atMs: mapTime(progress.atMs) } }),
+    ...(paused === undefined ? {} : { paused: { ...paused, atMs: mapTime(paused.atMs) } }),
+  };
+}
+
+function mapTaskTimes(task: Task, mapTime: TimeMapper): Task {
+  const { withdrawal, resize } = task;
+  return {
+    ...mapTimeFields(task, ["createdAtMs", "assignedAtMs", "endedAtMs"], mapTime),
+    ...(withdrawal === undefined
+      ? {}
+      : { withdrawal: { ...withdrawal, startedAtMs: mapTime(withdrawal.startedAtMs) } }),
+    ...(resize === undefined ? {} : { resize: { ...resize, atMs: mapTime(resize.atMs) } }),
+  };
+}
+
+function mapNodeStatusTimes(status: NodeStatus, mapTime: TimeMapper): NodeStatus {
+  const { conditions } = status;
+  return {
+    ...mapTimeFields(status, ["unseenSinceMs"], mapTime),
+    lostAtMs: status.lostAtMs.map((atMs) => mapTime(atMs)),
+    ...(conditions === undefined
+      ? {}
+      : { conditions: mapConditions(conditions, (one) => mapTimeFields(one, ["sinceMs"], mapTime)) }),
+  };
+}
+
+/**
+ * Scheduled times refer to the wall clock and stay unchanged. The creation time is shifted, because it determines the
+ * run's duration.
+ */
+function mapRunTimes(run: JobRun, mapTime: TimeMapper): JobRun {
+  return mapTimeFields(run, ["createdAtMs"], mapTime);
+}
+
+function mapVolumeReplicaTimes(replica: VolumeReplica, mapTime: TimeMapper): VolumeReplica {
+  return mapTimeFields(replica, ["atMs", "arrivedAtMs", "doneAtMs"], mapTime);
+}
+
+function mapTimeFields<Kind extends object>(record: Kind, names: readonly (keyof Kind)[], mapTime: TimeMapper): Kind {
+  const next = { ...record };
+  for (const name of names) {
+    const atMs = record[name];
+    if (typeof atMs === "number") next[name] = mapTime(atMs) as Kind[keyof Kind];
+  }
+  return next;
+}

@@ -1,0 +1,67 @@
+// Lists the task features that older agents would misread. A task that uses one is placed only on nodes whose agents
+// support it, so that a cluster keeps working while it is upgraded node by node. Pure.
+
+import { PROBES } from "../../contract/constants.ts";
+import { isFunction } from "../model/function.ts";
+import { isClusterImage } from "../model/image.ts";
+import { secretUses } from "../model/secret.ts";
+import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
+import { FIRST_PROTOCOL_WITH_STORED_IMAGES } from "./image-calls.ts";
+
+/** A feature's name for users, and the lowest PROTOCOL_VERSION whose agents support it. */
+type FeatureRequirement = { readonly protocol: number; readonly feature: string };
+
+/** Folders that are uploaded with a stack, and volumes that are initialised from one. */
+export const FIRST_PROTOCOL_WITH_FOLDERS = 2;
+
+const FIRST_PROTOCOL_WITH_SECRETS = 2;
+
+export const FIRST_PROTOCOL_WITH_FUNCTIONS = 4;
+
+/** Tasks that are prepared but not started yet. An older agent would start them next to the tasks that they replace. */
+export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
+
+/** One detector for each template feature that not every agent supports. */
+const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
+  ({ container }) =>
+    isFunction(container) ? { protocol: FIRST_PROTOCOL_WITH_FUNCTIONS, feature: "functions" } : undefined,
+  ({ health: { probe } }) => {
+    // Data from a newer davit may contain probe kinds that this version does not support either.
+    const protocol = firstProtocolWithProbe(probe.kind) ?? Infinity;
+    return protocol === 1 ? undefined : { protocol, feature: `${probe.kind} health checks` };
+  },
+  ({ container }) =>
+    container.mounts.some((mount) => mount.kind === "tmpfs" && mount.options !== undefined)
+      ? { protocol: 2, feature: "options of tmpfs beyond size and mode" }
+      : undefined,
+  ({ container }) =>
+    container.mounts.some(({ kind }) => kind === "folder")
+      ? { protocol: FIRST_PROTOCOL_WITH_FOLDERS, feature: "folders of a stack" }
+      : undefined,
+  ({ container }) =>
+    secretUses(container).length > 0 ? { protocol: FIRST_PROTOCOL_WITH_SECRETS, feature: "secrets" } : undefined,
+  ({ container }) =>
+    isClusterImage(container.image)
+      ? { protocol: FIRST_PROTOCOL_WITH_STORED_IMAGES, feature: "images without a registry" }
+      : undefined,
+];
+
+/**
+ * Returns the lowest PROTOCOL_VERSION whose agents support a kind of health check, or undefined if only a newer davit
+ * has that kind.
+ */
+export function firstProtocolWithProbe(kind: string): number | undefined {
+  return Object.hasOwn(PROBES, kind) ? PROBES[kind as ProbeKind].since : undefined;
+}
+
+/**
+ * Returns the name of a feature in the template that agents of this protocol version do not support, or undefined if
+ * they support all.
+ */
+export function unknownToAgent(protocol: number, template: TaskTemplate): string | undefined {
+  for (const detect of FEATURE_DETECTORS) {
+    const requirement = detect(template);
+    if (requirement !== undefined && requirement.protocol > protocol) return requirement.feature;
+  }
+  return undefined;
+}

@@ -1,0 +1,82 @@
+// Reconstructs a service's original container specification from the assignments of its tasks. In an assignment,
+// placeholders such as {{.Task.Slot}} and per-replica volume names are already resolved. They must be restored, or a
+// new task in another slot would get this task's values. Pure.
+
+import { mountedName } from "../facts/per-replica-volumes.ts";
+import type { ContainerSpec, Mount, VolumeMount } from "../model/service-spec.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
+import { fillTemplate, type TemplateValues } from "../assignments/templates.ts";
+
+/** A task's assignment and the values of its placeholders. */
+export type AssignedTask = { readonly work: TaskAssignment; readonly values: TemplateValues };
+
+/** The placeholders whose values differ between tasks, the most specific first. */
+const PLACEHOLDERS = ["Task.ID", "Task.Name", "Node.Hostname", "Node.ID", "Task.Slot"].map((name) => `{{.${name}}}`);
+
+/**
+ * `tasks` are one or more tasks of the same version. `base` is the container specification of another version of the
+ * service.
+ */
+export function reconstructContainer(
+  tasks: readonly [AssignedTask, ...AssignedTask[]],
+  base?: ContainerSpec,
+): ContainerSpec {
+  const { container } = tasks[0].work;
+  const { env, hostname, mounts } = container;
+  const reconstruct = (read: (spec: ContainerSpec) => string | undefined): string => reconstructText(tasks, read, base);
+  return {
+    ...container,
+    env: Object.fromEntries(Object.keys(env).map((name) => [name, reconstruct((spec) => spec.env[name])])),
+    ...(hostname === undefined ? {} : { hostname: reconstruct((spec) => spec.hostname) }),
+    mounts: mounts.map((mount) => {
+      if (mount.kind === "bind") return { ...mount, source: reconstruct((spec) => bindSourceAt(spec, mount.target)) };
+      return mount.kind === "volume" ? reconstructVolumeMount(mount, tasks[0].work.slot, base) : mount;
+    }),
+  };
+}
+
+/** Returns the first candidate template that expands to each task's actual value. */
+function reconstructText(
+  tasks: readonly [AssignedTask, ...AssignedTask[]],
+  read: (container: ContainerSpec) => string | undefined,
+  base: ContainerSpec | undefined,
+): string {
+  const actual = tasks.map(({ work, values }) => ({ text: read(work.container) ?? "", values }));
+  const [{ values }] = tasks;
+  const first = actual[0]?.text ?? "";
+  const withPlaceholders = PLACEHOLDERS.map((placeholder) => {
+    const value = fillTemplate(placeholder, values);
+    return value === "" ? first : first.replaceAll(value, placeholder);
+  });
+  const candidates = [base === undefined ? undefined : read(base), first, ...withPlaceholders];
+  const matchesAllTasks = (text: string | undefined): text is string =>
+    text !== undefined && actual.every((task) => fillTemplate(text, task.values) === task.text);
+  return candidates.find(matchesAllTasks) ?? first;
+}
+
+function bindSourceAt({ mounts }: ContainerSpec, target: string): string | undefined {
+  const mount = mounts.find(
+    (candidate): candidate is Extract<Mount, { kind: "bind" }> =>
+      candidate.kind === "bind" && candidate.target === target,
+  );
+  return mount?.source;
+}
+
+function reconstructVolumeMount(mount: VolumeMount, slot: number, base: ContainerSpec | undefined): VolumeMount {
+  const baseMount = base?.mounts.find(
+    (candidate): candidate is VolumeMount => candidate.kind === "volume" && candidate.target === mount.target,
+  );
+  if (baseMount !== undefined && mountedName(baseMount, slot) === mount.volume)
+    return { ...mount, volume: baseMount.volume, ...(baseMount.perReplica === true ? { perReplica: true } : {}) };
+  const declared = declaredVolumeName(mount.volume, slot);
+  return declared === undefined ? mount : { ...mount, volume: declared, perReplica: true };
+}
+
+/**
+ * Returns the name of the declared volume for a per-replica volume of this slot, or undefined if the name does not have
+ * that form.
+ */
+export function declaredVolumeName(volume: string, slot: number): string | undefined {
+  const suffix = `.${slot}`;
+  return slot > 0 && volume.endsWith(suffix) ? volume.slice(0, -suffix.length) : undefined;
+}

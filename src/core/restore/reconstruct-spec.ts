@@ -1,0 +1,127 @@
+// Reconstructs the specification of a service version that exists only on the nodes. Their assignments describe the
+// containers, but not the placement and update rules. So the tasks are constrained to their current nodes until the
+// service is deployed again. That deployment has the same template hash and replaces no task. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+import type { PublishedPort } from "../model/published-port.ts";
+import type { GenericResourceIds } from "../model/records.ts";
+import type { IngressRoutes, ServiceRoutes } from "../model/routes.ts";
+import type { ContainerSpec, PortSpec, ServiceMode, ServiceSpec, TaskTemplate } from "../model/service-spec.ts";
+import { DEFAULT_UPDATE } from "../model/update-policy.ts";
+import type { TaskAssignment } from "../model/assignments.ts";
+import { type AssignedTask, reconstructContainer } from "./reconstruct-container.ts";
+
+/**
+ * Matches the environment variables that pass a task's generic resources to its container. They are added when the
+ * task's assignment is built.
+ */
+const RESOURCE_VARIABLE = /^DOCKER_RESOURCE_/;
+/** Settings for a job whose real settings are unknown: the current run finishes, and no further run starts. */
+const ADOPTED_JOB_DEFAULTS = {
+  after: [],
+  overlap: "forbid",
+  startingDeadlineMs: 3_600_000,
+  timeoutMs: 0,
+  keptRuns: 5,
+} as const;
+
+export type FoundVersion = {
+  /** The tasks that run this version. */
+  readonly tasks: readonly [AssignedTask, ...AssignedTask[]];
+  readonly mode: ServiceMode;
+  /** The nodes on which those tasks run. */
+  readonly nodeIds: readonly NodeId[];
+  /** The service's specification in the backup, if it has one. */
+  readonly base: ServiceSpec | undefined;
+  readonly routes: ServiceRoutes | undefined;
+  readonly ingress: IngressRoutes | undefined;
+};
+
+export function reconstructSpec(found: FoundVersion): ServiceSpec {
+  const { tasks, mode, base, ingress, routes } = found;
+  const [{ work }] = tasks;
+  const ingressField = ingress === undefined ? {} : { ingress: ingress.routes };
+  const imageCheckField = work.imageCheck === undefined ? {} : { imageCheck: work.imageCheck };
+  const template = reconstructTemplate(found);
+  if (base !== undefined) return { ...base, ...imageCheckField, ...ingressField, template };
+  return {
+    name: work.serviceName,
+    ...(work.stack === undefined ? {} : { stack: work.stack }),
+    labels: {},
+    mode,
+    ...(work.isJob ? { job: ADOPTED_JOB_DEFAULTS } : {}),
+    template,
+    ...imageCheckField,
+    ...endpointSpecOf(routes),
+    ...ingressField,
+    update: DEFAULT_UPDATE,
+    rollback: DEFAULT_UPDATE,
+  };
+}
+
+function reconstructTemplate({ tasks, nodeIds, base: spec, routes }: FoundVersion): TaskTemplate {
+  const [{ work }] = tasks;
+  const base = spec?.template;
+  const { resources, restart, health, settleMs, leaseMs } = work;
+  const currentNodesConstraint = {
+    attribute: "node.id",
+    operator: "in",
+    value: [...nodeIds].sort().join(", "),
+  } as const;
+  const placement = base?.placement ?? { spreadOver: [], maxPerNode: 0, platforms: [], constraints: [] };
+  return {
+    container: withoutResourceVariables(work, reconstructContainer(tasks, base?.container)),
+    resources,
+    placement: { ...placement, constraints: [...placement.constraints, currentNodesConstraint] },
+    restart,
+    health,
+    ports: routes === undefined ? (base?.ports ?? hostPortsOf(work)) : [...portsOf(routes), ...hostPortsOf(work)],
+    networks: routes?.networks ?? base?.networks ?? [],
+    settleMs,
+    ...(leaseMs === undefined ? { onLeaseLost: "keep" } : { onLeaseLost: "stop", leaseMs }),
+  };
+}
+
+/** Removes the environment variables for generic resources, because they are added again to each new assignment. */
+function withoutResourceVariables({ resources }: TaskAssignment, container: ContainerSpec): ContainerSpec {
+  if (Object.keys(resources.reservations.generic).length === 0) return container;
+  const env = Object.fromEntries(Object.entries(container.env).filter(([name]) => !RESOURCE_VARIABLE.test(name)));
+  return { ...container, env };
+}
+
+/** Reads the IDs of a task's generic resources from its container's environment. Resources without IDs are left out. */
+export function genericIdsOf({ container, resources }: TaskAssignment): GenericResourceIds {
+  const entries = Object.entries(resources.reservations.generic).flatMap(([kind, amount]) => {
+    const value = container.env[`DOCKER_RESOURCE_${kind.toUpperCase().replaceAll(/[^A-Z0-9]/g, "_")}`];
+    return value === undefined || value === String(amount) ? [] : [[kind, value.split(",")] as const];
+  });
+  return Object.fromEntries(entries);
+}
+
+function portsOf({ ports, namedPorts }: ServiceRoutes): readonly PortSpec[] {
+  return ports.map((port) => {
+    const names = namedPorts
+      .filter((named) => named.port === port.target && named.protocol === port.protocol)
+      .map(({ name }) => name);
+    return { ...singlePortSpec(port), mode: "ingress", ...(names.length === 0 ? {} : { names }) };
+  });
+}
+
+function hostPortsOf({ hostPorts }: TaskAssignment): readonly PortSpec[] {
+  return hostPorts.map((port) => ({ ...singlePortSpec(port), mode: "host" }));
+}
+
+function singlePortSpec({ published, ...port }: PublishedPort): Omit<PortSpec, "mode"> {
+  return { ...port, published: { from: published, to: published } };
+}
+
+function endpointSpecOf(routes: ServiceRoutes | undefined): Pick<ServiceSpec, "reach"> {
+  if (routes === undefined) return {};
+  const { names, balance, address } = routes;
+  const reach = {
+    ...(names === undefined ? {} : { names }),
+    ...(address === undefined ? ({ endpointMode: "dnsrr" } as const) : {}),
+    ...(balance === "client" ? ({ balance } as const) : {}),
+  };
+  return Object.keys(reach).length === 0 ? {} : { reach };
+}

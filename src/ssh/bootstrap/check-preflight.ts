@@ -1,0 +1,326 @@
+// Checks the facts of a host for problems that prevent a join, and gives a hint for each. All problems are reported
+// together, so that the user can fix them in one pass. Has no side effects.
+
+import { USER } from "../paths.ts";
+import { architectureOf } from "./architecture.ts";
+import { minimumApiVersion, planEngine } from "./engine-plan.ts";
+import type { HostFacts } from "./facts.ts";
+import type { Finding, PreflightContext } from "./findings.ts";
+import { checkNetwork } from "./check-network.ts";
+import { type NodeFile, parseNodeFile } from "./node-file.ts";
+
+type Check = (facts: HostFacts, context: PreflightContext) => readonly Finding[];
+
+const MIB = 1024 * 1024;
+/** Space for the agent's state and logs. Images are not included: Docker reports a full disk itself. */
+const MIN_STATE_BYTES = 512 * MIB;
+/**
+ * Space in /usr. docker.io with containerd and runc needs about 300 MiB. The agent binary needs 110 MiB, and twice that
+ * during an upgrade.
+ */
+const MIN_PROGRAM_BYTES = 300 * MIB;
+const ENGINE_PROGRAM_BYTES = 350 * MIB;
+/** Machines sold as "512 MB" report about 460 MiB. */
+const MIN_MEMORY_BYTES = 440 * MIB;
+/** A larger clock skew breaks the validation of registry certificates and log timestamps. Leases are not affected. */
+const MAX_SKEW_MS = 60_000;
+const WARN_SKEW_MS = 2_000;
+
+/** Runs all checks. Findings that block the join come first, then warnings. */
+export function checkPreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
+  const findings = CHECKS.flatMap((check) => check(facts, context));
+  return [...findings.filter((finding) => finding.stops), ...findings.filter((finding) => !finding.stops)];
+}
+
+const CHECKS: readonly Check[] = [
+  checkSystem,
+  checkMachine,
+  checkSystemd,
+  checkFeatures,
+  checkCgroups,
+  checkDisk,
+  checkMemory,
+  checkClock,
+  checkNetwork,
+  checkMembership,
+  checkEngine,
+  checkPackageManager,
+  checkLogin,
+  checkForwarding,
+];
+
+function blocker(
+  where: string,
+  message: string,
+  wayOut: string,
+  extraFields: Pick<Finding, "kind" | "node"> = {},
+): readonly Finding[] {
+  return [{ where, stops: true, ...extraFields, message, wayOut }];
+}
+
+function warning(where: string, message: string, wayOut: string): readonly Finding[] {
+  return [{ where, stops: false, message, wayOut }];
+}
+
+function checkSystem(facts: HostFacts): readonly Finding[] {
+  const { id, version, name } = facts.os;
+  const major = Number.parseInt(version, 10);
+  const supported: Readonly<Record<string, boolean>> = {
+    debian: major >= 12,
+    ubuntu: Number.parseFloat(version) >= 22.04,
+    fedora: major >= 40,
+    rocky: major >= 9,
+    almalinux: major >= 9,
+  };
+  if (supported[id] === true) return [];
+  const supportedList =
+    "supported are Debian 12 and 13, Ubuntu 22.04 and 24.04, Fedora from 40, Rocky Linux and AlmaLinux from 9";
+  const reason = supported[id] === false ? `${name} is too old` : `${name} is not supported`;
+  return blocker("operating system", reason, supported[id] === false ? `upgrade it: ${supportedList}` : supportedList);
+}
+
+function checkMachine(facts: HostFacts): readonly Finding[] {
+  if (architectureOf(facts.machine) !== undefined) return [];
+  return blocker("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
+}
+
+function checkSystemd(facts: HostFacts): readonly Finding[] {
+  if (facts.hasSystemd) return [];
+  return blocker(
+    "systemd",
+    `the host does not run systemd: process 1 is ${facts.init || "unknown"}`,
+    "use a host that runs systemd. A normal container does not",
+  );
+}
+
+const REQUIRED_KERNEL_FEATURES: Readonly<Record<string, string>> = {
+  overlay: "images",
+  bridge: "container networks",
+  veth: "container networks",
+  nf_tables: "service addresses and isolation",
+  vxlan: "published ports",
+  br_netfilter: "isolation on one host",
+};
+
+function checkFeatures(facts: HostFacts): readonly Finding[] {
+  const wayOut = "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
+  const missing = Object.entries(REQUIRED_KERNEL_FEATURES).filter(([name]) => facts.features[name] === "no");
+  return missing.flatMap(([name, purpose]) =>
+    blocker("kernel", `the kernel ${facts.kernel} has no ${name}: required for ${purpose}`, wayOut),
+  );
+}
+
+function checkCgroups(facts: HostFacts): readonly Finding[] {
+  const missing = ["cpu", "memory", "pids"].filter((name) => !facts.cgroupControllers.includes(name));
+  if (missing.length === 0) return [];
+  const wayOut = missing.includes("memory")
+    ? "add cgroup_enable=memory to the kernel's command line (on a Raspberry Pi: /boot/firmware/cmdline.txt) and reboot"
+    : "use a kernel of the distribution";
+  return blocker("cgroups", `the kernel has no cgroup controller for ${missing.join(", ")}`, wayOut);
+}
+
+function checkDisk(facts: HostFacts): readonly Finding[] {
+  const programBytes = MIN_PROGRAM_BYTES + (facts.docker.installed ? 0 : ENGINE_PROGRAM_BYTES);
+  const requirements: readonly (readonly [string, number])[] = [
+    ["/var/lib", MIN_STATE_BYTES],
+    ["/usr", programBytes],
+    ["/etc", MIB],
+    ["/run", MIB],
+  ];
+  return requirements.flatMap(([dir, requiredBytes]) => {
+    const free = facts.diskFreeBytes[dir];
+    if (free === undefined || Number.isNaN(free) || free >= requiredBytes) return [];
+    return blocker(
+      "disk",
+      `${dir} has ${formatMib(free)} of free space, but needs ${formatMib(requiredBytes)}`,
+      `free some space (df -h ${dir})`,
+    );
+  });
+}
+
+function checkMemory(facts: HostFacts): readonly Finding[] {
+  if (facts.memoryBytes === 0 || facts.memoryBytes >= MIN_MEMORY_BYTES) return [];
+  return blocker(
+    "memory",
+    `the host has ${formatMib(facts.memoryBytes)} of memory, but needs ${formatMib(MIN_MEMORY_BYTES)}`,
+    "add memory",
+  );
+}
+
+function formatMib(bytes: number): string {
+  return `${Math.floor(bytes / MIB)} MiB`;
+}
+
+function checkClock(facts: HostFacts, context: PreflightContext): readonly Finding[] {
+  const skewMs = facts.wallMs - context.wallMs;
+  const minSkewMs = Math.abs(skewMs) - context.wallErrorMs;
+  if (!(minSkewMs > WARN_SKEW_MS)) return [];
+  const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;
+  const wayOut = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
+  return minSkewMs > MAX_SKEW_MS ? blocker("clock", message, wayOut) : warning("clock", message, wayOut);
+}
+
+function checkMembership(facts: HostFacts, context: PreflightContext): readonly Finding[] {
+  const node = parseNodeFile(facts.installed.node);
+  if (node === undefined) return [];
+  if (node.clusterId !== context.clusterId) return checkOtherCluster(facts, node);
+  const name = context.members.get(node.nodeId);
+  if (name === undefined) return [];
+  return blocker(
+    "membership",
+    `the host is already node ${name} of this cluster`,
+    `use \`davit node update ${name} --address\` if its address changed, or remove it first (davit node rm ${name})`,
+    { kind: "already_node", node: name },
+  );
+}
+
+/**
+ * A node of another cluster cannot join. The user can take it over with --take-over, but only if no coordinator is
+ * connected to it.
+ */
+function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
+  const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;
+  const wayOut = `first remove it from that cluster: davit node rm ${nodeName}`;
+  if (installed.isCoordinatorConnected)
+    return blocker("membership", `${message}, whose coordinator is connected to it`, wayOut);
+  const count = installed.containers === 1 ? "1 container" : `${installed.containers} containers`;
+  return blocker(
+    "membership",
+    `${message}, and has ${count} of it; no coordinator is connected to it now`,
+    `${wayOut}. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
+    { kind: "abandoned_node" },
+  );
+}
+
+function checkEngine(facts: HostFacts): readonly Finding[] {
+  const { installed, version, apiVersion } = facts.docker;
+  if (installed) {
+    if (apiVersion === undefined || isAtLeast(apiVersion, minimumApiVersion)) return [];
+    return blocker(
+      "engine",
+      `Docker ${version ?? ""} is too old: it has API ${apiVersion}, but davit needs ${minimumApiVersion}`,
+      "upgrade Docker to 20.10 or later",
+    );
+  }
+  const plan = planEngine(facts);
+  return plan.kind === "impossible" ? blocker("engine", plan.message, plan.wayOut) : [];
+}
+
+function isAtLeast(version: string, minimum: string): boolean {
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
+  return major > minMajor || (major === minMajor && minor >= minMinor);
+}
+
+function checkPackageManager(facts: HostFacts): readonly Finding[] {
+  if (facts.docker.installed || facts.packager !== "apt") return [];
+  const findings: Finding[] = [];
+  if (facts.dpkgAudit !== "") {
+    findings.push(
+      ...warning(
+        "packages",
+        "an installation of packages was interrupted on the host",
+        "nothing to do: davit finishes it first (dpkg --configure -a)",
+      ),
+    );
+  }
+  if (facts.dpkgLockHolder !== "") {
+    const holder = facts.dpkgLockHolder.split("\n")[0] ?? "";
+    findings.push(
+      ...warning(
+        "packages",
+        `another process is installing packages: ${holder}`,
+        "nothing to do: davit waits until it ends",
+      ),
+    );
+  }
+  return findings;
+}
+
+function checkLogin(facts: HostFacts): readonly Finding[] {
+  const { sshd } = facts;
+  const reloadHint = "then reload it (systemctl reload ssh)";
+  const findings: Finding[] = [];
+  const valuesOf = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");
+  if (valuesOf("allowusers").length > 0 && !valuesOf("allowusers").some((pattern) => matchesUser(pattern))) {
+    findings.push(
+      ...blocker(
+        "sshd",
+        `the SSH server allows only the users ${valuesOf("allowusers").join(", ")} (AllowUsers)`,
+        `add ${USER} to AllowUsers in /etc/ssh/sshd_config, ${reloadHint}`,
+      ),
+    );
+  }
+  if (valuesOf("denyusers").some((pattern) => matchesUser(pattern))) {
+    findings.push(
+      ...blocker(
+        "sshd",
+        `the SSH server denies the user ${USER} (DenyUsers)`,
+        `remove ${USER} from DenyUsers in /etc/ssh/sshd_config, ${reloadHint}`,
+      ),
+    );
+  }
+  const groups = facts.userGroups.length > 0 ? facts.userGroups : [USER];
+  if (valuesOf("allowgroups").length > 0 && !valuesOf("allowgroups").some((group) => groups.includes(group))) {
+    findings.push(
+      ...blocker(
+        "sshd",
+        `the SSH server allows only the groups ${valuesOf("allowgroups").join(", ")} (AllowGroups)`,
+        `add the group ${USER} to AllowGroups in /etc/ssh/sshd_config, ${reloadHint}`,
+      ),
+    );
+  }
+  if (sshd["pubkeyauthentication"]?.[0] === "no") {
+    findings.push(
+      ...blocker(
+        "sshd",
+        "the SSH server does not accept keys (PubkeyAuthentication no)",
+        `set PubkeyAuthentication yes for the user ${USER}, ${reloadHint}`,
+      ),
+    );
+  }
+  if (sshd["authorizedkeysfile"]?.[0] === "none") {
+    findings.push(
+      ...blocker(
+        "sshd",
+        "the SSH server ignores authorized keys (AuthorizedKeysFile none)",
+        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${USER}, ${reloadHint}`,
+      ),
+    );
+  }
+  return findings;
+}
+
+/** An AllowUsers pattern can have the form user@host. The host part cannot be evaluated here and is ignored. */
+function matchesUser(pattern: string): boolean {
+  const user = pattern.split("@")[0] ?? "";
+  return user === "*" || user === USER;
+}
+
+function checkForwarding(facts: HostFacts): readonly Finding[] {
+  const { sshd } = facts;
+  const isAllDisabled = sshd["disableforwarding"]?.[0] === "yes";
+  const areSocketsDisabled =
+    isAllDisabled || ["no", "remote"].includes(sshd["allowstreamlocalforwarding"]?.[0] ?? "yes");
+  const isTcpDisabled = isAllDisabled || ["no", "remote"].includes(sshd["allowtcpforwarding"]?.[0] ?? "yes");
+  const findings: Finding[] = [];
+  if (areSocketsDisabled) {
+    findings.push(
+      ...warning(
+        "sshd",
+        "the SSH server does not allow forwarding to sockets: only 8 logs and commands can be open at once",
+        "set AllowStreamLocalForwarding to yes (or local) to remove this limit",
+      ),
+    );
+  }
+  if (isTcpDisabled) {
+    findings.push(
+      ...warning(
+        "sshd",
+        "the SSH server does not allow TCP forwarding: davit cannot use this node to check whether another one is really lost",
+        "set AllowTcpForwarding to yes (or local)",
+      ),
+    );
+  }
+  return findings;
+}

@@ -1,0 +1,110 @@
+// Builds the commands that connect a program on one node directly to a program on another node, through the second
+// node's SSH server. Each connection uses a one-time key. The key allows no shell and no forwarding, only access to two
+// named pipes that the receiving program uses.
+
+import { RUNTIME_DIR, USER, USER_HOME } from "../paths.ts";
+
+/** On tmpfs. Each script has a folder here whose name starts with its process ID. */
+const DIRECT_DIR = `${RUNTIME_DIR}/direct`;
+/** Separate from the file with the cluster's key, so that a bug here cannot lock the coordinator out. */
+const KEYS_FILE = ".ssh/authorized_keys2";
+
+/**
+ * `list_keys` rebuilds the keys file and deletes the folders of killed scripts. Until then, their keys only reach pipes
+ * without a reader, and they expire.
+ */
+const SCRIPT_PREAMBLE = `set -euo pipefail
+shopt -s nullglob
+install -d -m 750 -g ${USER} ${DIRECT_DIR}
+work=$(mktemp -d ${DIRECT_DIR}/$$.XXXXXXXX)
+list_keys() (
+  flock 9
+  for folder in ${DIRECT_DIR}/[0-9]*; do
+    name=\${folder##*/}
+    [ -d "/proc/\${name%.*}" ] || rm -rf "$folder"
+  done
+  cat /dev/null ${DIRECT_DIR}/*/authorized >${DIRECT_DIR}/keys.new 2>/dev/null || true
+  chmod 644 ${DIRECT_DIR}/keys.new
+  mv ${DIRECT_DIR}/keys.new ${DIRECT_DIR}/keys
+) 9>${DIRECT_DIR}/lock
+tidy() { rm -rf "$work"; list_keys; }
+trap tidy EXIT`;
+
+function scriptArgv(text: string, ...args: readonly string[]): readonly string[] {
+  return ["bash", "--norc", "-c", `${SCRIPT_PREAMBLE}\n${text}`, "davit-direct", ...args];
+}
+
+/**
+ * Authorizes the key and prints an empty line. Then waits for one connection, revokes the key, and runs the program
+ * with that connection as its input and output.
+ */
+export function acceptArgv(publicKey: string, argv: readonly string[]): readonly string[] {
+  return scriptArgv(
+    `# a login that must fail is not tried: programs such as fail2ban count it
+[[ $(sshd -T -C user=${USER}) == *" ${KEYS_FILE}"* ]] || { echo "its sshd does not read ${KEYS_FILE} (AuthorizedKeysFile)" >&2; exit 1; }
+[ -L ${USER_HOME}/${KEYS_FILE} ] || ln -s ${DIRECT_DIR}/keys ${USER_HOME}/${KEYS_FILE}
+mkfifo -m 660 "$work/in" "$work/out"
+chgrp -R ${USER} "$work"
+chmod 710 "$work"
+printf 'restrict,expiry-time="%s",command="%s" %s\\n' "$(date -d '5 minutes' +%Y%m%d%H%M)" "cat $work/out & exec cat >$work/in" "$1" >"$work/authorized"
+list_keys
+echo
+exec <"$work/in" >"$work/out"
+tidy
+echo connected
+exec "\${@:2}"`,
+    publicKey,
+    ...argv,
+  );
+}
+
+export type Peer = {
+  readonly host: string;
+  readonly port: number;
+  /** "type base64". */
+  readonly hostKey: string;
+};
+
+/** AES is preferred to OpenSSH's default cipher, because most processors accelerate it. */
+const SSH_OPTIONS = [
+  "BatchMode=yes",
+  "IdentitiesOnly=yes",
+  "StrictHostKeyChecking=yes",
+  "HostKeyAlias=peer",
+  "CheckHostIP=no",
+  "UpdateHostKeys=no",
+  "ConnectTimeout=5",
+  "ServerAliveInterval=5",
+  "ServerAliveCountMax=6",
+  "LogLevel=ERROR",
+  "Ciphers=^aes128-gcm@openssh.com",
+];
+
+/**
+ * Reads a NUL-terminated private key from standard input, connects, and prints an empty line. The program then reads
+ * the rest of standard input, followed by the connection. If the connection breaks, the whole process group is killed,
+ * because the program could otherwise wait forever for a response.
+ */
+export function connectArgv({ host, port, hostKey }: Peer, argv: readonly string[]): readonly string[] {
+  return scriptArgv(
+    `IFS= read -r -d '' key
+(umask 077; printf %s "$key" >"$work/key")
+echo "peer $3" >"$work/known"
+mkfifo "$work/answers"
+exec 4>&1 5<&0
+{
+  read -r -t 30 greeting <&3 && [ "$greeting" = connected ] || { echo "no connection to $1" >&2; tidy; kill -KILL 0; }
+  tidy
+  echo >&4
+  "\${@:4}" < <(cat <&5; exec cat <&3)
+} 3<"$work/answers" | {
+  ssh -F none -T ${SSH_OPTIONS.map((option) => `-o ${option}`).join(" ")} \\
+    -o "UserKnownHostsFile=$work/known" -i "$work/key" -p "$2" -l ${USER} -- "$1" davit >"$work/answers" ||
+    { echo "the connection to $1 failed" >&2; tidy; kill -KILL 0; }
+}`,
+    host,
+    String(port),
+    hostKey,
+    ...argv,
+  );
+}

@@ -1,0 +1,80 @@
+// Lists, measures and deletes Docker volumes on a host with the Docker CLI. A join uses it to find existing data, and
+// volume removal uses it to delete data.
+
+import { DavitError } from "../../core/model/errors.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
+import { lastLine } from "../host-shell.ts";
+
+/**
+ * Maps each volume name to the ID of the cluster that created it, or to "" if davit did not create it. Rejects with
+ * `unavailable`.
+ */
+export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<string, string>> {
+  const argv = ["docker", "volume", "ls", "--format", '{{.Name}} {{.Label "davit.cluster"}}'];
+  const result = await shell.exec(argv, { root: true });
+  if (result.exitCode !== 0)
+    throw new DavitError("unavailable", `cannot list the volumes of ${shell.target}: ${lastLine(result.stderr)}`, {
+      wayOut: "check Docker on the host: systemctl status docker",
+    });
+  const lines = result.stdout.split("\n").filter((line) => line !== "");
+  return new Map(
+    lines.map((line) => {
+      const [name = "", cluster = ""] = line.split(" ");
+      return [name, cluster];
+    }),
+  );
+}
+
+/** Short, because a user is waiting for the table. */
+const SIZES_TIMEOUT_MS = 8_000;
+
+/**
+ * Prints "SIZE NAME" for each volume in "$@" that exists. For a volume that is bound to a host folder, it measures that
+ * folder.
+ */
+const SIZES_SCRIPT = `docker volume inspect --format '{{.Name}} {{with .Options}}{{with .device}}{{.}}{{else}}{{$.Mountpoint}}{{end}}{{else}}{{.Mountpoint}}{{end}}' "$@" 2>/dev/null |
+while read -r name path; do
+  size=$(du -s -B1 -- "$path" 2>/dev/null | cut -f1)
+  if [ -n "$size" ]; then echo "$size $name"; fi
+done`;
+
+/**
+ * Returns the disk usage of volumes in bytes, by name. Volumes that are missing or were not measured in time are
+ * omitted.
+ */
+export async function volumeSizes(shell: HostCommands, names: readonly string[]): Promise<ReadonlyMap<string, number>> {
+  const argv = ["sh", "-c", SIZES_SCRIPT, "davit-sizes", ...names];
+  const { stdout } = await shell.exec(argv, { root: true, timeoutMs: SIZES_TIMEOUT_MS });
+  const lines = stdout.split("\n").filter((line) => /^\d+ \S+$/.test(line));
+  return new Map(
+    lines.map((line) => {
+      const [size = "", name = ""] = line.split(" ");
+      return [name, Number(size)];
+    }),
+  );
+}
+
+export type DeletionRequest = {
+  readonly volume: string;
+  readonly clusterId: string;
+  /** True if a task has used the volume on this host. Otherwise it is deleted only if this cluster created it. */
+  readonly wasUsed: boolean;
+};
+
+/**
+ * Deletes a volume and its data. Returns false if there is nothing to delete. Rejects with `in_use` if a container uses
+ * it, or with `unavailable`.
+ */
+export async function deleteVolume(shell: HostCommands, request: DeletionRequest): Promise<boolean> {
+  const { volume, clusterId, wasUsed } = request;
+  const ownerClusterId = (await listVolumes(shell)).get(volume);
+  if (ownerClusterId === undefined || (!wasUsed && ownerClusterId !== clusterId)) return false;
+  const { exitCode, stderr } = await shell.exec(["docker", "volume", "rm", volume], { root: true });
+  if (exitCode === 0) return true;
+  const filter = ["--filter", `volume=${volume}`, "--format", "{{.Names}}"];
+  const containers = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
+  const names = containers.stdout.split("\n").filter((name) => name !== "");
+  if (names.length > 0)
+    throw new DavitError("in_use", `container ${names.join(", ")} has it`, { wayOut: "remove that container" });
+  throw new DavitError("unavailable", lastLine(stderr));
+}

@@ -1,0 +1,165 @@
+// Builds the commands that maintain a replica of a volume on another host. The complete replica has the volume's own
+// name there. Each sync writes to a staging volume, which starts as hard links to the replica's files and replaces the
+// replica when it is complete. A host that fails during a sync therefore still has a complete replica.
+
+import type { VolumeId } from "../../core/model/ids.ts";
+import {
+  COMPARE_LISTS_SCRIPT,
+  LIST_FUNCTION,
+  ASSERT_SAME_LISTS_SCRIPT,
+  volumeScript,
+  SYNC_TIME_FILE,
+} from "./volume-scripts.ts";
+
+/** Returns the name of the Docker volume in which the next replica is staged. */
+export function stagingVolumeName(id: VolumeId): string {
+  return `davit-copying-${id}`;
+}
+
+/**
+ * Link counts are left out, because files in the staging volume have extra hard links. New links are still found by
+ * ctime.
+ */
+const LIST_WITHOUT_LINKS = LIST_FUNCTION.replace("%n", "-");
+/** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */
+const REPLICA_PATH_FUNCTION = `copy() { place "$1" 2>/dev/null | { read -r path && [ -e "\${path%/*}/${SYNC_TIME_FILE}" ] && echo "$path"; }; }`;
+
+export type ReplicaVolumes = { readonly staging: string; readonly volume: string };
+
+/**
+ * Prints the last sync time and the file list of the staging volume, or of the complete replica if there is no staging
+ * volume.
+ */
+export function listReplicaArgv({ staging, volume }: ReplicaVolumes): readonly string[] {
+  return volumeScript(
+    `${LIST_WITHOUT_LINKS}${REPLICA_PATH_FUNCTION}
+if path=$(place "$1" 2>/dev/null) || path=$(copy "$2"); then
+  cat "\${path%/*}/${SYNC_TIME_FILE}" 2>/dev/null || printf '0 -\\0'
+  cd "$path"
+  list
+else
+  printf '0 -\\0'
+fi`,
+    staging,
+    volume,
+  );
+}
+
+export type ReplicaSyncPass = {
+  readonly volume: string;
+  /** A working directory on the host, for file lists. */
+  readonly work: string;
+  /** The node that has the source volume. A sync time recorded by another node is ignored. */
+  readonly nodeId: string;
+  /** True if the volume's containers are paused. No file may change then, so every error is fatal. */
+  readonly isPaused: boolean;
+};
+
+/** Reads the output of `listReplicaArgv`, records the files that differ, and prints their number. */
+export function compareReplicaArgv({ volume, work, nodeId, isPaused }: ReplicaSyncPass): readonly string[] {
+  return volumeScript(
+    `${LIST_WITHOUT_LINKS}
+volume=$1 work=$2 last=$4
+path=$(place "$volume")
+mkdir -p -m 700 "$work"
+IFS=' ' read -r -d '' since node
+cat >"$work/there"
+[ "$node" = "$3" ] || since=0
+touch -d "@$since" "$work/since"
+touch "$work/next"
+cd "$path"
+${COMPARE_LISTS_SCRIPT} >"$work/gone"
+# the directory itself is always sent, but it counts only if the copy lacks it or differs
+same=0; if cmp -s "$work/there" "$work/here"; then same=1; fi
+echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - same))`,
+    volume,
+    work,
+    nodeId,
+    isPaused ? "yes" : "no",
+  );
+}
+
+/** Creates the staging volume from hard links to the complete replica, unless it already exists. */
+export function createStagingArgv({ staging, volume }: ReplicaVolumes, clusterId: string): readonly string[] {
+  return volumeScript(
+    `${REPLICA_PATH_FUNCTION}
+if ! place "$1" >/dev/null 2>&1; then
+  path=$(open "$1" "$3")
+  if from=$(copy "$2"); then
+    cp -al "$from/." "$path/"
+    cp "\${from%/*}/${SYNC_TIME_FILE}" "\${path%/*}/${SYNC_TIME_FILE}"
+  fi
+fi`,
+    staging,
+    volume,
+    clusterId,
+  );
+}
+
+/** Prints the names of the files that have been deleted from the source volume. */
+export function deletedFilesArgv(work: string): readonly string[] {
+  return volumeScript('cat "$1/gone"', work);
+}
+
+/**
+ * Prints the start time of the last comparison; later changes are not in the replica. Call it after a pass has been
+ * transferred.
+ */
+export function syncTimeArgv(work: string, nodeId: string): readonly string[] {
+  return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, work, nodeId);
+}
+
+/** Reads the output of `syncTimeArgv` and stores it next to the staging volume's data. */
+export function saveSyncTimeArgv(staging: string): readonly string[] {
+  return volumeScript(
+    `path=$(place "$1")
+cat >"\${path%/*}/${SYNC_TIME_FILE}.new"
+mv "\${path%/*}/${SYNC_TIME_FILE}.new" "\${path%/*}/${SYNC_TIME_FILE}"`,
+    staging,
+  );
+}
+
+/** Reads the output of `listReplicaArgv`, and fails unless it matches the source volume at the last comparison. */
+export function verifyReplicaArgv(work: string): readonly string[] {
+  return volumeScript(
+    `work=$1
+read -r -d '' since
+cat >"$work/there"
+${ASSERT_SAME_LISTS_SCRIPT}`,
+    work,
+  );
+}
+
+/**
+ * Pauses the containers that use these volumes. A systemd timer unpauses them after `limitS` seconds, even if the
+ * coordinator, the agent or this script fails.
+ */
+export function pauseArgv(work: string, limitS: number, volumes: readonly string[]): readonly string[] {
+  return volumeScript(
+    `work=$1 limit=$2
+shift 2
+mkdir -p -m 700 "$work"
+for volume; do docker ps -q --filter "volume=$volume" --filter status=running; done | sort -u >"$work/paused"
+ids=$(cat "$work/paused")
+[ -n "$ids" ] || exit 0
+systemd-run --quiet --collect --on-active="$limit" --timer-property=AccuracySec=100ms sh -c 'docker unpause "$@" || true' sh $ids
+docker pause $ids >/dev/null`,
+    work,
+    String(limitS),
+    ...volumes,
+  );
+}
+
+/** Unpauses the containers. Fails if one of them is already running again. */
+export function resumeArgv(work: string, volumes: readonly string[]): readonly string[] {
+  return volumeScript(
+    `work=$1
+shift
+running=$(for volume; do docker ps -q --filter "volume=$volume" --filter status=running; done)
+ids=$(cat "$work/paused")
+[ -z "$ids" ] || docker unpause $ids >/dev/null 2>&1 || true
+if [ -n "$running" ]; then echo "its containers ran on before all changes were copied" >&2; exit 1; fi`,
+    work,
+    ...volumes,
+  );
+}

@@ -1,0 +1,320 @@
+// Builds the commands that back up and restore volumes on a host, using restic and the Docker CLI. Passwords and keys
+// are sent on standard input, so that they never appear in a process list. The rest of standard input, and standard
+// output, can carry the connection to a repository on another host. Each script can be killed at any point and run
+// again.
+
+import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";
+import { RUNTIME_DIR, STATE_DIR } from "../paths.ts";
+import { quoteArgv } from "../quote.ts";
+import { CHECKED_FUNCTION, volumeScript } from "./volume-scripts.ts";
+
+/** The settings with which restic on a host accesses a repository. */
+export type ResticTarget = {
+  /** The volume's ID. It names the working files that a run leaves on the host. */
+  readonly volumeId: string;
+  /** The value for restic's --repo option. */
+  readonly repository: string;
+  /** The command that opens an SFTP connection to the repository's host. Empty if none is needed. */
+  readonly connect: string;
+  /** The host name that restic records in its locks. It is unique, even if hosts share a real host name. */
+  readonly lockName: string;
+  /**
+   * The host name in snapshots. It does not change when the volume moves, so that the next backup is still incremental.
+   */
+  readonly label: string;
+  /** The path of the file on the host to which the script writes its result. */
+  readonly result: string;
+};
+
+/** Returns the volume's working directory on the host, which is kept between runs. */
+function workDirOf(volumeId: string): string {
+  return `${STATE_DIR}/backups/${volumeId}`;
+}
+
+/**
+ * Returns the path of a script's result file. Each call has its own number, because the next script can start as soon
+ * as this one has ended.
+ */
+export function resultFile(volumeId: string, callNumber: number): string {
+  return `${workDirOf(volumeId)}/result-${callNumber}`;
+}
+
+/**
+ * Returns a command that tunnels SFTP through the script's own standard input and output. A second connection waits
+ * until the first has ended, so that the first cannot consume its data.
+ */
+export function connectThroughScript(volumeId: string): string {
+  return `flock ${workDirOf(volumeId)}/connection sh -c 'cat <&3 & reader=$!; cat >&4; kill $reader'`;
+}
+
+export type SftpServer = {
+  readonly host: string;
+  readonly user?: string | undefined;
+  readonly port?: number | undefined;
+};
+
+/**
+ * Returns a command that connects to an SFTP server. The server's host key is trusted on first use and must match from
+ * then on.
+ */
+export function connectToServer(volumeId: string, { host, user = "root", port = 22 }: SftpServer): string {
+  const options = ["IdentitiesOnly=yes", "BatchMode=yes", "StrictHostKeyChecking=accept-new", "ServerAliveInterval=30"];
+  const knownHostsOption = `UserKnownHostsFile=${STATE_DIR}/backups/known_hosts`;
+  const flags = [...options, knownHostsOption].map((option) => `-o ${option}`).join(" ");
+  return `ssh -F none -i ${keyFile(volumeId)} ${flags} -p ${port} -l ${user} ${host} -s sftp`;
+}
+
+/** The file is on tmpfs and exists only while restic runs. */
+function keyFile(volumeId: string): string {
+  return `${RUNTIME_DIR}/backup-${volumeId}.key`;
+}
+
+/**
+ * The preamble of every restic script. `run` runs restic on the repository. `tell` prints restic's last error lines and
+ * exits with a failure.
+ */
+const RESTIC_PREAMBLE = `while IFS= read -r line && [ -n "$line" ]; do export "\${line%%=*}=$(printf %s "\${line#*=}" | base64 -d)"; done
+exec 3<&0 4>&1 </dev/null >&2
+work=$1 key=$2 repository=$3 connect=$4 lock_name=$5 label=$6 result=$7
+shift 7
+mkdir -p -m 700 "$work"
+exec 5>"$work/lock"
+flock -w 60 5 || { echo "an earlier run is still at work" >&2; exit 1; }
+rm -f "$result"
+if [ -n "\${${SSH_KEY_VARIABLE}-}" ]; then
+  (umask 077; printf '%s\\n' "$${SSH_KEY_VARIABLE}" >"$key")
+  unset ${SSH_KEY_VARIABLE}
+fi
+trap 'rm -f "$key" "$work/running"' EXIT
+export RESTIC_PROGRESS_FPS=0.1
+restic_here() {
+  unshare --uts sh -c 'hostname "$0" 2>/dev/null; exec restic "$@"' "$lock_name" \\
+    --cache-dir ${STATE_DIR}/restic --cleanup-cache --repo "$repository" -o "sftp.command=$connect" "$@"
+}
+# only a run that was killed leaves this, and its lock: restic removes locks whose program ran on this host and has ended
+[ ! -e "$work/running" ] || restic_here unlock >/dev/null 2>&1 || true
+touch "$work/running"
+run() {
+  local code=0
+  restic_here "$@" 2>"$work/said" || code=$?
+  # of a run that was killed on another node: restic removes it once nobody has renewed it for half an hour
+  if [ $code != 0 ] && grep -q 'already locked' "$work/said"; then
+    restic_here unlock >/dev/null 2>&1 || true
+    code=0
+    restic_here "$@" 2>"$work/said" || code=$?
+  fi
+  return $code
+}
+tell() {
+  sed -n 's/^{.*"message":"\\([^"]*\\)".*/\\1/p; /^{/!p' "$work/said" | grep -v '^ *$' | tail -n 3 >&2
+  exit 1
+}`;
+
+function resticScript(target: ResticTarget, text: string, ...args: readonly string[]): readonly string[] {
+  const { volumeId, repository, connect, lockName, label, result } = target;
+  const commonArgs = [workDirOf(volumeId), keyFile(volumeId), repository, connect, lockName, label, result];
+  return volumeScript(`${RESTIC_PREAMBLE}\n${text}`, ...commonArgs, ...args);
+}
+
+/** Commands that run before and after the backup, in a container that mounts the volume. */
+export type ContainerCommands = {
+  /**
+   * The full name of the service whose container runs the commands. If absent, any container with the volume is used.
+   */
+  readonly service?: string | undefined;
+  readonly before?: readonly string[] | undefined;
+  readonly after?: readonly string[] | undefined;
+};
+
+export type BackupOptions = ContainerCommands & {
+  readonly volume: string;
+  /** If set, a missing repository is created with this format version. If absent, the repository must exist. */
+  readonly newFormat?: number | undefined;
+};
+
+/**
+ * Runs the `before` command and schedules the `after` command. A systemd unit runs `after` as soon as this script ends,
+ * even if it is killed, so that a database is never left in backup mode.
+ */
+const BACKUP_HOOKS_SCRIPT = `unit=davit-backup-\${work##*/}
+systemctl stop "$unit" 2>/dev/null || true
+container=$(docker ps -q --filter "volume=$volume" \${service:+--filter "label=davit.service=$service"} | tail -n 1)
+if [ -n "$container" ] && [ -n "$after" ]; then
+  rm -f "$work/after.code"
+  printf 'docker exec %s %s >%s 2>&1\\necho $? >%s\\n' "$container" "$after" "$work/after.said" "$work/after.code" >"$work/after"
+  systemd-run --quiet --collect --unit "$unit" -p TimeoutStopSec=1h -p "ExecStopPost=/bin/sh $work/after" tail --pid=$$ -f /dev/null
+fi
+if [ -n "$container" ] && [ -n "$before" ]; then
+  eval "docker exec $container $before" >"$work/said" 2>&1 || { echo "the command before the backup failed: $(tail -n 2 "$work/said")" >&2; exit 1; }
+fi`;
+
+/**
+ * Backs up a volume. The result file has one line with restic's exit code and the start time in seconds, one line with
+ * restic's summary, and then its errors.
+ */
+export function backupArgv(target: ResticTarget, options: BackupOptions): readonly string[] {
+  const { volume, newFormat, service = "", before = [], after = [] } = options;
+  return resticScript(
+    target,
+    `volume=$1 format=$2 service=$3 before=$4 after=$5
+path=$(place "$volume")
+cd "\${path%/*}"
+if [ -n "$format" ]; then
+  # versions before 0.14 know the first format only, and no option for it
+  version=$(restic init --help | grep -q -e --repository-version && echo "--repository-version=$format" || true)
+  restic_here init $version >/dev/null 2>"$work/said" || grep -qE 'already (exists|initialized)' "$work/said" || tell
+fi
+${BACKUP_HOOKS_SCRIPT}
+code=0 started=$(date +%s.%N)
+run backup --json --host "$label" "\${path##*/}" >"$work/out" || code=$?
+# 3: there is a snapshot, but it lacks files
+[ $code = 0 ] || [ $code = 3 ] || tell
+if [ -n "$container" ] && [ -n "$after" ]; then
+  systemctl stop "$unit" 2>/dev/null || true
+  [ "$(cat "$work/after.code" 2>/dev/null)" = 0 ] || { echo "the command after the backup failed: $(tail -n 2 "$work/after.said")" >&2; exit 1; }
+fi
+{ echo "$code $started"; grep '"message_type":"summary"' "$work/out" | tail -n 1; cat "$work/said"; } >"$result.new"
+mv "$result.new" "$result"`,
+    volume,
+    newFormat === undefined ? "" : String(newFormat),
+    service,
+    quoteArgv(before),
+    quoteArgv(after),
+  );
+}
+
+/**
+ * Reads paths, taken from restic's errors, from standard input. Prints one line for each: its creation time and ctime,
+ * or an error.
+ */
+export function fileTimesArgv(volume: string): readonly string[] {
+  return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);
+}
+
+/** The tag of a snapshot from which unreadable files are missing. */
+export const INCOMPLETE_TAG = "davit-incomplete";
+
+export function markIncompleteArgv(target: ResticTarget, snapshot: string): readonly string[] {
+  return resticScript(target, `run tag --add ${INCOMPLETE_TAG} "$1" >/dev/null || tell\n: >"$result"`, snapshot);
+}
+
+/**
+ * Removes old snapshots. `keep` holds the options for `restic forget`. Incomplete snapshots are grouped separately, so
+ * that they never displace a complete one.
+ */
+export function forgetBackupsArgv(target: ResticTarget, keep: readonly string[]): readonly string[] {
+  return resticScript(
+    target,
+    `# freeing space takes long: once a week is enough
+prune=--prune
+[ -z "$(find "$work/pruned" -mtime -7 2>/dev/null)" ] || prune=
+run forget --host "$label" --group-by host,tags $prune "$@" >/dev/null || tell
+[ -z "$prune" ] || touch "$work/pruned"
+: >"$result"`,
+    ...keep,
+  );
+}
+
+/** Lists the backups of a volume as JSON. */
+export function snapshotsArgv(target: ResticTarget): readonly string[] {
+  return resticScript(
+    target,
+    `run snapshots --json --host "$label" >"$result.new" || tell\nmv "$result.new" "$result"`,
+  );
+}
+
+/** Fails the script unless the disk has enough free space for the volume's current data. */
+const CHECK_FREE_SPACE_SCRIPT = `room=$(df --output=avail -B1 "$path" | tail -n 1)
+if [ "$needed" -ge "$room" ]; then echo "the disk has room for $((room / 1048576)) MiB, and the data needs $((needed / 1048576)) MiB" >&2; exit 1; fi`;
+
+export type RestoreOptions = {
+  /** The Docker volume to restore into. Data from an earlier attempt is deleted first. */
+  readonly into: string;
+  readonly clusterId: string;
+  /** A snapshot ID, or "latest". */
+  readonly snapshot: string;
+  /** The size of the data in bytes, as far as it is known. */
+  readonly bytes: number;
+};
+
+const restoreScript = (options: string): string => `into=$1 cluster=$2 snapshot=$3 needed=$4
+trap 'rm -f "$key" "$work/running"; is_kept || docker volume rm "$into" >/dev/null 2>&1' EXIT
+docker volume rm "$into" >/dev/null 2>&1 || true
+path=$(open "$into" "$cluster")
+${CHECK_FREE_SPACE_SCRIPT}
+run restore "$snapshot" ${options} --host "$label" --target "\${path%/*}" >/dev/null || tell`;
+
+/**
+ * Restores a snapshot into a separate volume. An incomplete restore is deleted, because it may have filled the disk.
+ */
+export function restoreArgv(
+  target: ResticTarget,
+  { into, clusterId, snapshot, bytes }: RestoreOptions,
+): readonly string[] {
+  return resticScript(
+    target,
+    `is_kept() { [ -e "$result" ]; }
+${restoreScript("")}
+sync -f "$path"
+: >"$result"`,
+    into,
+    clusterId,
+    snapshot,
+    String(bytes),
+  );
+}
+
+/**
+ * Defines `sums`, which prints "CHECKSUM  ./PATH", and `sizes`, which prints "TYPE SIZE ./PATH". Both accept `find`
+ * tests as arguments.
+ */
+const FILE_LIST_FUNCTIONS = `sums() { find . -ignore_readdir_race -type f "$@" -print0 | xargs -0 -r b2sum -z -l 128; }
+sizes() { find . -ignore_readdir_race -mindepth 1 ! -type s "$@" \\( -type d -printf 'd - %p\\0' -o -printf '%y %s %p\\0' \\); }`;
+
+export type VerifyBackupOptions = RestoreOptions & {
+  readonly volume: string;
+  /** Files that changed after this time are not compared. */
+  readonly unchangedSinceMs: number;
+};
+
+/**
+ * Restores a snapshot temporarily, lists its files and those of the volume, and deletes the restored data. The result
+ * file has a record "FILES BYTES", followed by the lists from which the coordinator computes the differences.
+ */
+export function verifyBackupArgv(target: ResticTarget, options: VerifyBackupOptions): readonly string[] {
+  const { into, clusterId, snapshot, bytes, volume, unchangedSinceMs } = options;
+  return resticScript(
+    target,
+    `is_kept() { false; }
+${restoreScript("--verify")}
+${CHECKED_FUNCTION}${FILE_LIST_FUNCTIONS}
+cd "$path"
+{ sums; sizes; } | sort -z >"$work/restored"
+volume=$(place "$5") last=no
+sync -f "$volume"
+cd "$volume"
+checked /dev/null sums ! -newerct "@$6" >"$work/sums"
+checked /dev/null sizes ! -newerct "@$6" >"$work/sizes"
+sort -z -o "$work/unchanged" "$work/sums" "$work/sizes"
+{ printf '%s %s\\0' "$(find "$path" -type f -printf . | wc -c)" "$(du -s -B1 "$path" | cut -f1)"
+  for columns in -23 -13; do comm -z $columns "$work/unchanged" "$work/restored"; printf '\\0'; done
+  cat "$work/sizes"; printf '\\0'
+} >"$result"
+rm "$work"/{restored,sums,sizes,unchanged}`,
+    into,
+    clusterId,
+    snapshot,
+    String(bytes),
+    volume,
+    (unchangedSinceMs / 1_000).toFixed(3),
+  );
+}
+
+/** Runs an SFTP server on standard input and output, for a repository on this host. */
+export function sftpServerArgv(): readonly string[] {
+  const folders = ["/usr/lib/openssh", "/usr/libexec/openssh", "/usr/lib/ssh", "/usr/libexec"];
+  const text = `for folder in ${folders.join(" ")}; do if [ -x "$folder/sftp-server" ]; then exec "$folder/sftp-server" -u 077; fi; done
+echo "the program sftp-server is missing: install openssh-sftp-server" >&2
+exit 1`;
+  return volumeScript(text);
+}

@@ -1,0 +1,20 @@
+// Tests fetching many large configs at once, as the bundle of a function requires.
+
+import { expect, test } from "vitest";
+import type { ConfigRequest } from "../../src/core/protocol/frames.ts";
+import { ConfigFetcher } from "../../workers/agent/state/config-fetcher.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+
+test("the config fetcher requests one chunk at a time, also after a missing config, and stops when the session ends", async () => {
+  const asked: ConfigRequest[] = [];
+  const fetcher = new ConfigFetcher((frame) => void asked.push(frame), new FakeClock());
+  const ends = Promise.allSettled(["a", "b", "c", "d"].map((config) => fetcher.fetch(config)));
+  for (const offset of [0, 4]) {
+    expect(asked.splice(0)).toMatchObject([{ config: "a", offset }]);
+    fetcher.handleFrame({ type: "config", config: "a", offset, length: 8, data: "AAAA" });
+  }
+  fetcher.handleFrame({ type: "noConfig", config: "b" });
+  fetcher.end("closed");
+  expect(asked.map(({ config }) => config)).toEqual(["b", "c"]);
+  expect((await ends).map(({ status }) => status)).toEqual(["fulfilled", "rejected", "rejected", "rejected"]);
+});

@@ -1,0 +1,42 @@
+// Tests two coordinator epochs that open sessions at the same moment, as happens when a suspended host resumes. The
+// newer epoch must be the one that is stored in the end.
+
+import { describe, expect, test } from "vitest";
+import type { EpochChain } from "../../src/core/model/lease.ts";
+import { EpochStore } from "../../workers/agent/session/epoch-store.ts";
+import { settle } from "../fakes/fake-clock.ts";
+import { MemoryDisk } from "../fakes/memory-disk.ts";
+
+const A = { epoch: 1, nonce: "a" };
+const B = { epoch: 2, nonce: "b" };
+const C = { epoch: 3, nonce: "c" };
+const AFTER_A: EpochChain = [A, B];
+const AFTER_B: EpochChain = [A, B, C];
+
+async function acceptConcurrently(
+  ...first: readonly EpochChain[]
+): Promise<{ disk: MemoryDisk; kinds: readonly string[] }> {
+  const disk = new MemoryDisk();
+  const keeper = await EpochStore.load(disk);
+  await keeper.accept(A, [A]);
+  const release = disk.blockWrites();
+  const openings = first.map((chain) => keeper.accept(chain.at(-1) ?? A, chain));
+  await settle();
+  release();
+  const kinds = (await Promise.all(openings)).map(({ kind }) => kind);
+  return { disk, kinds };
+}
+
+describe("two concurrent session handshakes", () => {
+  test("when an older and then a newer epoch connect concurrently, both are accepted and the newer one is stored", async () => {
+    const { disk, kinds } = await acceptConcurrently(AFTER_A, AFTER_B);
+    expect(kinds).toEqual(["accepted", "accepted"]);
+    expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
+  });
+
+  test("when a newer and then an older epoch connect concurrently, the older one is refused", async () => {
+    const { disk, kinds } = await acceptConcurrently(AFTER_B, AFTER_A);
+    expect(kinds).toEqual(["accepted", "forked"]);
+    expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
+  });
+});

@@ -1,0 +1,390 @@
+// Tests the firewall controller against a fake host. The host accepts rules as nft would, and tests can remove its
+// tables and chains.
+
+import { beforeEach, describe, expect, test } from "vitest";
+import type { Log } from "../../../src/ports/log.ts";
+import type { NetworkView } from "../../../src/ports/node-network.ts";
+import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
+import type { DockerFirewall } from "../../../workers/agent/network/firewall/docker-firewall.ts";
+import type { FirewallHost } from "../../../workers/agent/network/firewall/firewall-host.ts";
+import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
+import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
+import { ANTI_SPOOFING_TABLE } from "../../../workers/agent/network/firewall/anti-spoofing-rules.ts";
+import { AntiSpoofing, type BridgePortHost } from "../../../workers/agent/network/firewall/anti-spoofing.ts";
+import { FIREWALL_TABLE } from "../../../workers/agent/network/firewall/names.ts";
+import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.ts";
+import { FakeClock, settle } from "../../fakes/fake-clock.ts";
+import { endpoint, FACTS, service, viewOf } from "./views.ts";
+
+/** Simulates the kernel's nftables tables, Docker's DOCKER-USER chain and a bridge with ports. */
+class FakeHost implements FirewallHost {
+  readonly loads: string[] = [];
+  readonly done: string[] = [];
+  isThere = false;
+  isBridged = true;
+  bridgeNumber: string | undefined = "5";
+  portsWithoutHairpin = 0;
+  chain = "-N DOCKER-USER\n";
+  bridgeChain: string | undefined;
+  timeWaitFault: string | undefined;
+  onChange: () => void = () => undefined;
+
+  load(rules: string): Promise<string | undefined> {
+    this.loads.push(rules);
+    const isWhole = rules.startsWith("table ip davit\n");
+    if (!isWhole && !this.isThere) return Promise.resolve("No such file or directory");
+    if (isWhole) this.isThere = rules.includes("{");
+    return Promise.resolve(undefined);
+  }
+  arePortsThere = true;
+  tables = (): Promise<ReadonlySet<string>> =>
+    Promise.resolve(
+      new Set([...(this.isThere ? [FIREWALL_TABLE] : []), ...(this.arePortsThere ? [ANTI_SPOOFING_TABLE] : [])]),
+    );
+  requireBridgeFiltering(): Promise<void> {
+    return this.isBridged ? Promise.resolve() : Promise.reject(new Error("bridge-nf-call-iptables is not 1"));
+  }
+  bridgeIndex = (): Promise<string | undefined> => Promise.resolve(this.bridgeNumber);
+  prepareLinks(_places: unknown, hasBridge: boolean): Promise<void> {
+    this.done.push(hasBridge ? `prepare bridge ${this.bridgeNumber}` : "prepare links");
+    return Promise.resolve();
+  }
+  removeServiceRoute(): Promise<void> {
+    this.done.push("forget bridge");
+    return Promise.resolve();
+  }
+  setHairpin(): Promise<void> {
+    this.portsWithoutHairpin = 0;
+    return Promise.resolve();
+  }
+  shortenTimeWait = (): Promise<string | undefined> => Promise.resolve(this.timeWaitFault);
+  readDockerFirewall(): Promise<DockerFirewall> {
+    const bridge = this.bridgeChain === undefined ? {} : { bridgeChain: this.bridgeChain };
+    return Promise.resolve({ dockerUser: { "iptables-nft": this.chain }, prerouting: {}, ...bridge });
+  }
+  mustRun(_: string, argv: readonly string[]): Promise<void> {
+    const rule = `-A ${argv.slice(4).join(" ")}\n`;
+    this.chain = argv[3] === "-D" ? this.chain.replace(rule, "") : this.chain + rule;
+    return Promise.resolve();
+  }
+  watchRules(onChange: () => void): { close(): void } {
+    this.onChange = onChange;
+    return { close: () => (this.onChange = () => undefined) };
+  }
+  onBridge: () => void = () => undefined;
+  watchBridge(onChange: () => void): { close(): void } {
+    this.onBridge = onChange;
+    return { close: () => (this.onBridge = () => undefined) };
+  }
+}
+
+const warnings: string[] = [];
+const log: Log = {
+  debug: () => undefined,
+  info: () => undefined,
+  warn: (message, fields) => void warnings.push(`${message} ${String(fields?.["reason"] ?? fields?.["said"] ?? "")}`),
+  error: () => undefined,
+  with: () => log,
+};
+
+/** The tracked connections, as lines of `conntrack -L`, and the conntrack calls so far. */
+let flows = "";
+let asked: string[] = [];
+let isProgramBroken = false;
+const conntrack = new Conntrack((argv) => {
+  asked.push(argv.slice(1).join(" "));
+  if (isProgramBroken) return Promise.resolve({ exitCode: 127, stdout: "", stderr: "spawn conntrack ENOENT" });
+  const protocol = argv[argv.indexOf("-p") + 1];
+  const isOfState = !argv.includes("--state") || flows.includes(" SYN_SENT ");
+  const isListed = argv[1] === "-L" && isOfState && (!argv.includes("-p") || flows.startsWith(`${protocol} `));
+  return Promise.resolve({ exitCode: 0, stdout: isListed ? flows : "", stderr: "" });
+});
+
+/** State of the fake bridge, which starts without ports, and the anti-spoofing rules loaded so far. */
+let portLoads: string[] = [];
+let ports: ReadonlyMap<string, number> = new Map();
+let members: BridgePortHost["members"];
+const portHost: BridgePortHost = {
+  ports: () => Promise.resolve(ports),
+  members: () => members(),
+  hostInterfaceIndex: () => Promise.resolve(undefined),
+  load: (rules) => {
+    portLoads.push(rules);
+    return Promise.resolve(undefined);
+  },
+};
+
+let host: FakeHost;
+let clock: FakeClock;
+let part: FirewallController;
+
+beforeEach(() => {
+  host = new FakeHost();
+  clock = new FakeClock();
+  flows = "";
+  asked = [];
+  isProgramBroken = false;
+  portLoads = [];
+  ports = new Map();
+  members = () => Promise.resolve([]);
+  warnings.length = 0;
+  part = newController();
+});
+
+function newController(): FirewallController {
+  const guard = new AntiSpoofing(portHost, log);
+  return new FirewallController({
+    host,
+    clock,
+    log,
+    conntrack,
+    antiSpoofing: guard,
+    endpointsOf: () => Promise.resolve(FACTS.endpoints),
+  });
+}
+
+function viewWith(...addresses: readonly string[]): NetworkView {
+  return viewOf([
+    service(
+      1,
+      "web",
+      addresses.map((address) => endpoint(address)),
+    ),
+  ]);
+}
+
+describe("applying a network view", () => {
+  test("the firewall loads the whole table first, then only differences, and nothing for an unchanged view", async () => {
+    const view = viewWith("10.210.1.10");
+    await part.apply(view);
+    expect(host.loads).toEqual([renderRuleset(planFirewall(view, FACTS))]);
+    await part.apply(structuredClone(view));
+    expect(host.loads).toHaveLength(1);
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    expect(host.loads[1]).toContain("add element ip davit network.front { 10.210.2.10 }");
+    expect(host.loads[1]).not.toContain("delete table");
+  });
+
+  test("the firewall reloads the whole table when nft rejects an incremental update", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    host.isThere = false;
+    const view = viewWith("10.210.1.10", "10.210.2.10");
+    await part.apply(view);
+    expect(host.loads.slice(2)).toEqual([renderRuleset(planFirewall(view, FACTS))]);
+  });
+
+  test("the firewall adds its accept rule to Docker's chain only once", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await part.apply(viewWith("10.210.2.10"));
+    expect(host.chain.match(/0x20000/g)).toHaveLength(2);
+  });
+
+  test("applying a view fails while the bridge is one that an older Docker created, and succeeds after the bridge is recreated", async () => {
+    host.bridgeChain = 'counter drop comment "UNPUBLISHED PORT DROP"';
+    await expect(part.apply(viewWith("10.210.1.10"))).rejects.toThrow("an older Docker created the network davit0");
+    host.bridgeChain = 'counter accept comment "UNPROTECTED"';
+    await part.apply(viewWith("10.210.1.10"));
+  });
+
+  test("the firewall fails without loading rules when bridged packets bypass netfilter", async () => {
+    host.isBridged = false;
+    await expect(part.apply(viewWith("10.210.1.10"))).rejects.toThrow("bridge-nf-call-iptables");
+    expect(host.loads).toEqual([]);
+  });
+
+  test("the firewall applies the next view after a view that failed", async () => {
+    const { node } = viewWith();
+    await expect(
+      part.apply({ ...viewWith(), node: { ...node, nodeId: "other" as typeof node.nodeId } }),
+    ).rejects.toThrow("routes do not have n1 yet");
+    await part.apply(viewWith("10.210.1.10"));
+    expect(host.isThere).toBe(true);
+  });
+});
+
+describe("repair of rules and settings that other programs remove", () => {
+  test("the firewall restores its table when another program deletes it", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await clock.advance(2_000);
+    host.isThere = false;
+    host.onChange();
+    await clock.advance(0);
+    expect(host.isThere).toBe(true);
+    expect(host.loads[1]).toBe(host.loads[0]);
+  });
+
+  test("a table that is deleted right after loading is restored after a delay in which the firewall ignores its own change events", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    host.isThere = false;
+    host.onChange();
+    await clock.advance(0);
+    expect(host.isThere).toBe(false);
+    await clock.advance(2_000);
+    expect(host.isThere).toBe(true);
+  });
+
+  test("the next view restores a deleted table and Docker rule, even if the view is unchanged and no kernel event arrived", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    host.isThere = false;
+    host.chain = "-N DOCKER-USER\n";
+    await clock.advance(10_000);
+    await part.apply(viewWith("10.210.1.10"));
+    expect(host.isThere).toBe(true);
+    expect(host.chain).toContain("0x20000");
+  });
+
+  test("a deleted rule in Docker's chain is restored without reloading davit's table", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await clock.advance(2_000);
+    host.chain = "-N DOCKER-USER\n";
+    host.onChange();
+    await clock.advance(0);
+    expect(host.chain).toContain("0x20000");
+    expect(host.loads).toHaveLength(1);
+  });
+
+  test("a recreated bridge is configured again as soon as the kernel reports it", async () => {
+    host.bridgeNumber = undefined;
+    await part.apply(viewWith("10.210.1.10"));
+    expect(host.done).toEqual(["prepare links"]);
+    host.done.length = 0;
+    host.bridgeNumber = "6";
+    host.onBridge();
+    await clock.advance(0);
+    expect(host.done).toEqual(["prepare bridge 6"]);
+    host.bridgeNumber = "7";
+    host.onBridge();
+    await clock.advance(0);
+    expect(host.done).toEqual(["prepare bridge 6", "prepare bridge 7"]);
+  });
+
+  test("a deleted anti-spoofing table is restored without reloading the main table", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await clock.advance(500);
+    expect(portLoads).toHaveLength(1);
+    host.arePortsThere = false;
+    await clock.advance(5_000);
+    host.onChange();
+    await settle();
+    await clock.advance(500);
+    expect([portLoads.length, host.loads.length]).toEqual([2, 1]);
+  });
+
+  test("a new bridge port gets hairpin mode immediately, or within 30 seconds if the kernel event is missed", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await clock.advance(120_000);
+    host.portsWithoutHairpin = 1;
+    host.onBridge();
+    await clock.advance(0);
+    expect(host.portsWithoutHairpin).toBe(0);
+    await clock.advance(120_000);
+    host.portsWithoutHairpin = 1;
+    await clock.advance(30_000);
+    expect(host.portsWithoutHairpin).toBe(0);
+  });
+
+  test("the firewall polls Docker twice a second for the container of an unidentified bridge port, and stops when the port is gone", async () => {
+    let questions = 0;
+    members = async () => {
+      questions++;
+      return [];
+    };
+    ports = new Map([["veth1a", 12]]);
+    await part.apply(viewWith("10.210.1.10"));
+    await clock.advance(10_000);
+    expect(questions).toBe(20);
+    ports = new Map();
+    await clock.advance(600_000);
+    expect(questions).toBe(20);
+  });
+});
+
+describe("cleanup of tracked connections", () => {
+  const toFirst =
+    "udp 17 29 src=192.0.2.9 dst=192.0.2.1 sport=5000 dport=9000 src=10.210.1.10 dst=192.0.2.9 sport=9000 dport=5000\n";
+
+  test("UDP connections to a draining endpoint are deleted, even if the agent was down when the draining began", async () => {
+    flows = toFirst;
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    expect(asked.filter((call) => call.startsWith("-D"))).toEqual([]);
+    const withdrawn = viewOf([
+      service(1, "web", [endpoint("10.210.1.10", { standing: "out" }), endpoint("10.210.2.10")]),
+    ]);
+    await part.apply(withdrawn);
+    await settle();
+    expect(asked.filter((call) => call.startsWith("-D"))).toEqual(["-D -p udp --reply-src 10.210.1.10"]);
+    asked = [];
+    await newController().apply(withdrawn);
+    await settle();
+    expect(asked.filter((call) => call.startsWith("-D"))).toEqual(["-D -p udp --reply-src 10.210.1.10"]);
+  });
+
+  const attempt = (port: number): string =>
+    `tcp 6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=${port} dport=80 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=80 dport=${port}\n`;
+
+  test("unanswered TCP attempts to a removed endpoint are deleted before the view counts as applied, since its task may then be stopped", async () => {
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    await settle();
+    flows = attempt(5_000) + attempt(5_001);
+    let isSaid = false;
+    const applied = part.apply(viewWith("10.210.2.10")).then(() => (isSaid = true));
+    await settle();
+    expect([isSaid, asked.filter((call) => call.startsWith("-D"))]).toEqual([false, []]);
+    // Port 5000 got an answer, and port 5002 is a new attempt.
+    flows = attempt(5_001) + attempt(5_002);
+    await clock.advance(250);
+    await applied;
+    expect(asked.filter((call) => call.startsWith("-D") && call.includes("--orig-src"))).toEqual([
+      "-D -p tcp --state SYN_SENT --orig-src 192.0.2.9 --orig-dst 192.0.2.1 --sport 5001 --dport 80",
+    ]);
+  });
+
+  test("when conntrack fails, the firewall still applies the new rules and logs a warning", async () => {
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    await settle();
+    isProgramBroken = true;
+    await part.apply(viewWith("10.210.2.10"));
+    await settle();
+    expect(host.loads.at(-1)).toContain("delete element ip davit network.front { 10.210.1.10 }");
+    expect(warnings).toHaveLength(2);
+    expect(warnings.every((warning) => warning.includes("cannot close connections"))).toBe(true);
+  });
+
+  test("the open connections of a removed address are deleted, because another task may get that address", async () => {
+    flows = ["ESTABLISHED", "TIME_WAIT"].map((state) => toFirst.replace("udp 17 29", `tcp 6 29 ${state}`)).join("");
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    await part.apply(viewWith("10.210.2.10"));
+    await settle();
+    expect(asked.filter((call) => call.startsWith("-D"))).toEqual([
+      "-D -p tcp --state ESTABLISHED --reply-src 10.210.1.10",
+    ]);
+  });
+
+  test("the firewall does not run conntrack when no endpoint was removed", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await settle();
+    asked = [];
+    await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
+    await settle();
+    expect(asked).toEqual([]);
+  });
+});
+
+test("a node that leaves removes its table, Docker rule and bridge settings, and stops restoring them", async () => {
+  await part.apply(viewWith("10.210.1.10"));
+  await part.remove();
+  expect([host.isThere, host.chain, host.done.at(-1)]).toEqual([false, "-N DOCKER-USER\n", "forget bridge"]);
+  host.onChange();
+  await clock.advance(10_000);
+  expect(host.isThere).toBe(false);
+  await part.remove();
+  expect(warnings).toEqual([]);
+});
+
+test("when the conntrack TIME_WAIT timeout cannot be shortened, the firewall warns once and still applies its rules", async () => {
+  host.timeWaitFault = "EROFS: read-only file system";
+  await part.apply(viewWith("10.210.1.10"));
+  await part.apply(viewWith("10.210.1.11"));
+  expect(host.isThere).toBe(true);
+  expect(warnings).toEqual([expect.stringMatching(/nf_conntrack_tcp_timeout_time_wait to 5 EROFS/)]);
+});

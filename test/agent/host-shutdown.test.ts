@@ -1,0 +1,130 @@
+// Tests host shutdown. The agent delays the shutdown while tasks move to other nodes, but gives up if the coordinator
+// is disconnected or does not answer.
+
+import { beforeAll, describe, expect, test } from "vitest";
+import { createVerifier } from "../../src/auth/verifier.ts";
+import type { NodeSession } from "../../src/coordinator/sessions/node-session.ts";
+import type { PeerLinks } from "../../src/ports/peer-links.ts";
+import { isHostStopping } from "../../workers/agent/host/host-stopping.ts";
+import {
+  FIRST_RESPONSE_TIMEOUT_MS,
+  PEER_REROUTE_MS,
+  MAX_SHUTDOWN_DELAY_MS,
+} from "../../workers/agent/session/host-shutdown.ts";
+import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
+import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
+
+let keys: Keys;
+beforeAll(async () => {
+  keys = await createKeys();
+});
+
+type Connected = { readonly world: AgentWorld; readonly side: CoordinatorSide; readonly session: NodeSession };
+
+/** Peer links that reach no peer. The tests only check what the agent would publish. */
+const SILENT: PeerLinks = {
+  dial: () => Promise.reject(new Error("no peer answers")),
+  listenAt: async () => {},
+  answers: async () => true,
+  close: () => {},
+};
+
+async function connected(): Promise<Connected> {
+  const unstarted = agentWith(keys);
+  unstarted.peers = { links: SILENT, verifierOf: (jwk) => createVerifier(() => [jwk]) };
+  const world = await unstarted.start();
+  const side = new CoordinatorSide(keys, [{ epoch: 1, nonce: "a" }], world.clock);
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+  const session = await side.connect(world).opening;
+  session.sendAssignments();
+  await world.clock.advance(5_000);
+  expect(world.core.ready?.size).toBe(1);
+  return { world, side, session };
+}
+
+/**
+ * Starts the departure. `waitedMs` returns how long the shutdown was delayed, or undefined while it is still delayed.
+ */
+function leave({ core, clock }: AgentWorld): { readonly waitedMs: () => number | undefined } {
+  const startMs = clock.bootMs();
+  let waitedMs: number | undefined;
+  void core.prepareShutdown().then(() => (waitedMs = clock.bootMs() - startMs));
+  return { waitedMs: () => waitedMs };
+}
+
+/** Advances the clock in steps, so that promises that depend on each other can settle. */
+async function advanceInSteps({ clock }: AgentWorld, ms: number): Promise<void> {
+  for (let passed = 0; passed < ms; passed += 500) await clock.advance(500);
+}
+
+describe("host shutdown", () => {
+  test("a host shutdown waits until the coordinator reports that no task is moving, then the agent publishes no ready tasks to peers", async () => {
+    const { world, side, session } = await connected();
+    const { waitedMs } = leave(world);
+    await advanceInSteps(world, 1_000);
+    expect(side.isLeaving).toBe(true);
+    session.sendMoving(2);
+    await advanceInSteps(world, 20_000);
+    expect(waitedMs()).toBeUndefined();
+    expect(world.core.state).toContain("before the host shuts down: 2");
+    expect(world.core.ready?.size).toBe(1);
+    session.sendMoving(0);
+    await advanceInSteps(world, 500);
+    expect(world.core.ready?.size).toBe(0);
+    expect(waitedMs()).toBeUndefined();
+    await advanceInSteps(world, PEER_REROUTE_MS);
+    expect(waitedMs()).toBeDefined();
+  });
+
+  test("the agent announces the host shutdown again in a new session", async () => {
+    const { world, side, session } = await connected();
+    const { waitedMs } = leave(world);
+    await advanceInSteps(world, 500);
+    session.sendMoving(1);
+    side.isLeaving = false;
+    const next = await side.connect(world).opening;
+    await advanceInSteps(world, 500);
+    expect(side.isLeaving).toBe(true);
+    expect(waitedMs()).toBeUndefined();
+    next.sendMoving(0);
+    await advanceInSteps(world, 500 + PEER_REROUTE_MS);
+    expect(waitedMs()).toBeDefined();
+  });
+
+  test("a host shutdown does not wait for a coordinator that is disconnected or that closes the session", async () => {
+    const alone = await agentWith(keys).start();
+    const first = leave(alone);
+    await advanceInSteps(alone, 500);
+    expect(first.waitedMs()).toBe(0);
+
+    const left = await connected();
+    const second = leave(left.world);
+    left.session.sendMoving(1);
+    await advanceInSteps(left.world, 2_000);
+    left.session.close("the coordinator stops", true);
+    await advanceInSteps(left.world, 1_000 + PEER_REROUTE_MS);
+    expect(second.waitedMs()).toBeLessThanOrEqual(3_000 + PEER_REROUTE_MS);
+  });
+
+  test("a host shutdown waits a few seconds for a coordinator that does not answer, and a minute for tasks that do not move", async () => {
+    const older = await connected();
+    const first = leave(older.world);
+    await advanceInSteps(older.world, FIRST_RESPONSE_TIMEOUT_MS + 2 * PEER_REROUTE_MS);
+    expect(first.waitedMs()).toBe(FIRST_RESPONSE_TIMEOUT_MS + PEER_REROUTE_MS);
+
+    const stuck = await connected();
+    const second = leave(stuck.world);
+    await advanceInSteps(stuck.world, 500);
+    stuck.session.sendMoving(1);
+    await advanceInSteps(stuck.world, MAX_SHUTDOWN_DELAY_MS + 2 * PEER_REROUTE_MS);
+    expect(second.waitedMs()).toBe(MAX_SHUTDOWN_DELAY_MS + PEER_REROUTE_MS);
+  });
+});
+
+test("the agent asks systemd whether the host is shutting down, and assumes that it is not if there is no answer", async () => {
+  const saying = (exitCode: number, stdout: string) => isHostStopping(async () => ({ exitCode, stdout, stderr: "" }));
+  expect(await saying(1, "stopping\n")).toBe(true);
+  expect(await saying(0, "running\n")).toBe(false);
+  expect(await saying(1, "degraded\n")).toBe(false);
+  expect(await saying(127, "")).toBe(false);
+});

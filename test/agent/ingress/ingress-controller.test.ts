@@ -1,0 +1,380 @@
+// Tests the ingress controller against an in-memory proxy: changes that need no reload, changes that need one, and
+// failures that must not affect other routes.
+
+import { beforeEach, describe, expect, test } from "vitest";
+import { MIN_RELOAD_INTERVAL_MS } from "../../../workers/agent/network/ingress/ingress-controller.ts";
+import type { BackendPool } from "../../../workers/agent/network/ingress/backend-pool.ts";
+import type { FakeClock } from "../../fakes/fake-clock.ts";
+import type { FakeProxy, MemoryFiles } from "./fake-proxy.ts";
+import { IngressHost, endpoint, pemFor, route, view } from "./controller-fixture.ts";
+
+let machine: IngressHost;
+let files: MemoryFiles;
+let proxy: FakeProxy;
+let clock: FakeClock;
+
+beforeEach(() => {
+  machine = new IngressHost();
+  ({ files, proxy, clock } = machine);
+});
+
+const newController = () => machine.newController();
+
+test("the first SNI route reloads the proxy to add the TCP frontend, and removing the last one drops that frontend only at the next reload", async () => {
+  const part = newController();
+  const plain = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] };
+  await part.apply(view({ web: plain }));
+  const db = { routes: [route("db.test", { port: 5432, protocol: "tcp" })], endpoints: [endpoint("10.210.1.3")] };
+  await part.apply(view({ db, web: plain }));
+  expect(proxy.reloads).toBe(1);
+  expect(files.texts.get("haproxy.cfg")).toContain("frontend davit-tcp");
+  expect(files.texts.get("routes.map")).toMatch(/^db\.test\/ b\d+-[0-9a-f]+-16\|-\+t\|db$/m);
+  expect(proxy.serversOf("db.test/")).toEqual(["10.210.1.3:5432"]);
+  await part.apply(view({ db: { ...db, endpoints: [] }, web: plain }));
+  expect(proxy.serversOf("db.test/")).toEqual([]);
+  expect(proxy.commands.filter((command) => command.includes("davit-https"))).toEqual([]);
+  await part.apply(view({ web: plain }));
+  await clock.advance(MIN_RELOAD_INTERVAL_MS);
+  await part.apply(view({ web: plain }));
+  expect([proxy.reloads, part.error]).toEqual([1, undefined]);
+  await part.apply(view({ web: { ...plain, routes: [route("a.test", { sticky: true })] } }));
+  expect(proxy.reloads).toBe(2);
+  expect(files.texts.get("haproxy.cfg")).not.toContain("frontend davit-tcp");
+});
+
+describe("ingress changes without a reload", () => {
+  test("the proxy starts with the first route and stops when the last route is removed", async () => {
+    const part = newController();
+    await part.apply(view({}));
+    expect(proxy.workers.size).toBe(0);
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
+    await part.apply(view({}));
+    expect(proxy.workers.size).toBe(0);
+    expect([...files.texts.keys()]).toEqual([]);
+  });
+
+  test("changes to hosts, endpoints, weights and maintenance mode need no proxy reload, and applying them twice sends no commands", async () => {
+    const part = newController();
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
+    const next = view({
+      web: {
+        routes: [route("a.test"), route("b.test", { path: "/shop" })],
+        endpoints: [
+          endpoint("10.210.1.3", { weight: 10 }),
+          endpoint("10.210.1.2", { standing: "out" }),
+          endpoint("10.210.1.4", { standing: "waiting" }),
+        ],
+        maintenance: true,
+      },
+    });
+    await part.apply(next);
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
+    expect(proxy.serversOf("b.test/shop/")).toEqual(["10.210.1.3:8080"]);
+    expect(proxy.current.maps.get("routes.map")?.get("b.test/shop/")).toMatch(/\|-\+m\|/);
+    proxy.commands.length = 0;
+    await part.apply(next);
+    expect(proxy.commands).toEqual([]);
+    expect([proxy.reloads, part.error]).toEqual([0, undefined]);
+  });
+
+  test("the proxy enables a new server before it disables the server that is being replaced", async () => {
+    const part = newController();
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
+    proxy.commands.length = 0;
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.3")] } }));
+    const states = proxy.commands.filter((command) => command.includes(" state "));
+    expect(states.map((command) => command.split(" ").at(-1))).toEqual(["ready", "maint"]);
+  });
+
+  test("the proxy raises the other servers' weights before it enables a canary, and lowers them after it disables the canary", async () => {
+    const part = newController();
+    const old = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
+    const about = (command: string): string => command.replace(/^set server \S+\//, "");
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: old } }));
+    proxy.commands.length = 0;
+    await part.apply(
+      view({ web: { routes: [route("a.test")], endpoints: [...old, endpoint("10.210.1.4", { weight: 5 })] } }),
+    );
+    const come = proxy.commands.filter((command) => command.startsWith("set server")).map(about);
+    expect(come.slice(0, 2)).toEqual(["s1 weight 20", "s2 weight 20"]);
+    expect(come.slice(2)).toEqual([
+      expect.stringMatching(/addr 10.210.1.4 port 8080$/),
+      expect.stringMatching(/state ready$/),
+    ]);
+    proxy.commands.length = 0;
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: old } }));
+    const gone = proxy.commands.filter((command) => command.startsWith("set server")).map(about);
+    expect(gone).toEqual([expect.stringMatching(/state maint$/), "s1 weight 1", "s2 weight 1"]);
+  });
+
+  test("proxy connections to a removed task are closed as soon as their last request finishes", async () => {
+    const part = newController();
+    const service = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2"), endpoint("10.210.1.3")] };
+    await part.apply(view({ web: service }));
+    const [leaves, stays] = [proxy.server("10.210.1.2"), proxy.server("10.210.1.3")];
+    Object.assign(leaves, { used: 2, idle: 3 });
+    Object.assign(stays, { used: 1, idle: 4 });
+    await part.apply(view({ web: { ...service, endpoints: [endpoint("10.210.1.3")] } }));
+    Object.assign(leaves, { used: 1, idle: 1 });
+    await clock.advance(300);
+    expect(leaves).toMatchObject({ isOut: true, address: "10.210.1.2", used: 1, idle: 0 });
+    await clock.advance(10_000);
+    Object.assign(leaves, { used: 0, idle: 1 });
+    await clock.advance(2_000);
+    expect([leaves.idle, stays.idle]).toEqual([0, 4]);
+    proxy.commands.length = 0;
+    await clock.advance(60_000);
+    expect(proxy.commands).toEqual([]);
+    await part.apply(view({ web: service }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080", "10.210.1.3:8080"]);
+  });
+
+  test("the proxy sends no requests to an endpoint with weight 0", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3", { weight: 0 })];
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
+  });
+
+  test("the proxy serves an ACME challenge before any route exists", async () => {
+    const part = newController();
+    await part.apply(view({}, { challenges: [{ token: "tok", answer: "tok.print" }] }));
+    expect(proxy.current.maps.get("challenges.map")?.get("/.well-known/acme-challenge/tok")).toBe("tok.print");
+  });
+
+  test("certificates are added, replaced and removed without a reload, and a restarted agent keeps one that the coordinator has not resent", async () => {
+    const part = newController();
+    const services = { web: { routes: [route("a.test", { tls: "auto" as const })] } };
+    const certificate = (pem: string) => ({ kind: "certificate" as const, name: "a.test", hosts: ["a.test"], pem });
+    await part.apply(view(services));
+    expect(proxy.current.list.size).toBe(0);
+    const [first, second] = [pemFor("a.test"), pemFor("a.test")];
+    await part.apply(view(services, { certificates: [certificate(first)] }));
+    expect([...proxy.current.list.values()]).toEqual(["a.test"]);
+    await part.apply(view(services, { certificates: [certificate(second)] }));
+    expect([...proxy.current.certificates.values()].map((pem) => pem.trim())).toEqual([second.trim()]);
+    await newController().apply(view(services));
+    expect(proxy.current.list.size).toBe(1);
+    await part.apply(view({ web: { routes: [route("b.test")] } }));
+    expect(proxy.current.list.size).toBe(0);
+    expect(proxy.reloads).toBe(0);
+  });
+
+  test("the proxy has the right servers after a restart of the proxy or of the agent, without a reload", async () => {
+    const services = { web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } };
+    await newController().apply(view(services));
+    proxy.restart();
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
+    await newController().apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.9")] } }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.9:8080"]);
+    expect(proxy.reloads).toBe(0);
+  });
+});
+
+describe("ingress changes that need a reload", () => {
+  test("a changed route option reloads the proxy, a second change waits a minute, and other routes keep working", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    await part.apply(view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
+    await part.apply(view({ web: { routes: [route("a.test", { sticky: true }), route("b.test")], endpoints } }));
+    expect(proxy.reloads).toBe(1);
+    expect(files.texts.get("haproxy.cfg")).toContain("cookie davit-");
+    await part.apply(
+      view({ web: { routes: [route("a.test", { sticky: true, maxBodyBytes: 5 }), route("b.test")], endpoints } }),
+    );
+    expect(proxy.reloads).toBe(1);
+    expect(part.error).toContain("a.test/: changes come with the next reload");
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
+    expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
+    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    expect(proxy.reloads).toBe(2);
+    expect(part.error).toBeUndefined();
+  });
+
+  test("a deregistered endpoint is also removed from an old proxy worker that is still finishing its sessions", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    proxy.hasOpenSessions = true;
+    const sticky = [route("a.test", { sticky: true })];
+    await part.apply(view({ web: { routes: sticky, endpoints } }));
+    expect(proxy.workers.size).toBe(2);
+    await part.apply(view({ web: { routes: sticky, endpoints: [endpoint("10.210.1.3")] } }));
+    for (const worker of proxy.workers.values())
+      expect(proxy.serversOf("a.test/", worker)).toEqual(["10.210.1.3:8080"]);
+  });
+
+  test("a route with more endpoints than its backend has server slots gets a larger backend through a reload", async () => {
+    const part = newController();
+    const endpoints = Array.from({ length: 40 }, (_, at) => endpoint(`10.210.1.${at + 2}`));
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: endpoints.slice(0, 3) } }));
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    expect(proxy.serversOf("a.test/")).toHaveLength(40);
+    expect(proxy.reloads).toBe(1);
+  });
+});
+
+describe("ingress failures", () => {
+  test("an ingress port that another program uses is reported without blocking the update, and the proxy starts once the port is free", async () => {
+    machine.owners["80/tcp"] = "nginx (pid 7)";
+    const part = newController();
+    await part.apply(view({ web: { routes: [route("a.test")] } }));
+    expect(part.error).toContain("port 80 is taken by nginx (pid 7)");
+    expect(proxy.workers.size).toBe(0);
+    machine.owners = {};
+    await part.apply(view({ web: { routes: [route("a.test")] } }));
+    expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
+  });
+
+  test("a route that the proxy rejects is skipped and reported, other routes keep working, and the route is retried after it changes", async () => {
+    proxy.refuses = (config) => {
+      const at = config.split("\n").findIndex((line) => line.includes("bad-header"));
+      return at === -1
+        ? undefined
+        : `[ALERT]    (1) : config : parsing [haproxy.cfg:${at + 1}] : error detected: no such word\n`;
+    };
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    const bad = route("bad.test", { requestHeaders: { "bad-header": "x" } });
+    await part.apply(view({ web: { routes: [route("a.test"), bad], endpoints } }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
+    expect(proxy.serversOf("bad.test/")).toEqual([]);
+    expect(part.error).toContain("route bad.test/ is left out");
+    await part.apply(view({ web: { routes: [route("a.test"), route("bad.test")], endpoints } }));
+    expect(proxy.serversOf("bad.test/")).toEqual(["10.210.1.2:8080"]);
+    expect(part.error).toBeUndefined();
+  });
+
+  test("a proxy config error without a line number is attributed to the newest route, and the other routes keep working", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    proxy.refuses = (config) => (config.includes("sticky.test") ? "[ALERT]    (1) : out of something\n" : undefined);
+    const next = { routes: [route("a.test"), route("sticky.test", { sticky: true })] };
+    await part.apply(view({ web: { ...next, endpoints: [endpoint("10.210.1.3")] } }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
+    expect(part.error).toContain("route sticky.test/ is left out: the proxy says: [ALERT]    (1) : out of something");
+    proxy.refuses = () => "[ALERT]    (1) : out of something\n";
+    const other = newController();
+    await other.apply(view({ web: { routes: [route("a.test")] } }));
+    expect(other.error).toContain("check the ingress proxy's settings");
+    expect(proxy.serversOf("a.test/")).toEqual([]);
+  });
+
+  test("when two services claim the same host, the proxy routes it to the first", async () => {
+    const part = newController();
+    await part.apply(
+      view({
+        one: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] },
+        two: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.3")] },
+      }),
+    );
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
+  });
+
+  test("with a full disk the running proxy still gets new endpoints and routes, and its files are updated once there is space", async () => {
+    const part = newController();
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
+    files.isFull = true;
+    const next = view({
+      web: { routes: [route("a.test"), route("new.test")], endpoints: [endpoint("10.210.1.3")] },
+    });
+    await part.apply(next);
+    for (const host of ["a.test/", "new.test/"]) expect(proxy.serversOf(host)).toEqual(["10.210.1.3:8080"]);
+    expect(part.error).toContain("no space left on device");
+    files.isFull = false;
+    await part.apply(next);
+    expect(part.error).toBeUndefined();
+    proxy.restart();
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
+  });
+
+  test("a map or certificate that the running proxy rejects is reported and blocks neither endpoints nor other certificates", async () => {
+    const part = newController();
+    const hosts = ["a.test", "b.test"];
+    const routes = hosts.map((host) => route(host, { tls: "internal" }));
+    const certificates = hosts.map((name) => ({
+      kind: "certificate" as const,
+      name,
+      hosts: [name],
+      pem: pemFor(name),
+    }));
+    await part.apply(view({ web: { routes, endpoints: [endpoint("10.210.1.2")] } }));
+    proxy.refusesCommand = (command) =>
+      /^add map|^set ssl cert .*a\.test/.test(command) ? "out of memory\n" : undefined;
+    const more = [...routes, route("c.test")];
+    await part.apply(view({ web: { routes: more, endpoints: [endpoint("10.210.1.3")] } }, { certificates }));
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
+    expect([...proxy.current.list.values()]).toEqual(["b.test"]);
+    expect(part.error).toMatch(/set ssl cert .*out of memory/);
+    expect(part.error).toMatch(/add map .*out of memory/);
+    proxy.refusesCommand = () => undefined;
+    await part.apply(view({ web: { routes: more, endpoints: [endpoint("10.210.1.3")] } }, { certificates }));
+    expect(proxy.serversOf("c.test/")).toEqual(["10.210.1.3:8080"]);
+    expect(part.error).toBeUndefined();
+  });
+
+  test("an ingress update fails when the proxy cannot disable a removed server, and succeeds on a later retry", async () => {
+    const part = newController();
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
+    proxy.refusesCommand = (command) => (command.endsWith("state maint") ? "no such server\n" : undefined);
+    const without = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.3")] } });
+    await expect(part.apply(without)).rejects.toThrow("no such server");
+    proxy.refusesCommand = () => undefined;
+    await part.apply(without);
+    expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
+  });
+
+  test("a stopped proxy that fails to start is reported without blocking the update, and is started on a later retry", async () => {
+    const part = newController();
+    const one = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } });
+    await part.apply(one);
+    proxy.workers.clear();
+    proxy.startFails = "Unit davit-ingress.service is masked.";
+    await part.apply(one);
+    expect(part.error).toContain("Unit davit-ingress.service is masked.");
+    proxy.startFails = undefined;
+    await part.apply(one);
+    expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
+  });
+});
+
+describe("reassignment of proxy backends", () => {
+  test("a backend that is reassigned never routes one service's requests to another service's container, not even between two commands", async () => {
+    const part = newController();
+    const one = { routes: [route("one.test")], endpoints: [endpoint("10.210.1.2")] };
+    await part.apply(view({ one }));
+    const before = JSON.parse(files.texts.get("layout.json") ?? "") as BackendPool;
+    // Remove all spare backends, so the new route must reuse the backend of the removed one.
+    const backends = before.backends.filter((backend) => backend.route !== undefined);
+    files.texts.set("layout.json", JSON.stringify({ ...before, backends }));
+    const seen = new Set<string>();
+    proxy.onCommand = () => {
+      for (const host of ["one.test", "two.test"])
+        for (const server of proxy.serversOf(`${host}/`)) seen.add(`${host} ${server}`);
+    };
+    await newController().apply(view({ two: { routes: [route("two.test")], endpoints: [endpoint("10.210.1.3")] } }));
+    expect(proxy.serversOf("two.test/")).toEqual(["10.210.1.3:8080"]);
+    expect([...seen].sort()).toEqual(["one.test 10.210.1.2:8080", "two.test 10.210.1.3:8080"]);
+  });
+
+  test("a route keeps being served by its old backend until the reload that creates its new one", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    const steady = { routes: [route("steady.test", { sticky: true })], endpoints };
+    await part.apply(view({ steady, one: { routes: [route("one.test")], endpoints } }));
+    const first = { routes: [route("one.test"), route("other.test", { sticky: true })], endpoints };
+    await part.apply(view({ steady, one: first }));
+    expect(proxy.reloads).toBe(1);
+    const sticky = { routes: [route("one.test", { sticky: true }), route("two.test")], endpoints };
+    await part.apply(view({ steady, one: sticky }));
+    expect(proxy.reloads).toBe(1);
+    expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
+    expect(proxy.serversOf("two.test/")).toEqual(["10.210.1.2:8080"]);
+    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    expect(proxy.reloads).toBe(2);
+    expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
+    expect(part.error).toBeUndefined();
+  });
+});

@@ -1,0 +1,73 @@
+// Tests when the mesh controller reconciles the host. Each run starts a dozen programs, and a node's tasks change far
+// more often than its mesh.
+
+import { expect, test } from "vitest";
+import type { MeshRoutes } from "../../../src/core/model/routes.ts";
+import type { NodeAssignment } from "../../../src/core/model/assignments.ts";
+import { MeshController } from "../../../workers/agent/network/mesh/mesh-controller.ts";
+import { NODE } from "../agent-world.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { silentLog } from "../../fakes/silent-log.ts";
+
+/** This mesh does not include the node itself, so the tests change nothing on this machine. */
+const MESH: MeshRoutes = {
+  kind: "mesh",
+  addressPool: "10.210.0.0/16",
+  servicePool: "10.210.224.0/19",
+  encryption: "off",
+  port: 51_820,
+  nodes: [],
+};
+
+class Mesh {
+  readonly clock = new FakeClock();
+  isBroken = false;
+  #programs = 0;
+  readonly #part = new MeshController({
+    run: () => {
+      this.#programs++;
+      return Promise.resolve({ exitCode: this.isBroken ? 1 : 0, stdout: "[]", stderr: "broken" });
+    },
+    clock: this.clock,
+    lookup: () => Promise.resolve(undefined),
+    log: silentLog,
+    keyPath: "/nowhere/mesh.key",
+    directory: "/nowhere/mesh",
+    unitDirectory: "/nowhere",
+    recheckIntervalMs: 25_000,
+  });
+
+  /** Applies a view. Returns true if the controller ran any program on the host. */
+  async reconciles(mesh: MeshRoutes = MESH, node: NodeAssignment = NODE): Promise<boolean> {
+    const before = this.#programs;
+    await this.#part.apply({ mesh, node });
+    return this.#programs > before;
+  }
+}
+
+test("an unchanged mesh is reconciled again only after the recheck interval", async () => {
+  const mesh = new Mesh();
+  expect(await mesh.reconciles()).toBe(true);
+  expect(await mesh.reconciles(structuredClone(MESH), structuredClone(NODE))).toBe(false);
+  await mesh.clock.advance(24_999);
+  expect(await mesh.reconciles()).toBe(false);
+  await mesh.clock.advance(1);
+  expect(await mesh.reconciles()).toBe(true);
+});
+
+test("the mesh is reconciled immediately when the mesh or the node changes", async () => {
+  const mesh = new Mesh();
+  await mesh.reconciles();
+  const changed = { ...MESH, port: 51_821 };
+  expect(await mesh.reconciles(changed)).toBe(true);
+  expect(await mesh.reconciles(changed, { ...NODE, subnet: "10.210.2.0/24" })).toBe(true);
+});
+
+test("a failed mesh reconciliation is retried on the next call", async () => {
+  const mesh = new Mesh();
+  await mesh.reconciles();
+  mesh.isBroken = true;
+  await expect(mesh.reconciles({ ...MESH, port: 51_821 })).rejects.toThrow("look at the mesh");
+  mesh.isBroken = false;
+  expect(await mesh.reconciles()).toBe(true);
+});

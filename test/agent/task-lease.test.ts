@@ -1,0 +1,111 @@
+// Tests the task lease on a node, which protects tasks that must never run twice. Covers what renews the lease and what
+// happens when it expires.
+
+import { describe, expect, test } from "vitest";
+import { confirmLease, sendHeartbeat, initialLease, applyRenewal } from "../../workers/agent/session/lease-store.ts";
+import { AgentWorld, taskAssignmentOf } from "./agent-world.ts";
+
+const LEASE_MS = 20_000;
+
+/**
+ * Sends a heartbeat and renews the lease immediately. The renewal names the given assignments version, by default the
+ * one that the agent has stored.
+ */
+function confirm({ core }: AgentWorld, work = core.assignments.position): void {
+  core.lease.renew(core.lease.recordHeartbeat(), 6_000, work, core.assignments.position);
+}
+
+async function started(): Promise<AgentWorld> {
+  const world = await new AgentWorld().start();
+  await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS }));
+  confirm(world);
+  await world.clock.advance(2_000);
+  expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
+  return world;
+}
+
+function stops({ engine }: AgentWorld): number {
+  return engine.calls.filter((call) => call.startsWith("stopContainer")).length;
+}
+
+describe("the task lease", () => {
+  test("a task lease is renewed only by a renewal that names assignments the node has already stored", () => {
+    const work = { epoch: 1, generation: 7 };
+    const { lease, seq } = sendHeartbeat(initialLease(), 1_000);
+    const granted = applyRenewal(lease, seq, 6_000, work);
+    expect(confirmLease(granted, { epoch: 1, generation: 6 }).confirmedBootMs).toBe(Number.NEGATIVE_INFINITY);
+    expect(confirmLease(granted, work).confirmedBootMs).toBe(1_000);
+    expect(confirmLease(granted, { epoch: 2, generation: 1 }).confirmedBootMs).toBe(1_000);
+    const bare = applyRenewal(lease, seq, 6_000);
+    expect(confirmLease(bare, work).confirmedBootMs, "a grant that names no work").toBe(Number.NEGATIVE_INFINITY);
+  });
+
+  test("a lease renewal does not restart a task before the assignments that it names have arrived", async () => {
+    const world = await started();
+    await world.clock.advance(LEASE_MS + 11_000);
+    expect(world.engine.running).toEqual([]);
+    confirm(world, { epoch: 1, generation: 99 });
+    await world.clock.advance(5_000);
+    expect(world.engine.running, "the work that it is for has not come").toEqual([]);
+    expect(world.status(1)?.state).not.toBe("running");
+  });
+
+  test("an expired task lease stops the container without counting as a failure, and a renewal starts the task again", async () => {
+    const world = await started();
+    await world.clock.advance(LEASE_MS - 3_000);
+    expect(world.engine.running).toHaveLength(1);
+    await world.clock.advance(1_500);
+    expect(stops(world)).toBe(1);
+    await world.clock.advance(15_000);
+    expect(world.engine.running).toEqual([]);
+    expect(world.status(1)).toMatchObject({ attempt: 2, interrupted: 1 });
+    expect(world.status(1)?.reason).toContain("waits for its lease: no coordinator has confirmed it for 20 s");
+    confirm(world);
+    await world.clock.advance(2_000);
+    expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, reason: "" });
+  });
+
+  test("after a reboot a task with a lease does not run until a coordinator renews the lease", async () => {
+    const world = await started();
+    await world.reboot();
+    await world.clock.advance(30_000);
+    expect(world.engine.running).toEqual([]);
+    confirm(world);
+    await world.clock.advance(2_000);
+    expect(world.engine.running).toHaveLength(1);
+  });
+
+  test("a task lease keeps only its remaining time after an agent restart", async () => {
+    const world = await started();
+    await world.clock.advance(10_000);
+    await world.stop();
+    await world.start();
+    await world.clock.advance(5_000);
+    expect(world.engine.running).toHaveLength(1);
+    await world.clock.advance(5_000);
+    expect(stops(world)).toBe(1);
+  });
+
+  test("an expired task lease also stops a task that is draining connections", async () => {
+    const world = new AgentWorld();
+    world.connections = { openTo: async () => 1, forget: async () => {} };
+    await world.start();
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000 }));
+    confirm(world);
+    await world.clock.advance(2_000);
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000, desired: "shutdown" }));
+    await world.clock.advance(10_000);
+    expect(stops(world)).toBe(0);
+    await world.clock.advance(9_000);
+    expect(stops(world)).toBe(1);
+  });
+
+  test("tasks without a task lease keep running when another task's lease expires", async () => {
+    const world = await new AgentWorld().start();
+    await world.assign(taskAssignmentOf(1), taskAssignmentOf(2, { leaseMs: LEASE_MS }));
+    confirm(world);
+    await world.clock.advance(60_000);
+    expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
+    expect(world.engine.running).toHaveLength(1);
+  });
+});

@@ -1,0 +1,98 @@
+// Tests the certificate loop against an in-memory certificate authority: when it renews, and what its requests contain.
+
+import { expect, test } from "vitest";
+import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import { CertificateController } from "../../../src/coordinator/certificates/certificate-controller.ts";
+import { emptyState } from "../../../src/core/model/world.ts";
+import { type CertificateIssuer, IssueRefusedError, type IssueRequest } from "../../../src/ports/certificate-issuer.ts";
+import type { Store } from "../../../src/ports/store.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+
+const DAY_MS = 86_400_000;
+const HOST = "shop.example.com";
+
+/** A fake authority. Its certificates contain the time of issue, and the test sets its renewal advice. */
+class Authority implements CertificateIssuer {
+  readonly directoryUrl = "https://acme.test/directory";
+  readonly proofKind = () => "http" as const;
+  readonly requests: IssueRequest[] = [];
+  advice: { readonly fromMs: number; readonly untilMs: number; readonly goodForMs: number } | undefined;
+  refusal: IssueRefusedError | undefined;
+  readonly #clock: FakeClock;
+
+  constructor(clock: FakeClock) {
+    this.#clock = clock;
+  }
+
+  issue(request: IssueRequest): Promise<string> {
+    this.requests.push(request);
+    return this.refusal === undefined ? Promise.resolve(`${this.#clock.nowMs()}|`) : Promise.reject(this.refusal);
+  }
+
+  renewal = () => Promise.resolve(this.advice);
+}
+
+function start(refusal?: IssueRefusedError): {
+  readonly clock: FakeClock;
+  readonly authority: Authority;
+  readonly loop: CertificateController;
+} {
+  const clock = new FakeClock();
+  const authority = new Authority(clock);
+  authority.refusal = refusal;
+  let revision = 0;
+  const store: Pick<Store, "commit"> = { commit: async () => ({ revision: ++revision, events: [] }) };
+  const state = emptyState();
+  const ingress = [{ host: HOST, path: "/", port: 80, tls: "auto" }];
+  state.service.set("s1", { id: "s1", version: 1, name: "web" } as never);
+  state.serviceVersion.set("s1/1", { id: "s1/1", serviceId: "s1", version: 1, spec: { ingress } } as never);
+  const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined });
+  const context = { ...controllerContext(clock), queue };
+  const loop = new CertificateController(context, {
+    issuer: authority,
+    maker: {
+      newKey: () => "key",
+      newAuthority: () => "",
+      newCertificate: () => "",
+      describe: (pem) => {
+        const notBeforeMs = Number(pem.split("|")[0]);
+        return { issuer: "test", notBeforeMs, notAfterMs: notBeforeMs + 90 * DAY_MS };
+      },
+    },
+    seal: (text) => text,
+    unseal: (sealed) => sealed,
+    jitterOf: () => 0.5,
+    laggingNodes: () => [],
+    networkErrors: () => new Map(),
+  });
+  loop.start();
+  return { clock, authority, loop };
+}
+
+test("a certificate is renewed within hours when its authority asks for an early replacement", async () => {
+  const { clock, authority, loop } = start();
+  await clock.advance(0);
+  expect(authority.requests).toHaveLength(1);
+  expect(authority.requests[0]).not.toHaveProperty("replaces");
+  const first = `${clock.nowMs()}|key`;
+  await clock.advance(DAY_MS);
+  expect(authority.requests).toHaveLength(1);
+  // The renewal window has already passed, as after a mass revocation.
+  authority.advice = { fromMs: clock.nowMs() - 2_000, untilMs: clock.nowMs() - 1_000, goodForMs: 6 * 3_600_000 };
+  await clock.advance(7 * 3_600_000);
+  expect(authority.requests.length).toBeGreaterThanOrEqual(2);
+  // The advised window stays in the past. This must not cause a tight loop of orders.
+  expect(authority.requests.length).toBeLessThan(10);
+  expect(authority.requests[1]).toMatchObject({ host: HOST, replaces: first });
+  loop.stop();
+});
+
+test("a rate-limited certificate order is not retried before the time that the authority specifies", async () => {
+  const { clock, authority, loop } = start(new IssueRefusedError("too many certificates", 5 * 3_600_000));
+  await clock.advance(5 * 3_600_000 - 1_000);
+  expect(authority.requests).toHaveLength(1);
+  await clock.advance(2_000);
+  expect(authority.requests).toHaveLength(2);
+  loop.stop();
+});

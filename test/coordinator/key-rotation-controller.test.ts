@@ -1,0 +1,57 @@
+// Tests when the token issuer gets a new signing key, and how long a retired key is kept.
+
+import { describe, expect, test } from "vitest";
+import {
+  KEY_RETENTION_MS,
+  KEY_LIFETIME_MS,
+  planKeys,
+  rotateKeys,
+} from "../../src/coordinator/keys/key-rotation-controller.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import type { IssuerKey } from "../../src/core/model/records.ts";
+import { applyChanges, emptyState, type MutableState } from "../../src/core/model/world.ts";
+
+function key(id: string, createdAtMs: number): IssuerKey {
+  return { id, publicJwk: "{}", sealedPrivateJwk: "", createdAtMs };
+}
+
+function stateWith(...keys: readonly IssuerKey[]): MutableState {
+  const state = emptyState();
+  for (const one of keys) state.issuerKey.set(one.id, one);
+  return state;
+}
+
+describe("signing key rotation", () => {
+  test("a signing key is retired and replaced when it is a month old, and not earlier", () => {
+    const state = stateWith(key("a", 0));
+    expect(planKeys(state, KEY_LIFETIME_MS - 1).isNewDue).toBe(false);
+    applyChanges(state, rotateKeys(state, KEY_LIFETIME_MS, key("b", KEY_LIFETIME_MS)).changes);
+    expect([...state.issuerKey.keys()]).toEqual(["a", "b"]);
+    expect(state.issuerKey.get("a")?.retiredAtMs).toBe(KEY_LIFETIME_MS);
+    expect(rotateKeys(state, KEY_LIFETIME_MS + 1, key("c", KEY_LIFETIME_MS + 1)).changes).toEqual([]);
+  });
+
+  test("a retired signing key is dropped only when neither nodes nor tokens need it", () => {
+    const retired: IssuerKey = { ...key("a", 0), retiredAtMs: KEY_LIFETIME_MS };
+    const nowMs = KEY_LIFETIME_MS + KEY_RETENTION_MS;
+    const state = stateWith(retired, key("b", nowMs));
+    expect(planKeys(state, nowMs - 1).drop).toEqual([]);
+    expect(planKeys(state, nowMs).drop).toEqual([retired]);
+    const token = {
+      id: asId<"token">("t"),
+      index: 1,
+      name: "t",
+      role: "viewer",
+      createdAtMs: 5,
+      expiresAtMs: nowMs * 2,
+    } as const;
+    state.userToken.set("t", token);
+    expect(planKeys(state, nowMs).drop).toEqual([]);
+    state.userToken.set("t", { ...token, revokedAtMs: 6 });
+    expect(planKeys(state, nowMs).drop).toEqual([retired]);
+  });
+
+  test("a new signing key is due when the state has none", () => {
+    expect(planKeys(stateWith(), 1).isNewDue).toBe(true);
+  });
+});

@@ -1,0 +1,148 @@
+// Tests the upgrade of one agent through the agent itself. If the coordinator or the agent is killed, the next attempt
+// must finish the upgrade.
+
+import { createHash } from "node:crypto";
+import { gunzipSync, gzipSync } from "node:zlib";
+import { expect, test } from "vitest";
+import { AgentUpgrades } from "../../../src/coordinator/nodes/agent-upgrades.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { ExecOptions, ExecResult } from "../../../src/ports/host-shell.ts";
+import { authorizedKeysLine } from "../../../src/ssh/bootstrap/access.ts";
+import { TOOL_PROGRAMS } from "../../../src/ssh/bootstrap/network-plan.ts";
+import { PREFLIGHT_SCRIPT } from "../../../src/ssh/bootstrap/preflight-script.ts";
+import { HandshakeLimits } from "../../../src/ssh/handshake-limits.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+import { preflightOutput } from "../../ssh/host-facts.ts";
+
+const hash = (content: string | Uint8Array): string => createHash("sha256").update(content).digest("hex");
+const [OLD, NEW] = [hash("old"), hash("new")];
+const KEY = "ssh-ed25519 AAAA cluster";
+/** The time from an agent's start until its network configuration is applied. */
+const SETTLES_MS = 2_000;
+
+/** A fake clock that advances whenever a caller sleeps. */
+class AutoAdvancingClock extends FakeClock {
+  override sleep(delayMs: number): Promise<void> {
+    return this.advance(delayMs);
+  }
+}
+
+type Victim = "the coordinator" | "the agent";
+
+/** A fake host with its files and its running agent. The host is reachable only through that agent. */
+class NodeHost {
+  readonly clock = new AutoAdvancingClock();
+  installed = OLD;
+  running = OLD;
+  readonly files = new Map<string, string>();
+  /** Whether the agent's binary or one of its files changed after the agent started. */
+  #isStale = false;
+  #sessions = 1;
+  #settledAtMs = 0;
+  /** The number of kill points passed so far. There is one before and one after each command. */
+  killPoints = 0;
+  killAt = Infinity;
+  readonly #victim: Victim;
+
+  constructor(victim: Victim) {
+    this.#victim = victim;
+  }
+
+  get contact() {
+    return { sessionCount: this.#sessions, isSettled: this.clock.bootMs() >= this.#settledAtMs };
+  }
+
+  #restart(): void {
+    this.running = this.installed;
+    this.#isStale = false;
+    this.#sessions += 1;
+    this.#settledAtMs = this.clock.bootMs() + SETTLES_MS;
+  }
+
+  async exec(argv: readonly string[], { stdin = "" }: ExecOptions = {}): Promise<ExecResult> {
+    this.#passKillPoint();
+    const stdout = this.#run(argv, stdin);
+    this.#passKillPoint();
+    return { exitCode: 0, stdout, stderr: "" };
+  }
+
+  #passKillPoint(): void {
+    this.killPoints += 1;
+    if (this.killPoints !== this.killAt) return;
+    // systemd restarts the agent.
+    if (this.#victim === "the agent") this.#restart();
+    throw new DavitError("unavailable", `${this.#victim} was killed`);
+  }
+
+  #run(argv: readonly string[], stdin: string | Uint8Array): string {
+    if (argv.includes(PREFLIGHT_SCRIPT)) return this.#facts();
+    if (argv.includes("davit-upload")) {
+      this.installed = hash(gunzipSync(Buffer.from(stdin)));
+      this.#isStale = true;
+      return "";
+    }
+    if (argv.includes("davit-start")) {
+      this.#restart();
+      return "";
+    }
+    if (argv[0] === "sha256sum") return `${this.installed}  ${argv[1] ?? ""}\n`;
+    return this.#write(stdin.toString());
+  }
+
+  #write(input: string): string {
+    const changed = input
+      .trim()
+      .split("\n")
+      .map((line) => line.split(" "))
+      .filter(([path = "", , text = ""]) => this.files.get(path) !== text);
+    for (const [path = "", , text = ""] of changed) this.files.set(path, text);
+    this.#isStale ||= changed.length > 0;
+    return changed.map(([path]) => `changed ${path}\n`).join("");
+  }
+
+  #facts(): string {
+    return preflightOutput({
+      docker: "/usr/sbin/dockerd\nserver 20.10.24 1.41\nactive",
+      tools: TOOL_PROGRAMS.join("\n"),
+      user: "davit",
+      keys: authorizedKeysLine(KEY),
+      node: "{}",
+      "unit-active": "active",
+      "unit-stale": this.#isStale ? "davit" : "",
+      binary: this.installed,
+    });
+  }
+}
+
+/** Upgrades the node from a newly started coordinator. */
+async function upgrade(host: NodeHost): Promise<void> {
+  const model = new WorldModel();
+  const node = model.state.node.get(model.node("n1")) ?? expect.fail("there is no node");
+  const upgrades = new AgentUpgrades({
+    clock: host.clock,
+    handshakeLimits: new HandshakeLimits(),
+    clusterKey: { publicKey: KEY, privateKey: "" },
+    binaryFor: async () => ({ sha256: NEW, pack: async () => gzipSync("new") }),
+    agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),
+    coordinator: { connectionStatusOf: () => host.contact, messageOf: () => "" },
+  });
+  await upgrades.upgrade(node, {}, () => undefined, new AbortController().signal);
+}
+
+test.each(["the coordinator", "the agent"] as const)(
+  "when %s is killed at any point of an agent upgrade, the next attempt ends with the new agent ready",
+  async (victim) => {
+    const whole = new NodeHost(victim);
+    await upgrade(whole);
+    expect([whole.running, whole.contact.isSettled]).toEqual([NEW, true]);
+    expect(whole.killPoints).toBeGreaterThan(8);
+    for (let at = 1; at <= whole.killPoints; at++) {
+      const host = new NodeHost(victim);
+      host.killAt = at;
+      await expect(upgrade(host), `killed at ${at}`).rejects.toThrow(`${victim} was killed`);
+      await upgrade(host);
+      expect([host.running, host.contact.isSettled], `killed at ${at}`).toEqual([NEW, true]);
+    }
+  },
+);

@@ -1,0 +1,53 @@
+// Tests the updates that a node receives while its host shuts down: the number of its tasks that are still moving, sent
+// whenever it changes.
+
+import { expect, test } from "vitest";
+import type { CommitQueue, CommitRequest } from "../../../src/coordinator/commit-queue.ts";
+import { LeavingNodes } from "../../../src/coordinator/sessions/leaving-nodes.ts";
+import type { State } from "../../../src/core/model/world.ts";
+import { silentLog } from "../../fakes/silent-log.ts";
+import { template } from "../../fakes/world-model.ts";
+import { nodeId, nodes, placesOf, replicated } from "../../core/place/placing.ts";
+
+test("a node that shuts down is notified of each change in its number of moving tasks, and one event describes the move", () => {
+  const world = nodes(2);
+  world.deploy("web", replicated(4), template({ settleMs: 2_000 }));
+  world.deploy("agent", { kind: "global" }, template({ image: "agent:v1" }));
+  world.run(20_000);
+  const told: number[] = [];
+  const events: string[] = [];
+  const queue = {
+    state: world.state,
+    commit: async (build: (state: State) => CommitRequest) =>
+      void events.push(...(build(world.state).events ?? []).map(({ message }) => message)),
+  } as unknown as CommitQueue;
+  const leaving = new LeavingNodes({ queue, log: silentLog, sendMovingCount: (_, tasks) => void told.push(tasks) });
+  const pass = (): void => {
+    for (const id of leaving.ids) world.leaving.add(id);
+    world.planUntilIdle();
+    leaving.sendCounts();
+  };
+  pass();
+  expect(told).toEqual([]);
+  leaving.setLeaving(nodeId("n1"), true);
+  pass();
+  pass();
+  expect(told).toEqual([2]);
+  expect(events).toEqual(["n1 shuts down: moving 2 tasks away; 1 stays with it"]);
+  // The same agent starts a new session. It has not seen the messages of the previous one.
+  leaving.setLeaving(nodeId("n1"), true);
+  pass();
+  expect(told).toEqual([2, 2]);
+  world.run(10_000, pass);
+  expect(told.at(-1)).toBe(0);
+  expect(placesOf(world, "web")).toEqual(["n2", "n2", "n2", "n2"]);
+  expect(events).toHaveLength(1);
+  leaving.onSessionClosed(nodeId("n1"));
+  const before = told.length;
+  world.deploy("web", replicated(1), template());
+  pass();
+  expect(told).toHaveLength(before);
+  expect([...leaving.ids]).toEqual(["n1"]);
+  leaving.setLeaving(nodeId("n1"), false);
+  expect([...leaving.ids]).toEqual([]);
+});

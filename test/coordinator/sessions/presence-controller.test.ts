@@ -1,0 +1,196 @@
+// Tests how the coordinator tracks node presence: simultaneous changes are evaluated and committed once, and stalls or
+// a full disk do not distort the result.
+
+import { describe, expect, test } from "vitest";
+import { DiskFullError } from "../../../src/core/model/errors.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import { PresenceController } from "../../../src/coordinator/sessions/presence-controller.ts";
+import type { Commit, Store } from "../../../src/ports/store.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+
+describe("node presence", () => {
+  test("many nodes that connect, disconnect or are lost together cause one presence update, and their loss is one commit", async () => {
+    const world = new WorldModel();
+    const ids = Array.from({ length: 50 }, (_, at) => world.node(`n${at + 1}`));
+    const clock = new FakeClock();
+    const commits: Commit[] = [];
+    const store: Pick<Store, "commit"> = {
+      commit: async (commit) => ({ revision: commits.push(commit), events: [] }),
+    };
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      fatal: (error) => expect.fail(error.message),
+    });
+    let changes = 0;
+    const onChange = (): void => void changes++;
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceController(context, {
+      probeThrough: async () => false,
+      isLeaving: () => false,
+      onChange,
+    });
+    loop.start();
+    changes = 0;
+    for (const id of ids) loop.heartbeat(id);
+    await clock.advance(1);
+    expect(changes).toBe(1);
+    const [gone, others] = [ids.slice(0, 20), ids.slice(20)];
+    const before = loop.presence;
+    for (const id of gone) loop.contactLost(id);
+    await clock.advance(1);
+    expect(changes).toBe(2);
+    expect(loop.presence).not.toBe(before);
+    const same = loop.presence;
+    for (let turn = 0; turn < 5; turn++) {
+      for (const id of others) loop.heartbeat(id);
+      await clock.advance(250);
+    }
+    expect(loop.presence).toBe(same);
+    for (let turn = 0; turn < 8; turn++) {
+      for (const id of others) loop.heartbeat(id);
+      await clock.advance(1_000);
+    }
+    const losses = commits.map(({ changes: written }) => written.filter(({ kind }) => kind === "nodeStatus").length);
+    expect(losses.filter((count) => count > 0)).toEqual([20]);
+    loop.stop();
+  });
+
+  test("a lost node is recorded with the time at which it was declared lost, even if the commit is slow", async () => {
+    const world = new WorldModel();
+    const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
+    const clock = new FakeClock();
+    const commits: Commit[] = [];
+    const slow = Promise.withResolvers<void>();
+    const store: Pick<Store, "commit"> = {
+      commit: async (commit) => {
+        if (commits.length === 0) await slow.promise;
+        return { revision: commits.push(commit), events: [] };
+      },
+    };
+    const fatal = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceController(context, {
+      probeThrough: async () => false,
+      isLeaving: () => false,
+      onChange: () => {},
+    });
+    loop.start();
+    const event = { type: "t", subject: { kind: "cluster", id: "c", name: "c" }, message: "m" } as const;
+    const first = queue.commit(() => ({ changes: [], events: [event], result: undefined }));
+    while (loop.presence.get(lost ?? asId("none")) !== "lost") {
+      for (const id of others) loop.heartbeat(id);
+      await clock.advance(250);
+    }
+    const judgedMs = clock.nowMs();
+    loop.stop();
+    await clock.advance(5_000);
+    // Wall time has whole milliseconds, but boot time does not.
+    clock.stepWall(0.3);
+    slow.resolve();
+    await first;
+    await clock.advance(1);
+    expect(queue.state.nodeStatus.get(lost ?? "")?.unseenSinceMs).toBe(judgedMs);
+  });
+
+  test("after a coordinator stall, a lost node counts as only just silent, because no heartbeat could be received", async () => {
+    const world = new WorldModel();
+    const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
+    const clock = new FakeClock();
+    const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
+    const fatal = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceController(context, {
+      probeThrough: async () => false,
+      isLeaving: () => false,
+      onChange: () => {},
+    });
+    const id = lost ?? asId("none");
+    loop.start();
+    while (loop.presence.get(id) !== "lost") {
+      for (const other of others) loop.heartbeat(other);
+      await clock.advance(250);
+    }
+    loop.refreshIfStale();
+    expect(loop.silentMs(id)).toBeGreaterThan(5_000);
+    // Simulates a suspended process, in which no timer fires.
+    loop.stop();
+    await clock.advance(5_000);
+    loop.refreshIfStale();
+    expect(loop.presence.get(id)).toBe("silent");
+    expect(loop.silentMs(id)).toBe(0);
+  });
+
+  test("catching up after a short coordinator pause suspends failover if most nodes became silent during it", async () => {
+    const world = new WorldModel();
+    const ids = ["n1", "n2", "n3"].map((name) => world.node(name));
+    const clock = new FakeClock();
+    const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
+    const fatal = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceController(context, {
+      probeThrough: async () => false,
+      isLeaving: () => false,
+      onChange: () => {},
+    });
+    loop.start();
+    for (const id of ids) loop.heartbeat(id);
+    await clock.advance(2_500);
+    loop.stop();
+    await clock.advance(1_500);
+    expect(loop.failoverSuspended).toBe(false);
+    loop.refreshIfStale();
+    expect(loop.failoverSuspended).toBe(true);
+  });
+
+  test("the loss of a node while the disk is full is recorded once there is space", async () => {
+    const world = new WorldModel();
+    const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
+    const clock = new FakeClock();
+    let isFull = true;
+    const store: Pick<Store, "commit"> = {
+      commit: async () => {
+        if (isFull) throw new DiskFullError("the disk is full");
+        return { revision: 1, events: [] };
+      },
+    };
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      fatal: (error) => expect.fail(error.message),
+    });
+    const context = { ...controllerContext(clock), queue };
+    const loop = new PresenceController(context, {
+      probeThrough: async () => false,
+      isLeaving: () => false,
+      onChange: () => undefined,
+    });
+    loop.start();
+    for (const id of [lost, ...others]) if (id !== undefined) loop.heartbeat(id);
+    const goOn = async (seconds: number): Promise<void> => {
+      for (let turn = 0; turn < seconds; turn++) {
+        for (const id of others) loop.heartbeat(id);
+        await clock.advance(1_000);
+      }
+    };
+    await goOn(20);
+    const unseen = (): unknown => lost && queue.state.nodeStatus.get(lost)?.unseenSinceMs;
+    expect([lost && loop.presence.get(lost), unseen()]).toEqual(["lost", undefined]);
+    isFull = false;
+    await goOn(2);
+    expect(unseen()).toBeTypeOf("number");
+    loop.stop();
+  });
+});

@@ -1,0 +1,76 @@
+// Tests that agent reports reach the state, even when the batch that contained them is rejected.
+
+import { expect, test } from "vitest";
+import { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import { BATCH_MS, ReportBatcher } from "../../../src/coordinator/sessions/report-batcher.ts";
+import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
+import { asId, type TaskId } from "../../../src/core/model/ids.ts";
+import type { EventDraft, TaskStatus } from "../../../src/core/model/records.ts";
+import { emptyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
+import type { Commit, CommitResult, Store } from "../../../src/ports/store.ts";
+import { FakeClock, settle } from "../../fakes/fake-clock.ts";
+
+const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {}, with: () => SILENT };
+
+/** Creates Observations on this state and collects the committed events. */
+function createObservations(state: MutableState, refusalOf: () => DavitError | undefined = () => undefined) {
+  const events: EventDraft[] = [];
+  const commit = async (committed: Commit): Promise<CommitResult> => {
+    const refusal = refusalOf();
+    if (refusal !== undefined) throw refusal;
+    events.push(...committed.events);
+    return { revision: 1, events: committed.events.map((event) => ({ ...event, revision: 1, seq: 1, atMs: 0 })) };
+  };
+  const clock = new FakeClock();
+  const store = { commit } as unknown as Store;
+  const queue = new CommitQueue({ store, clock, epoch: 1, state, revision: 0, fatal: () => {} });
+  return { observations: new ReportBatcher(queue, clock, SILENT), clock, queue, events };
+}
+
+function status(id: TaskId, attempt: number): TaskStatus {
+  return { id, state: "running", attempt, reason: "", exhausted: false, stateAtMs: attempt };
+}
+
+test.each([
+  ["a report whose group of changes is refused", new DavitError("out_of_sequence", "changed in between"), BATCH_MS],
+  ["a report that a full disk does not take", new DiskFullError("the disk is full"), 1_000],
+])(
+  "%s is committed with the next batch, unless the agent has sent a newer status",
+  async (_title, refusal, retryMs) => {
+    const [task, other] = [asId<"task">("t1"), asId<"task">("t2")];
+    const node = asId<"node">("n1");
+    const state = emptyState();
+    for (const id of [task, other])
+      state.task.set(id, { id, nodeId: node, serviceId: asId<"service">("s1"), slot: 1 } as never);
+    let refusals = 1;
+    const { observations, clock, queue } = createObservations(state, () => (refusals-- > 0 ? refusal : undefined));
+    observations.tasks(node, [status(task, 1), status(other, 1)], []);
+    await clock.advance(BATCH_MS);
+    await settle();
+    expect(queue.state.taskStatus.size).toBe(0);
+    observations.tasks(node, [status(other, 2)], []);
+    await clock.advance(retryMs);
+    await settle();
+    expect([task, other].map((id) => queue.state.taskStatus.get(id)?.attempt)).toEqual([1, 2]);
+  },
+);
+
+test("an event about a task whose service was removed names the service and the task", async () => {
+  const state = emptyState();
+  const [id, nodeId, serviceId] = [asId<"task">("t1"), asId<"node">("node1"), asId<"service">("s1")];
+  state.task.set(id, { id, nodeId, serviceId, specVersion: 2, slot: 3, desired: "shutdown" } as never);
+  state.node.set(nodeId, { id: nodeId, name: "n1" } as never);
+  state.serviceVersion.set(versionKey(serviceId, 2), { serviceId, version: 2, spec: { name: "shop_web" } } as never);
+  const { observations, clock, events } = createObservations(state);
+  observations.tasks(nodeId, [{ ...status(id, 1), state: "shutdown" }], []);
+  await clock.advance(BATCH_MS);
+  await settle();
+  expect(events).toMatchObject([
+    {
+      type: "task.shutdown",
+      subject: { name: "shop_web.3" },
+      message: "shop_web.3 on n1: shutdown",
+      data: { service: "shop_web", node: "n1" },
+    },
+  ]);
+});

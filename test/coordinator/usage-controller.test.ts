@@ -1,0 +1,172 @@
+// Tests usage measurement: how often nodes are polled, how restarts and faulty nodes are handled, and how the history
+// survives a coordinator restart.
+
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import fc from "fast-check";
+import { expect, onTestFinished, test } from "vitest";
+import type { UsageView } from "../../src/contract/usage.ts";
+import { type HistoryFile, createHistoryFile } from "../../src/coordinator/usage/history-file.ts";
+import { UsageController } from "../../src/coordinator/usage/usage-controller.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import type { TaskCounters, UsageReading } from "../../src/core/model/usage-counters.ts";
+import { controllerContext } from "../fakes/controller-context.ts";
+import { FakeClock } from "../fakes/fake-clock.ts";
+import { historyInMemory, steadyReading } from "../fakes/model-usage.ts";
+import { silentLog } from "../fakes/silent-log.ts";
+import { template, WorldModel } from "../fakes/world-model.ts";
+
+/** A cluster of two nodes, each with one task of "web". */
+class MeteredCluster {
+  readonly model = new WorldModel();
+  readonly clock = new FakeClock();
+  readonly warnings: string[] = [];
+  asked = 0;
+  /** Replaces the reading that n2 returns. */
+  answer: (reading: UsageReading) => unknown = (reading) => reading;
+
+  constructor() {
+    for (const name of ["n1", "n2"]) this.model.node(name);
+    this.model.deploy("web", { kind: "global" }, template());
+    this.model.run(5_000);
+  }
+
+  async start(file: HistoryFile = historyInMemory()): Promise<UsageController> {
+    const { model, clock } = this;
+    const log = { ...silentLog, warn: (message: string) => void this.warnings.push(message), with: () => log };
+    const context = { ...controllerContext(clock, model), log };
+    const meter = new UsageController(context, {
+      file,
+      fetchCounters: async (node) => {
+        const reading = steadyReading(model.state, node, clock.bootMs());
+        if (node.name === "n1") this.asked += 1;
+        return node.name === "n2" ? await this.answer(reading) : reading;
+      },
+    });
+    meter.start();
+    // Waits until the meter has loaded its history file.
+    await meter.history("web", 60);
+    return meter;
+  }
+
+  async present(meter: UsageController): Promise<UsageView> {
+    const usage = meter.present();
+    await this.clock.advance(5_000);
+    return await usage;
+  }
+}
+
+function withTasks(reading: UsageReading, changes: Partial<Record<keyof TaskCounters, unknown>>): object {
+  const tasks = Object.entries(reading.tasks).map(([id, task]) => [id, { ...task, ...changes }] as const);
+  return { ...reading, tasks: Object.fromEntries(tasks) };
+}
+
+function dataDir(): string {
+  const folder = mkdtempSync(join(tmpdir(), "davit-usage-"));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+test("a node's usage is polled once a minute when there are no clients, and concurrent callers share one measurement", async () => {
+  const cluster = new MeteredCluster();
+  const meter = await cluster.start();
+  await cluster.clock.advance(605_000);
+  expect(cluster.asked).toBe(11);
+  const many = Array.from({ length: 50 }, () => meter.present());
+  const usage = await cluster.present(meter);
+  expect(new Set(await Promise.all(many))).toEqual(new Set([usage]));
+  expect(usage.services).toMatchObject([{ cpuCores: 0.1, memoryBytes: 64 * 2 ** 20, sentBytesPerSecond: 8_192 }]);
+  await cluster.present(meter);
+  expect(cluster.asked).toBe(14);
+});
+
+test.each([
+  ["is too old", () => Promise.reject(new DavitError("not_found", "404")), "run davit upgrade"],
+  ["hangs", () => new Promise(() => undefined), "did not answer within 4 s"],
+  ["sends nonsense", () => "<html>", "cannot read"],
+])(
+  "a node whose agent %s is reported as missing, and the other nodes are still measured",
+  async (_, answer, reason) => {
+    const cluster = new MeteredCluster();
+    cluster.answer = answer;
+    const usage = await cluster.present(await cluster.start());
+    expect(usage.missing).toEqual([{ node: "n2", reason: expect.stringContaining(reason) }]);
+    expect(usage).toMatchObject({ nodes: [{ name: "n1", cpuCores: 0.5 }], services: [{ cpuCores: 0.05 }] });
+  },
+);
+
+test("a new container's usage counts from zero, a decreased counter gives no rate, and a rebooted host is measured again", async () => {
+  const cluster = new MeteredCluster();
+  const meter = await cluster.start();
+  await cluster.present(meter);
+  cluster.answer = (reading) => withTasks(reading, { containerId: "new", ageMs: 3_000, cpuSeconds: 2 });
+  expect((await cluster.present(meter)).tasks[1]?.cpuCores).toBe(0.5);
+  cluster.answer = (reading) => withTasks(reading, { containerId: "new", cpuSeconds: 1 });
+  expect((await cluster.present(meter)).tasks.map(({ cpuCores }) => cpuCores)).toEqual([0.05, undefined]);
+  cluster.answer = (reading) => ({ ...reading, bootId: "other" });
+  expect((await cluster.present(meter)).tasks[1]?.cpuCores).toBe(0.05);
+});
+
+test("malformed counters from a node never produce non-numeric usage or affect the tasks of other nodes", async () => {
+  const cluster = new MeteredCluster();
+  const meter = await cluster.start();
+  await fc.assert(
+    fc.asyncProperty(fc.jsonValue({ maxDepth: 1 }), async (value) => {
+      const tasks = Object.fromEntries(cluster.model.live("web").map(({ id }) => [id, { memoryBytes: value }]));
+      cluster.answer = (reading) => ({ ...reading, node: value, services: value, tasks });
+      const usage = await cluster.present(meter);
+      expect(usage.tasks).toMatchObject([{ name: "web.n1", memoryBytes: 32 * 2 ** 20 }, { name: "web.n2" }]);
+      expect(usage.services[0]?.memoryBytes).toSatisfy((sum: number) => Number.isFinite(sum) && sum >= 32 * 2 ** 20);
+    }),
+  );
+});
+
+test("silent nodes leave a gap in the usage history, and a service without tasks records zeros", async () => {
+  const cluster = new MeteredCluster();
+  cluster.model.deploy("off", { kind: "replicated", replicas: 0 }, template());
+  const meter = await cluster.start();
+  for (const presence of ["ready", "silent", "ready"] as const) {
+    for (const name of ["n1", "n2"]) cluster.model.presence.set(asId(name), presence);
+    await cluster.clock.advance(62_000);
+  }
+  expect((await meter.history("web", 180)).cpuCores).toEqual([0.1, null, 0.1]);
+  expect((await meter.history("n1", 180)).cpuCores).toEqual([0.5, null, 0.5]);
+  expect((await meter.history("off", 180)).cpuCores).toEqual([0, 0, 0]);
+});
+
+test("a coordinator crash loses less than five minutes of the usage history", async () => {
+  const [cluster, file] = [new MeteredCluster(), historyInMemory()];
+  await cluster.start(file);
+  await cluster.clock.advance(605_000);
+  const { cpuCores } = await (await cluster.start(file)).history("web", 360);
+  expect(cpuCores).toEqual([0.1, 0.1, null, null, null, null]);
+});
+
+test("the usage history is loaded after a restart, and starts empty with a warning if its file is damaged", async () => {
+  const [cluster, folder] = [new MeteredCluster(), dataDir()];
+  const first = await cluster.start(createHistoryFile(folder));
+  await cluster.clock.advance(62_000);
+  await first.flush();
+  first.stop();
+  await cluster.clock.advance(60_000);
+  const afterStart = async () => (await (await cluster.start(createHistoryFile(folder))).history("web", 120)).cpuCores;
+  expect([await afterStart(), readdirSync(folder), cluster.warnings]).toEqual([[0.1, null], ["usage.gz"], []]);
+  const whole = readFileSync(join(folder, "usage.gz"));
+  for (const bytes of [whole.subarray(0, 0), whole.subarray(0, -9), Buffer.from(whole).fill(7, 60, 64)]) {
+    writeFileSync(join(folder, "usage.gz"), bytes);
+    expect(await afterStart()).toEqual([null, null]);
+    expect(cluster.warnings.splice(0)).toEqual(["cannot read the history of usage; it starts empty"]);
+  }
+});
+
+test("a usage history that cannot be saved stays in memory, and a warning is logged", async () => {
+  const cluster = new MeteredCluster();
+  const meter = await cluster.start(createHistoryFile(join(dataDir(), "gone")));
+  await cluster.clock.advance(62_000);
+  await meter.flush();
+  meter.stop();
+  expect((await meter.history("web", 60)).cpuCores).toEqual([0.1]);
+  expect(cluster.warnings[0]).toContain("cannot save the history");
+});

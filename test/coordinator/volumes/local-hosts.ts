@@ -1,0 +1,53 @@
+// Runs the coordinator's real volume scripts in a local directory. Each node is a ScriptHost.
+
+import type { VolumeClientInput } from "../../../src/coordinator/volumes/volume-client.ts";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { Node, Volume } from "../../../src/core/model/records.ts";
+import type { HostCommands } from "../../../src/ports/host-shell.ts";
+import { RUNTIME_DIR, STATE_DIR } from "../../../src/ssh/paths.ts";
+import { ScriptHost } from "../../ssh/script-host.ts";
+
+export const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;
+
+export class LocalNode extends ScriptHost {
+  readonly node: Node;
+
+  constructor(name: string) {
+    super();
+    this.node = { id: name, name } as Node;
+  }
+}
+
+export function localHosts(...hosts: readonly LocalNode[]): VolumeClientInput {
+  const start = (node: Node, argv: readonly string[], input?: Uint8Array): ReturnType<ScriptHost["start"]> => {
+    const host = hosts.find((one) => one.node === node);
+    if (host === undefined) throw new Error(`there is no node ${node.name}`);
+    const local = (word: string): string =>
+      word.replaceAll(STATE_DIR, `${host.root}/state`).replaceAll(RUNTIME_DIR, host.root);
+    return host.start(argv.map(local), input);
+  };
+  const stream: VolumeClientInput["stream"] = async function* (node, argv, input = []) {
+    const { stdout, error } = await start(node, argv, Buffer.concat(await Array.fromAsync(input)));
+    yield stdout;
+    if (error !== undefined) throw error;
+  };
+  const shell = (node: Node): HostCommands =>
+    ({
+      exec: async (argv) => {
+        const { stdout, error } = await start(node, argv);
+        return { exitCode: error === undefined ? 0 : 1, stdout: stdout.toString(), stderr: reasonOf(error ?? "") };
+      },
+    }) as HostCommands;
+  return {
+    clusterId: "c",
+    stream,
+    shell,
+    // As between real nodes, the data arrives even if the sender then fails.
+    pipe: async (from, to) => {
+      const sent = await start(from.node, from.argv);
+      const received = await start(to.node, to.argv, sent.stdout);
+      const error = sent.error ?? received.error;
+      if (error !== undefined) throw error;
+    },
+  };
+}

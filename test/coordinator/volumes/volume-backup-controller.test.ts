@@ -1,0 +1,102 @@
+// Tests that volume backups and restores finish, however often the coordinator is killed and restarted.
+
+import { randomBytes } from "node:crypto";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { createSecretSealer } from "../../../src/auth/secret-values.ts";
+import { unseal } from "../../../src/auth/seal.ts";
+import { repositoryFormat } from "../../../src/coordinator/volumes/restic-client.ts";
+import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
+import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
+import type { State, World } from "../../../src/core/model/world.ts";
+import { Shop } from "../../core/commands/shop-with-data.ts";
+import { commandContext } from "../../fakes/command-context.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+
+/** The outcome of the next call to a node: it succeeds, or the coordinator dies before it receives the result. */
+type CallOutcome = "works" | "dies";
+
+const KEY = new Uint8Array(randomBytes(32));
+
+class Scenario {
+  readonly shop = new Shop();
+  readonly clock = new FakeClock();
+  readonly done: string[] = [];
+  readonly passwords = new Set<string | undefined>();
+  readonly #fates: CallOutcome[];
+  readonly context = controllerContext(this.clock, this.shop.world);
+  #part: VolumeBackupController;
+
+  constructor(fates: readonly CallOutcome[]) {
+    this.#fates = [...fates];
+    this.#part = this.#start();
+  }
+
+  worldOf = (state: State): World => ({ ...this.shop.world.world(), state });
+
+  #start(): VolumeBackupController {
+    const call = async (what: string, secrets: Readonly<Record<string, string>>): Promise<void> => {
+      this.done.push(what);
+      this.passwords.add(secrets["RESTIC_PASSWORD"]);
+      if (this.#fates.shift() !== "dies") return;
+      this.#part.stop();
+      this.#part = this.#start();
+      await new Promise(() => undefined);
+    };
+    const part = new VolumeBackupController(this.context, {
+      commandContext: () => commandContext(this.clock.nowMs()),
+      unseal: (sealed) => unseal(KEY, sealed),
+      newPassword: (name) => createSecretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
+      hosts: {
+        backUp: async ({ secrets }, { newFormat }) => {
+          await call(newFormat === undefined ? "again" : "first", secrets);
+          return { snapshot: "aa", bytes: 5, addedBytes: 5, note: "" };
+        },
+        restore: ({ secrets }) => call("restore", secrets),
+        newFormat: async () => 1,
+        snapshots: async () => [],
+        verify: async () => ({ files: 1, bytes: 5 }),
+      },
+    });
+    queueMicrotask(() => part.start());
+    return part;
+  }
+
+  /** Runs until no backup or restore is pending. Returns false if that does not happen. */
+  async run(): Promise<boolean> {
+    for (let turn = 0; turn < 30; turn++) {
+      await this.clock.advance(70_000);
+      const [record] = this.shop.world.state.volumeBackup.values();
+      if (record !== undefined && record.run === undefined) return true;
+    }
+    return false;
+  }
+}
+
+test("a restic repository uses format 2 only if every node can read it", () => {
+  expect(repositoryFormat(["0.14.0", "0.16.4-1", "1.0"])).toBe(2);
+  for (const other of ["0.12.1", "", "(none)"]) expect(repositoryFormat(["0.14.0", other])).toBe(1);
+});
+
+test("a killed coordinator repeats the interrupted backup or restore with the same password, and never repeats a finished one", async () => {
+  const fates = fc.array(fc.constantFrom<CallOutcome>("works", "dies"), { maxLength: 6 });
+  await fc.assert(
+    fc.asyncProperty(fates, async (given) => {
+      const story = new Scenario(given);
+      const { shop, worldOf } = story;
+      for (let turn = 0; turn < 2; turn++) {
+        shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf }));
+        expect(await story.run()).toBe(true);
+      }
+      shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+      expect(await story.run()).toBe(true);
+      expect(shop.world.state.volumeTransfer.size).toBe(1);
+      expect(story.passwords.size).toBe(1);
+      expect([...new Set(story.done)]).toEqual(["first", "again", "restore"]);
+      const deaths = given.slice(0, story.done.length).filter((fate) => fate === "dies").length;
+      expect(story.done.length).toBe(3 + deaths);
+    }),
+    { seed: 5, numRuns: 20 },
+  );
+});

@@ -1,0 +1,128 @@
+// Tests volume imports, exports, moves and replicas with the real tar, with disk errors and with files that change.
+
+import { spawnSync } from "node:child_process";
+import { afterAll, beforeEach, expect, test } from "vitest";
+import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
+import { createVolumeClient } from "../../../src/coordinator/volumes/volume-client.ts";
+import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
+import { LIST } from "../../ssh/script-host.ts";
+import { tarOf } from "../../tar-archive.ts";
+import { localHosts, LocalNode, VOLUME } from "./local-hosts.ts";
+
+const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
+const volumes = createVolumeClient(localHosts(from, to));
+const copies = createVolumeReplicaClient(localHosts(from, to));
+const DATA = "volumes/data/_data";
+const PLACING = { transferId: "t1", replaces: true };
+
+beforeEach(() => {
+  for (const host of [from, to]) host.reset();
+  from.sh(`mkdir -p ${DATA}/a; cd ${DATA}; head -c 100000 /dev/zero | tr '\\0' '\\252' > a/large; echo 1 > small`);
+});
+afterAll(() => {
+  for (const host of [from, to]) host.remove();
+});
+
+/** Replaces a program on the first node with `script`, in which `$real` is the original program. */
+function wrap(program: string, script: string): void {
+  from.program(program, `#!/bin/bash\nreal=${from.sh(`command -v ${program}`)}\n${script}\n`);
+}
+
+/**
+ * Simulates read errors. The message, zero bytes and exit codes match GNU tar 1.34 and 1.35 under `strace -e
+ * inject=read:error=EIO`.
+ */
+function failReads(): void {
+  wrap(
+    "tar",
+    `echo 'tar: ./a/large: Warning: Read error at byte 0, while reading 10240 bytes: Input/output error' >&2
+$real "$@" | LC_ALL=C tr '\\252' '\\0'
+[[ $* == *--ignore-failed-read* ]] || exit 2`,
+  );
+}
+
+const READ_ERROR = /a\/large: Read error .* Input\/output error/;
+const listOf = (host: LocalNode): string => host.sh(`cd ${DATA}; ${LIST}`);
+
+test.each([false, true])(
+  "a read error fails a volume move, and the next attempt sends the file again (last pass: %s)",
+  async (isLast) => {
+    failReads();
+    await expect(volumes.copy(from.node, to.node, VOLUME, isLast)).rejects.toThrow(READ_ERROR);
+    from.sh("rm bin/tar");
+    await volumes.copy(from.node, to.node, VOLUME, true);
+    await volumes.activate(to.node, VOLUME, PLACING);
+    expect(listOf(to)).toBe(listOf(from));
+  },
+);
+
+test("a new volume move does not trust the files left by a failed move", async () => {
+  failReads();
+  await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
+  from.sh("rm bin/tar");
+  await volumes.cleanUpSource(from.node, VOLUME);
+  await volumes.copy(from.node, to.node, VOLUME, true);
+  await volumes.activate(to.node, VOLUME, PLACING);
+  expect(listOf(to)).toBe(listOf(from));
+});
+
+test("a read error fails the sync of a volume replica, and the next sync sends the file again, but only once", async () => {
+  await copies.sync(from.node, to.node, VOLUME, false);
+  await copies.activate(to.node, VOLUME, PLACING);
+  // The file is sent under a new path, although its content has not changed.
+  from.sh(`mv ${DATA}/a ${DATA}/b`);
+  failReads();
+  await expect(copies.sync(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
+  from.sh("rm bin/tar");
+  await copies.sync(from.node, to.node, VOLUME, false);
+  await copies.activate(to.node, VOLUME, PLACING);
+  expect(listOf(to)).toBe(listOf(from));
+  expect(await copies.sync(from.node, to.node, VOLUME, false)).toBe(false);
+});
+
+test("a folder that cannot be listed fails the sync of a volume replica", async () => {
+  wrap("find", `$real "$@"; echo "find: './a': Input/output error" >&2; exit 1`);
+  await expect(copies.sync(from.node, to.node, VOLUME, false)).rejects.toThrow("'./a': Input/output error");
+});
+
+test("a file that vanishes fails only the last pass of a volume move", async () => {
+  wrap("tar", `rm ${from.root}/${DATA}/brief; exec $real "$@"`);
+  from.sh(`touch ${DATA}/brief`);
+  await volumes.copy(from.node, to.node, VOLUME, false);
+  from.sh(`touch ${DATA}/brief`);
+  await expect(volumes.copy(from.node, to.node, VOLUME, true)).rejects.toThrow("brief: Cannot stat");
+});
+
+test("a pass of a volume move fails when tar is killed", async () => {
+  wrap("tar", `$real "$@"; exit 137`);
+  await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow("Command failed");
+});
+
+test("a read error fails a volume export, and both tar and an import reject the partial output", async () => {
+  failReads();
+  const pieces: Uint8Array[] = [];
+  const read = async (): Promise<void> => {
+    for await (const piece of volumes.read(from.node, VOLUME)) pieces.push(piece);
+  };
+  await expect(read()).rejects.toThrow(READ_ERROR);
+  const input = Buffer.concat(pieces);
+  expect(spawnSync("tar", ["-t"], { input }).status).toBe(2);
+  await expect(Array.fromAsync(validateTarStream("import", once(input)))).rejects.toThrow("cut off");
+});
+
+async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
+}
+
+test.each([
+  ["file", "2750"],
+  [".", "711"],
+])(
+  "a volume import counts the old files, and an archive of %s gives the volume's folder the mode %s",
+  async (words, mode) => {
+    from.sh(`chmod 2750 ${DATA}`);
+    expect(await volumes.receive(from.node, VOLUME, once(tarOf("chmod 711 .; touch file", words)))).toBe(2);
+    await volumes.activate(from.node, VOLUME, PLACING);
+    expect(from.sh(`stat -c %a ${DATA}; ls ${DATA}`)).toBe(`${mode}\nfile`);
+  },
+);

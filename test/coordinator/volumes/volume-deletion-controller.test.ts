@@ -1,0 +1,62 @@
+// Tests that the data of removed volumes is deleted as soon as possible, and that failed deletions are retried with
+// backoff.
+
+import { expect, test } from "vitest";
+import { VolumeDeletionController } from "../../../src/coordinator/volumes/volume-deletion-controller.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock, settle } from "../../fakes/fake-clock.ts";
+import { WorldModel } from "../../fakes/world-model.ts";
+
+const MINUTE_MS = 60_000;
+
+/** Starts the controller with data of a removed volume on n1 and n2. `answer` supplies the result of each deletion. */
+function startDeletions(answer: (node: string) => boolean | Error) {
+  const clock = new FakeClock();
+  const model = new WorldModel();
+  const copies = ["n1", "n2"].map((name) => ({ nodeId: model.node(name), wasUsed: true }) as const);
+  model.state.volumeDeletion.set("data", { id: "data", copies, askedAtMs: 0 });
+  const tries: string[] = [];
+  const context = controllerContext(clock, model);
+  const deletions = new VolumeDeletionController(context, {
+    deleteOn: async (id) => {
+      tries.push(id);
+      const answered = answer(id);
+      if (answered instanceof Error) throw answered;
+      return answered;
+    },
+  });
+  deletions.start();
+  const events = (): readonly string[] => context.events.map(({ message }) => message);
+  return { clock, model, tries, events, deletions, tell: context.notify };
+}
+
+test("a removed volume's data is deleted on connected nodes immediately, and on lost nodes when they return", async () => {
+  const { model, tries, events, deletions, tell } = startDeletions(() => true);
+  model.lose(asId("n2"));
+  deletions.wake();
+  deletions.wake();
+  await settle();
+  expect(tries).toEqual(["n1"]);
+  expect(events()).toEqual(["data of removed volume data deleted on n1"]);
+  model.reconnect(asId("n2"));
+  tell();
+  await settle();
+  expect(tries).toEqual(["n1", "n2"]);
+  expect(model.state.volumeDeletion.size).toBe(0);
+});
+
+test("a failed deletion of volume data is retried with backoff, and its reason is reported once", async () => {
+  let isHeld = true;
+  const { clock, model, tries, events, deletions } = startDeletions((node) =>
+    node === "n2" && isHeld ? new Error("container backup has it") : false,
+  );
+  deletions.wake();
+  await clock.advance(60 * MINUTE_MS);
+  expect(tries.length).toBeLessThan(80);
+  expect(events()).toEqual(["data of removed volume data cannot be deleted on n2: container backup has it"]);
+  isHeld = false;
+  await clock.advance(MINUTE_MS);
+  expect(model.state.volumeDeletion.size).toBe(0);
+  deletions.stop();
+});

@@ -1,0 +1,233 @@
+// Tests volume replicas. A replica is always consistent, despite failures and coordinator restarts. Services start from
+// it only when the node with the data is lost.
+
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import type { VolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
+import { VolumeReplicaController } from "../../../src/coordinator/volumes/volume-replica-controller.ts";
+import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
+import { beginCutover, moveVolume, completeTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
+import { DiskFullError } from "../../../src/core/model/errors.ts";
+import type { VolumeSpec } from "../../../src/core/model/service-spec.ts";
+import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
+import type { State, World } from "../../../src/core/model/world.ts";
+import { Shop } from "../../core/commands/shop-with-data.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+
+/**
+ * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.
+ */
+type CallOutcome = "works" | "fails" | "dies";
+
+/** Fake hosts of a cluster. A version number represents each state of the data. */
+class Hosts {
+  version = 1;
+  /** Whether the service writes continuously. */
+  isBusy = true;
+  isPaused = false;
+  staged: { version: number; isMixed: boolean } | undefined;
+  copy: number | undefined;
+  readonly #call: (what: string) => Promise<void>;
+
+  constructor(call: (what: string) => Promise<void>) {
+    this.#call = call;
+  }
+
+  port(): VolumeReplicaClient {
+    return {
+      sync: async () => {
+        const before = this.version;
+        const hasChanged = (this.staged?.version ?? this.copy) !== before || this.staged?.isMixed === true;
+        // Data that changes while it is read gives an inconsistent mix of versions.
+        if (this.isBusy && !this.isPaused) this.version++;
+        if (hasChanged) this.staged = { version: before, isMixed: this.version !== before };
+        await this.#call("follow");
+        return hasChanged;
+      },
+      pause: async () => {
+        this.isPaused = true;
+        await this.#call("pause");
+      },
+      resume: async () => {
+        this.isPaused = false;
+        await this.#call("resume");
+      },
+      verify: () => this.#call("verify"),
+      activate: async () => {
+        if (this.staged !== undefined) {
+          expect(this.staged.isMixed, "only a copy of one moment takes the earlier one's place").toBe(false);
+          this.copy = this.staged.version;
+          this.staged = undefined;
+        }
+        await this.#call("place");
+      },
+      discard: async () => undefined,
+    };
+  }
+}
+
+class Scenario {
+  readonly shop = new Shop();
+  readonly clock = new FakeClock(1_000_000, this.shop.world.nowMs);
+  readonly hosts = new Hosts((what) => this.#simulateCall(what));
+  readonly context = controllerContext(this.clock, this.shop.world);
+  readonly #fates: CallOutcome[];
+  #part: VolumeReplicaController;
+
+  constructor(fates: readonly CallOutcome[] = [], copy: NonNullable<VolumeSpec["copy"]> = {}) {
+    this.#fates = [...fates];
+    const { volume } = this.shop.world.state;
+    for (const one of volume.values()) volume.set(one.id, { ...one, copy });
+    this.#part = this.#start();
+  }
+
+  worldOf = (state: State): World => ({ ...this.shop.world.world(), state });
+
+  async #simulateCall(_what: string): Promise<void> {
+    const fate = this.#fates.shift() ?? "works";
+    if (fate === "fails") throw new Error("no answer");
+    if (fate === "works") return;
+    this.#part.stop();
+    // The host unpauses the containers.
+    this.hosts.isPaused = false;
+    this.#part = this.#start();
+    await new Promise(() => undefined);
+  }
+
+  #start(): VolumeReplicaController {
+    const part = new VolumeReplicaController(this.context, { hosts: this.hosts.port() });
+    part.start();
+    return part;
+  }
+
+  async wait(ms: number): Promise<void> {
+    const { world } = this.shop;
+    await this.clock.advance(ms);
+    world.nowMs = Math.max(world.nowMs, this.clock.nowMs());
+    this.shop.settle();
+    this.clock.stepWall(world.nowMs - this.clock.nowMs());
+  }
+
+  get record(): VolumeReplica | undefined {
+    return [...this.shop.world.state.volumeCopy.values()][0];
+  }
+
+  stop(): void {
+    this.#part.stop();
+  }
+}
+
+test("a volume replica is completed despite failures and restarts, is consistent, and stays up to date", async () => {
+  const fates = fc.array(fc.constantFrom<CallOutcome>("works", "works", "fails", "dies"), { maxLength: 14 });
+  await fc.assert(
+    fc.asyncProperty(fates, fc.boolean(), async (given, isBusy) => {
+      const story = new Scenario(given);
+      story.hosts.isBusy = isBusy;
+      for (let turn = 0; turn < 25; turn++) await story.wait(60_000);
+      const { record, hosts, shop } = story;
+      expect(record).toMatchObject({ nodeId: shop.other });
+      expect(record?.failure).toBeUndefined();
+      expect(shop.world.nowMs - (record?.atMs ?? 0)).toBeLessThan(420_000);
+      expect([hosts.copy === hosts.version || isBusy, hosts.isPaused, shop.place]).toEqual([
+        true,
+        false,
+        shop.dataNode,
+      ]);
+      story.stop();
+    }),
+    { seed: 11, numRuns: 20 },
+  );
+});
+
+test("when a volume moves to the node with its replica, the replica moves to the volume's old node", async () => {
+  const story = new Scenario();
+  const { shop } = story;
+  await story.wait(30_000);
+  shop.run(moveVolume({ ref: "data", worldOf: story.worldOf }));
+  const [transfer] = shop.world.state.volumeTransfer.values();
+  if (transfer === undefined) expect.fail("nothing moves");
+  shop.run(beginCutover(transfer.id, story.worldOf, shop.world.nowMs));
+  await story.wait(10_000);
+  shop.run(completeTransfer(transfer.id));
+  expect(story.record).toMatchObject({ nodeId: shop.dataNode });
+  expect(story.record?.atMs).toBeUndefined();
+  await story.wait(60_000);
+  expect([shop.place, story.record?.atMs]).toEqual([shop.other, expect.any(Number)]);
+  story.stop();
+});
+
+test("creating, promoting and removing a volume replica are each retried after the coordinator's disk was full", async () => {
+  const story = new Scenario([], { promoteMs: 600_000 });
+  const { shop, context } = story;
+  async function withFullDisk(forMs: number, isUnchanged: () => boolean): Promise<void> {
+    context.disk.error = new DiskFullError("the disk is full");
+    for (let turn = 0; turn < 4; turn++) await story.wait(forMs / 4);
+    expect(isUnchanged()).toBe(true);
+    context.disk.error = undefined;
+    for (let turn = 0; turn < 2; turn++) await story.wait(70_000);
+  }
+  await withFullDisk(40_000, () => story.record === undefined);
+  expect(story.record?.atMs).toBeTypeOf("number");
+  const { volume } = shop.world.state;
+  const volumes = [...volume.values()];
+  for (const { copy: _copy, ...withoutCopy } of volumes) volume.set(withoutCopy.id, withoutCopy);
+  await withFullDisk(40_000, () => story.record !== undefined);
+  expect(story.record).toBeUndefined();
+  shop.run(removeStaleData("data"));
+  shop.world.state.volumeDeletion.clear();
+  for (const withCopy of volumes) volume.set(withCopy.id, withCopy);
+  await story.wait(30_000);
+  shop.world.lose(shop.dataNode);
+  await withFullDisk(600_000, () => shop.place !== shop.other);
+  expect(shop.place).toBe(shop.other);
+  story.stop();
+});
+
+describe("loss of the node with a volume's data", () => {
+  test("a service whose data is on a lost node waits, starts on the volume replica once that is promoted, and the stale data is kept", async () => {
+    const story = new Scenario();
+    const { shop } = story;
+    await story.wait(30_000);
+    const promote = promoteVolumeReplica("data", story.worldOf);
+    expect(() => shop.run(promote)).toThrow(`${shop.dataNode} answers, and has newer data`);
+    shop.world.lose(shop.dataNode);
+    await story.wait(900_000);
+    expect([...shop.world.state.task.values()].map(({ waiting }) => waiting)).toContain(
+      `volume data: its data is on ${shop.dataNode}, which is down`,
+    );
+    shop.run(promote);
+    await story.wait(10_000);
+    expect([shop.place, shop.pin]).toMatchObject([shop.other, { nodeIds: [shop.other], old: [shop.dataNode] }]);
+    shop.world.reconnect(shop.dataNode);
+    await story.wait(600_000);
+    // There is no third node, and a replica never overwrites stale data that the user has not removed.
+    expect([shop.place, story.record]).toEqual([shop.other, undefined]);
+    shop.run(removeStaleData("data"));
+    shop.world.state.volumeDeletion.clear();
+    await story.wait(60_000);
+    expect(story.record).toMatchObject({ nodeId: shop.dataNode });
+    story.stop();
+  });
+
+  test.each([
+    [600_000, true],
+    [1_000, false],
+  ])(
+    "a volume replica with a maximum lag of %i ms is promoted automatically after a node loss: %s",
+    async (promoteMs, isUsed) => {
+      const story = new Scenario([], { promoteMs });
+      const { shop } = story;
+      await story.wait(30_000);
+      await story.wait(120_000);
+      shop.world.lose(shop.dataNode);
+      await story.wait(200_000);
+      expect(shop.place).not.toBe(shop.other);
+      await story.wait(200_000);
+      await story.wait(10_000);
+      expect(shop.place === shop.other).toBe(isUsed);
+      story.stop();
+    },
+  );
+});

@@ -1,0 +1,168 @@
+// Tests that volume moves finish or end cleanly, despite failures and coordinator restarts.
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
+import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { State, World } from "../../../src/core/model/world.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { Shop } from "../../core/commands/shop-with-data.ts";
+
+/**
+ * The outcome of the next call to a node: it succeeds, it fails, or the coordinator dies before it receives the result.
+ */
+type CallOutcome = "works" | "fails" | "dies";
+
+/** Runs the coordinator's transfer controller against fake hosts that record what was copied. */
+class Scenario {
+  readonly shop = new Shop();
+  readonly clock = new FakeClock();
+  readonly done: string[] = [];
+  /** Whether every last pass ran while no task was using the volume. */
+  isClean = true;
+  /** How often the service was stopped. `placedAtMs` has the times at which the last step was attempted. */
+  stops = 0;
+  readonly placedAtMs: number[] = [];
+  hasStagedData = false;
+  failing: { check?: Error; copy?: Error; place?: Error } = {};
+  readonly #fates: CallOutcome[];
+  readonly context = controllerContext(this.clock, this.shop.world);
+  #part: VolumeTransferController;
+
+  constructor(fates: readonly CallOutcome[]) {
+    this.#fates = [...fates];
+    this.#part = this.#start();
+  }
+
+  worldOf = (state: State): World => ({ ...this.shop.world.world(), state });
+
+  #start(): VolumeTransferController {
+    const call = async (what: string): Promise<void> => {
+      const fate = this.#fates.shift() ?? "works";
+      if (fate === "fails") throw new Error("no answer");
+      if (what === "copy last" && this.shop.place === this.shop.dataNode) this.isClean = false;
+      this.done.push(what);
+      if (fate !== "dies") return;
+      this.#part.stop();
+      this.#part = this.#start();
+      // The stopped coordinator never receives this result.
+      await new Promise(() => undefined);
+    };
+    const part = new VolumeTransferController(this.context, {
+      hosts: {
+        checkMove: async () => {
+          if (this.failing.check !== undefined) throw this.failing.check;
+        },
+        copy: async (_from, _to, _volume, isLast) => {
+          this.hasStagedData = true;
+          if (this.failing.copy !== undefined) throw this.failing.copy;
+          await call(isLast ? "copy last" : "copy");
+        },
+        activate: async (_node, _volume, { keepAs }) => {
+          this.placedAtMs.push(this.clock.bootMs());
+          if (this.failing.place !== undefined) throw this.failing.place;
+          await call("place");
+          return keepAs !== undefined;
+        },
+        discard: async () => void (this.hasStagedData = false),
+        cleanUpSource: async () => undefined,
+      },
+    });
+    part.start();
+    return part;
+  }
+
+  move(node: string): void {
+    this.shop.run(moveVolume({ ref: "data", node, worldOf: this.worldOf }));
+    this.context.notify();
+  }
+
+  get events(): readonly string[] {
+    return this.context.events.map(({ type, message }) => `${type}: ${message}`);
+  }
+
+  /** Runs the hosts and the planner until no transfer is pending. Returns false if that does not happen. */
+  async run(stepMs = 70_000): Promise<boolean> {
+    for (let turn = 0; turn < 60; turn++) {
+      await this.clock.advance(stepMs);
+      const wasRunning = this.shop.place === this.shop.dataNode;
+      this.shop.settle();
+      if (wasRunning && this.shop.place !== this.shop.dataNode) this.stops += 1;
+      this.context.notify();
+      if (this.shop.world.state.volumeTransfer.size === 0) return true;
+    }
+    return false;
+  }
+}
+
+test("a volume move finishes despite failures and restarts, or is abandoned after three failures", async () => {
+  const fates = fc.array(fc.constantFrom<CallOutcome>("works", "fails", "dies"), { maxLength: 8 });
+  await fc.assert(
+    fc.asyncProperty(fates, async (given) => {
+      const story = new Scenario(given);
+      const { shop } = story;
+      shop.run(moveVolume({ ref: "data", node: shop.other, worldOf: story.worldOf }));
+      expect(await story.run()).toBe(true);
+      shop.settle();
+      const isGivenUp = story.events.some((event) => event.includes("given up after 3 failures"));
+      expect([shop.place, story.isClean]).toEqual([isGivenUp ? shop.dataNode : shop.other, true]);
+      expect(shop.world.state.volume.size).toBe(1);
+      if (isGivenUp) return expect(given.filter((fate) => fate === "fails").length).toBeGreaterThanOrEqual(3);
+      expect(story.done.slice(-2)).toEqual(["copy last", "place"]);
+    }),
+    { seed: 7, numRuns: 25 },
+  );
+});
+
+test("a volume move whose last step keeps failing backs off, is abandoned after three attempts, and leaves no staged data", async () => {
+  const story = new Scenario([]);
+  const { shop } = story;
+  story.failing.place = new Error("the file system is read-only");
+  story.move(shop.other);
+  expect(await story.run(200)).toBe(true);
+  await story.run();
+  const [first = 0, second = 0, third = 0] = story.placedAtMs;
+  expect([story.placedAtMs.length, story.stops]).toEqual([3, 3]);
+  expect(third - second).toBeGreaterThan(second - first + 500);
+  expect([shop.place, story.hasStagedData]).toEqual([shop.dataNode, false]);
+  expect(story.events).toEqual([
+    "volume.transfer_failed: move of volume data: a try failed and will be repeated: the file system is read-only",
+    "volume.transfer_failed: move of volume data: a try failed and will be repeated: the file system is read-only",
+    "volume.transfer_ended: move of volume data: given up after 3 failures: the file system is read-only",
+  ]);
+});
+
+test("a volume move ends without stopping the service if other data appears on the target during the copy", async () => {
+  const story = new Scenario([]);
+  const { shop } = story;
+  story.failing.check = new DavitError("conflict", "the target has other data");
+  story.move(shop.other);
+  expect(await story.run()).toBe(true);
+  expect([shop.place, story.stops, story.hasStagedData]).toEqual([shop.dataNode, 0, false]);
+  expect(story.events).toEqual(["volume.transfer_ended: move of volume data: the target has other data"]);
+});
+
+test("a volume move that is cancelled between two attempts leaves no data on the target", async () => {
+  const story = new Scenario([]);
+  const { shop, clock } = story;
+  story.failing.copy = new Error("no space left on device");
+  story.move(shop.other);
+  await clock.advance(10_000);
+  expect([story.hasStagedData, story.events.length]).toEqual([true, 1]);
+  story.move(shop.dataNode);
+  await clock.advance(10);
+  expect([story.hasStagedData, story.stops]).toEqual([false, 0]);
+});
+
+test("an import keeps the replaced data as a volume on the same node, also if the coordinator restarts", async () => {
+  const story = new Scenario(["dies"]);
+  const { shop } = story;
+  shop.run(importVolume({ ref: "data", worldOf: story.worldOf }));
+  expect(await story.run()).toBe(true);
+  const { volume, volumePin } = shop.world.state;
+  const kept = [...volume.values()].filter(({ replacedIn }) => replacedIn === "data");
+  expect(kept.map(({ id }) => volumePin.get(id)?.nodeIds)).toEqual([[shop.dataNode]]);
+  expect(story.events.at(-1)).toContain(`its previous data stays as volume ${kept[0]?.name} until davit volume prune`);
+});

@@ -1,0 +1,37 @@
+// Tests which of two status reports about a task wins, even if reports arrive late or repeatedly.
+
+import { describe, expect, test } from "vitest";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { TaskStatus } from "../../../src/core/model/records.ts";
+import { mergeStatus } from "../../../src/core/assignments/merge-status.ts";
+
+const base: TaskStatus = {
+  id: asId("t"),
+  state: "running",
+  stateAtMs: 1,
+  attempt: 2,
+  reason: "",
+  exhausted: false,
+};
+
+describe("merging of task status reports", () => {
+  test("the status report with the later attempt wins, and within an attempt the one with the later state", () => {
+    expect(mergeStatus(base, { ...base, attempt: 1, state: "failed" })).toBeUndefined();
+    expect(mergeStatus(base, { ...base, state: "starting" })).toBeUndefined();
+    expect(mergeStatus(base, { ...base, attempt: 3, state: "preparing" })?.attempt).toBe(3);
+    expect(mergeStatus(base, { ...base, state: "failed" })?.state).toBe("failed");
+  });
+
+  test("a repeated status report changes nothing", () => {
+    expect(mergeStatus(base, { ...base })).toBeUndefined();
+  });
+
+  test("a shutdown report from an agent that lost its state marks a failed task as exhausted but keeps its failure", () => {
+    const failed: TaskStatus = { ...base, state: "failed", exitCode: 2, reason: "exit code 2" };
+    const told = mergeStatus(failed, { ...base, state: "shutdown", exhausted: true });
+    expect(told).toEqual({ ...failed, exhausted: true });
+    expect(told === undefined ? undefined : mergeStatus(told, { ...base, state: "shutdown", exhausted: true })).toBe(
+      undefined,
+    );
+  });
+});

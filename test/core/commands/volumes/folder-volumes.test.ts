@@ -1,0 +1,96 @@
+// Tests folder volumes, which replace folders next to a Compose file, and the state that the stack keeps about them
+// between deploys.
+
+import { createHash } from "node:crypto";
+import { expect, test } from "vitest";
+import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { encodeFolder } from "../../../../src/core/model/folder-contents.ts";
+import type { StackSpec, VolumeSpec } from "../../../../src/core/model/service-spec.ts";
+import { applyChanges, type MutableState } from "../../../../src/core/model/world.ts";
+import { commandContext } from "../../../fakes/command-context.ts";
+import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
+import { initialState } from "../../../fakes/world-model.ts";
+
+function deploy(state: MutableState, spec: StackSpec) {
+  const outcome = deployStack(spec)(state, commandContext(1_000));
+  applyChanges(state, outcome.changes);
+  return outcome.result.steps.map(({ kind, subject }) => `${kind} ${subject.name}`);
+}
+
+/** Returns a stack whose service `web` mounts one volume. By default the volume replaces the folder `./data`. */
+function stack(volume: string, changes: Partial<VolumeSpec> = { folder: { path: "./data" } }): StackSpec {
+  const spec = stackOf("shop", [serviceOf("shop", "web", { volume })]);
+  return { ...spec, volumes: [{ ...volumeOf("shop", volume), ...changes }] };
+}
+
+function mounted(state: MutableState): readonly string[] {
+  return [...state.serviceVersion.values()].flatMap(({ spec }) =>
+    spec.template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? [mount.volume] : [])),
+  );
+}
+
+test("a folder keeps the volume from its first deploy, even if a later deploy uses another volume name", () => {
+  const state = initialState();
+  expect(deploy(state, stack("shop_data"))).toEqual(["create shop_data", "create shop_web"]);
+  expect(deploy(state, stack("shop_data"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
+  expect(deploy(state, stack("shop_data-1234"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
+  expect(mounted(state)).toEqual(["shop_data"]);
+});
+
+test("a folder does not reuse a formerly declared volume whose data is still kept", () => {
+  const state = initialState();
+  deploy(state, stack("shop_data", {}));
+  deploy(state, stack("shop_data"));
+  const [declared, folder] = mounted(state);
+  expect(declared).toBe("shop_data");
+  expect(folder).toMatch(/^shop_data-[0-9a-f]{8}$/);
+});
+
+test("a declared volume cannot take over the data of a folder volume", () => {
+  const state = initialState();
+  deploy(state, stack("shop_data"));
+  expect(() => deploy(state, stack("shop_data", {}))).toThrow(
+    "cannot deploy shop: volume shop_data already has the data of the folder './data'",
+  );
+});
+
+test("after a stack is removed with its volumes, a declared volume can use the name of a former folder volume", () => {
+  const state = initialState();
+  deploy(state, stack("shop_data"));
+  applyChanges(state, removeStack({ name: "shop", volumes: true })(state, commandContext(2_000)).changes);
+  expect(deploy(state, stack("shop_data", {}))).toEqual(["create shop_data", "create shop_web"]);
+});
+
+test("a folder volume keeps the initial files of its first deploy when a later deploy brings other files", () => {
+  const state = initialState();
+  const withFile = (text: string): StackSpec => {
+    const data = Buffer.from(encodeFolder([{ kind: "file", path: "a", mode: 0o644, data: btoa(text) }]));
+    const id = createHash("sha256").update(data).digest("hex");
+    const spec = stack("shop_data", { folder: { path: "./data", parts: [id] } });
+    return { ...spec, configs: [{ id, data: data.toString("base64") }] };
+  };
+  deploy(state, withFile("first"));
+  const [first] = [...state.configFile.keys()];
+  expect(deploy(state, withFile("second"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
+  expect([...state.configFile.keys()]).toEqual([first]);
+  expect([...state.volume.values()].map(({ folder }) => folder?.parts)).toEqual([[first]]);
+});
+
+test("a deploy is rejected if the files of a folder volume are missing or have paths outside the folder", () => {
+  const data = Buffer.from(JSON.stringify([{ kind: "file", path: "../a", mode: 0o644, data: "" }]));
+  const id = createHash("sha256").update(data).digest("hex");
+  const spec = stack("shop_data", { folder: { path: "./data", parts: [id] } });
+  expect(() => deploy(initialState(), { ...spec, configs: [{ id, data: data.toString("base64") }] })).toThrow(
+    "they are not what davit writes",
+  );
+  expect(() => deploy(initialState(), spec)).toThrow("not all of its files came with the stack");
+});
+
+test("an existing volume that binds a device on a node stays unchanged when a later deploy describes it as a folder volume", () => {
+  const state = initialState();
+  const driverOpts = { type: "none", o: "bind", device: "/home/ann/shop/data" };
+  deploy(state, stack("shop_data", { driverOpts }));
+  const now = stack("shop_data", { folder: { path: "./data", isDevice: true } });
+  expect(deploy(state, now)).toEqual(["unchanged shop_data", "unchanged shop_web"]);
+  expect([...state.volume.values()]).toMatchObject([{ driverOpts }]);
+});

@@ -1,0 +1,201 @@
+// Tests volume backups: when they are due, which kind of run takes precedence, and how runs succeed or fail.
+
+import { expect, test } from "vitest";
+import { nextDueMs, stageOfBackup, startDueBackups } from "../../../../src/core/commands/volumes/due-backups.ts";
+import {
+  recordRestoreStaged,
+  recordBackup,
+  backUpVolume,
+  restoreVolume,
+  recordRunFailure,
+  verifyBackup,
+} from "../../../../src/core/commands/volumes/volume-backups.ts";
+import type { NodeId } from "../../../../src/core/model/ids.ts";
+import type { BackupSpec } from "../../../../src/core/model/service-spec.ts";
+import type { VolumeBackup } from "../../../../src/core/model/volume-backup.ts";
+import type { State, World } from "../../../../src/core/model/world.ts";
+import { commandContext } from "../../../fakes/command-context.ts";
+import { Shop } from "../shop-with-data.ts";
+
+const HOUR_MS = 3_600_000;
+const HOURLY = { cron: "0 * * * *", timezone: "UTC" };
+
+/** A shop whose data is backed up to its other node. */
+class ShopWithBackups extends Shop {
+  readonly events: string[] = [];
+
+  constructor(backup: Partial<BackupSpec> = {}) {
+    super();
+    const [volume] = this.world.state.volume.values();
+    if (volume === undefined) expect.fail("there is no volume");
+    const other = this.world.state.node.get(this.other)?.name ?? "";
+    const repository = `${other}:/srv/backups`;
+    this.world.state.volume.set(volume.id, { ...volume, backup: { repository, ...backup } });
+    this.startDue();
+  }
+
+  worldOf = (state: State): World => ({ ...this.world.world(), state });
+  isInContact = (id: NodeId): boolean => this.world.presence.get(id) === "ready";
+
+  get record(): VolumeBackup {
+    const [record] = this.world.state.volumeBackup.values();
+    return record ?? expect.fail("there is no record of backups");
+  }
+
+  get stage(): string {
+    const { run } = this.record;
+    if (run === undefined) return "none";
+    const stage = stageOfBackup(this.world.world(), this.record, run);
+    return stage.kind === "go" ? run.kind : `${stage.kind}: ${stage.reason}`;
+  }
+
+  /** Advances the clock and starts the backups that are due, as the coordinator does periodically. */
+  startDue(laterMs = 0): void {
+    this.world.nowMs += laterMs;
+    const input = { worldOf: this.worldOf, ...commandContext(this.world.nowMs) };
+    this.run((state) => {
+      const outcome = startDueBackups(input)(state);
+      this.events.push(...outcome.events.map(({ type }) => type));
+      return outcome;
+    });
+  }
+
+  backUp(): void {
+    this.run(backUpVolume({ ref: "data", worldOf: this.worldOf }));
+  }
+
+  /** Marks the current run as successful. */
+  completeBackup(snapshot: string): void {
+    this.run(() =>
+      recordBackup({
+        ...this.currentRun,
+        used: { repository: "x", password: "x" },
+        snapshot,
+        bytes: 5,
+        description: "",
+      })(this.world.state),
+    );
+  }
+
+  get currentRun(): Parameters<typeof recordRunFailure>[0] {
+    const { id, run } = this.record;
+    return { id, runId: run?.id ?? expect.fail("nothing is under way"), nowMs: this.world.nowMs };
+  }
+}
+
+test("a backup schedule starts at its deploy, and several missed times cause only one backup", () => {
+  const shop = new ShopWithBackups({ schedule: HOURLY });
+  expect(shop.record.run).toBeUndefined();
+  expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.due?.backup?.atMs);
+  shop.startDue(HOUR_MS);
+  expect(shop.stage).toBe("backup");
+  const first = shop.record.run;
+  shop.startDue(5 * HOUR_MS);
+  expect(shop.record.run?.id).toBe(first?.id);
+  shop.completeBackup("aa");
+  shop.startDue();
+  expect(shop.record.run?.id).not.toBe(first?.id);
+  shop.completeBackup("bb");
+  shop.startDue();
+  expect([shop.stage, shop.record.last?.snapshot]).toEqual(["none", "bb"]);
+  expect(shop.record.due?.backup?.atMs).toBeGreaterThan(shop.world.nowMs);
+});
+
+test("a backup time that a wrong clock has put far in the future is corrected", () => {
+  const shop = new ShopWithBackups({ schedule: HOURLY });
+  shop.startDue(1_000 * HOUR_MS);
+  shop.completeBackup("aa");
+  shop.startDue(-999 * HOUR_MS);
+  expect(shop.record.due?.backup?.atMs).toBeLessThanOrEqual(shop.world.nowMs + HOUR_MS);
+});
+
+test("a backup waits for a lost node, and one overdue event is sent after more than an hour", () => {
+  const shop = new ShopWithBackups({ schedule: HOURLY });
+  shop.world.lose(shop.other);
+  shop.startDue(HOUR_MS);
+  expect(shop.stage).toMatch(/^wait: .*, which has its backups, does not answer$/);
+  shop.startDue(HOUR_MS);
+  shop.startDue(HOUR_MS);
+  expect([shop.record.run?.isOverdue, shop.events]).toEqual([true, ["volume.backup_overdue"]]);
+});
+
+test("a failed backup run is tried three times in total, and a permanent failure is not retried", () => {
+  const shop = new ShopWithBackups();
+  shop.backUp();
+  const { currentRun } = shop;
+  for (const left of ["backup", "backup", "none"]) {
+    shop.run(() => recordRunFailure(currentRun, "no room", false)(shop.world.state));
+    expect(shop.stage).toBe(left);
+  }
+  expect(shop.record.failed?.backup?.message).toBe("no room");
+  shop.backUp();
+  shop.run(() => recordRunFailure(shop.currentRun, "no password", true)(shop.world.state));
+  expect([shop.stage, shop.record.failed?.backup?.message]).toEqual(["none", "no password"]);
+  shop.backUp();
+  shop.completeBackup("aa");
+  expect(shop.record.failed).toBeUndefined();
+});
+
+test("a restore replaces a running backup, but a backup cannot replace a running restore", () => {
+  const shop = new ShopWithBackups();
+  shop.backUp();
+  const { currentRun } = shop;
+  const { worldOf, isInContact } = shop;
+  const restore = restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: isInContact });
+  shop.run(restore);
+  shop.run(restore);
+  expect(shop.stage).toBe("restore");
+  expect(() => shop.backUp()).toThrow("a restore of it is under way");
+  // The backup had already started, and it completes.
+  shop.run(() =>
+    recordBackup({
+      ...currentRun,
+      used: { repository: "x", password: "x" },
+      snapshot: "aa",
+      bytes: 5,
+      description: "",
+    })(shop.world.state),
+  );
+  expect([shop.stage, shop.record.last?.snapshot]).toEqual(["restore", "aa"]);
+  shop.run((_state, context) =>
+    recordRestoreStaged(shop.currentRun, { worldOf, isConnected: isInContact }, context)(shop.world.state),
+  );
+  expect([shop.stage, shop.world.state.volumeTransfer.size]).toEqual(["none", 1]);
+});
+
+test("a volume whose node is lost can be restored to another node, and is then pinned there", () => {
+  const shop = new ShopWithBackups({ repository: "s3:https://s3.example/bucket" });
+  const { worldOf, isInContact } = shop;
+  const restore = restoreVolume({
+    ref: "data",
+    snapshot: "latest",
+    node: shop.other,
+    worldOf,
+    isConnected: isInContact,
+  });
+  expect(() => shop.run(restore)).toThrow("uses it on");
+  shop.world.lose(shop.dataNode);
+  shop.run(restore);
+  expect([shop.stage, shop.pin?.nodeIds]).toEqual(["restore", [shop.dataNode]]);
+  shop.run((_state, context) =>
+    recordRestoreStaged(shop.currentRun, { worldOf, isConnected: isInContact }, context)(shop.world.state),
+  );
+  expect(shop.pin).toMatchObject({ nodeIds: [shop.other], old: [shop.dataNode] });
+  // Meanwhile no task starts on an empty volume.
+  shop.settle();
+  expect(shop.place).toBe("volume data gets new data");
+});
+
+test("backup commands are rejected with a clear message if the repository is missing, invalid or conflicting, or there is no backup to verify", () => {
+  const shop = new Shop();
+  const worldOf = (state: State): World => ({ ...shop.world.world(), state });
+  expect(() => shop.run(backUpVolume({ ref: "data", worldOf }))).toThrow("it is not known where backups go");
+  expect(() => shop.run(backUpVolume({ ref: "data", repository: "nowhere", worldOf }))).toThrow(
+    "is no place for backups",
+  );
+  expect(() => shop.run(verifyBackup({ ref: "data", worldOf }))).toThrow("it has no backup yet");
+  const safe = new ShopWithBackups();
+  expect(() => safe.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf: safe.worldOf }))).toThrow(
+    "its Compose file says that backups go to",
+  );
+});

@@ -1,0 +1,167 @@
+// Tests the deletion of volume data when a stack is removed with its volumes. No data remains on any node, and no new
+// volume starts with stale data.
+
+import { describe, expect, test } from "vitest";
+import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { removeNode } from "../../../../src/core/commands/nodes.ts";
+import {
+  recordDataDeleted,
+  recordDeletionFailure,
+  deletionBlocker,
+} from "../../../../src/core/commands/volumes/volume-deletions.ts";
+import type { PendingDataDeletion } from "../../../../src/core/model/host-leftovers.ts";
+import { recoverData } from "../../../../src/core/commands/volumes/node-data.ts";
+import { applyChanges } from "../../../../src/core/model/world.ts";
+import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
+import { removeStaleData, removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
+import { Shop } from "../shop-with-data.ts";
+
+const REMOVE = removeStack({ name: "shop", volumes: true });
+
+function copiesOf({ world }: Shop): readonly PendingDataDeletion[] {
+  return world.state.volumeDeletion.get("data")?.copies ?? [];
+}
+
+describe("stack removal with volumes", () => {
+  test("removing a stack with its volumes schedules the deletion on every node, and marks the node where the data was used", () => {
+    const shop = new Shop();
+    const { steps, warnings } = shop.run(REMOVE);
+    expect(steps.at(-1)).toMatchObject({
+      subject: { kind: "volume", name: "data" },
+      description: `its data on ${shop.dataNode} is deleted`,
+    });
+    expect(warnings).toEqual([]);
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }, { nodeId: shop.other }]);
+  });
+
+  test("a redeployed stack does not start on a node until its stale data there is deleted", () => {
+    const shop = new Shop();
+    shop.run(REMOVE);
+    shop.settle();
+    shop.run(recordDataDeleted("data", shop.other, false));
+    shop.world.lose(shop.other);
+    shop.deploy();
+    expect(shop.place).toBe("1 node has old data of volume data to delete; 1 node is down");
+    shop.run(recordDataDeleted("data", shop.dataNode, true));
+    shop.settle();
+    expect(shop.place).toBe(shop.dataNode);
+    expect(shop.world.state.volumeDeletion.size).toBe(0);
+  });
+
+  test("volume data is deleted only when no task uses it and its node is reachable", () => {
+    const shop = new Shop();
+    shop.run(REMOVE);
+    const hindrance = () => deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode });
+    expect(hindrance()).toBe("used");
+    shop.settle();
+    expect(hindrance()).toBeUndefined();
+    shop.world.lose(shop.dataNode);
+    expect(hindrance()).toBe("down");
+  });
+
+  test("a pending deletion of volume data on a removed node resumes when the host rejoins", () => {
+    const shop = new Shop();
+    shop.remove(shop.dataNode);
+    shop.run(REMOVE);
+    const { state } = shop.world;
+    expect(deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode })).toBe("removed");
+    const removed = state.removedNode.get(shop.dataNode) ?? expect.fail("the node is forgotten");
+    const id = shop.join("back");
+    applyChanges(state, recoverData(state, removed, id, new Map([["data", true]])).changes);
+    expect(copiesOf(shop)).toContainEqual({ nodeId: id, wasUsed: true });
+    expect(state.removedNode.size).toBe(0);
+  });
+
+  test("removing a node drops its pending deletion if the volume was never used there or the data was deleted", () => {
+    const shop = new Shop();
+    shop.run(REMOVE);
+    shop.settle();
+    shop.run(removeNode(shop.other));
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }]);
+    shop.run(removeNode(shop.dataNode, { isCleaned: true, deleted: new Set(["data"]) }));
+    expect([shop.world.state.volumeDeletion.size, shop.world.state.removedNode.size]).toEqual([0, 0]);
+  });
+
+  test("volume data stays on a node whose agent is too old to delete it, and the user gets a warning", () => {
+    const shop = new Shop();
+    const status = shop.world.state.nodeStatus.get(shop.dataNode) ?? expect.fail("no status");
+    shop.world.state.nodeStatus.set(shop.dataNode, { ...status, protocol: 1 });
+    expect(shop.run(REMOVE).warnings).toEqual([
+      `volume data: its data stays on ${shop.dataNode}, whose agent is too old to delete it: on that host, run docker volume rm data`,
+    ]);
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.other }]);
+  });
+
+  test("the data of an external volume is kept when its stack is removed with volumes", () => {
+    const shop = new Shop();
+    const volume = { name: "theirs", stack: "shop", driver: "local", driverOpts: {}, labels: {}, external: true };
+    const stack = stackOf("shop", [serviceOf("shop", "db", { volume: "theirs" })]);
+    shop.run(deployStack({ ...stack, volumes: [volume] }));
+    shop.run(REMOVE);
+    expect([...shop.world.state.volumeDeletion.keys()]).toEqual(["data"]);
+  });
+
+  test("a failed deletion of volume data is recorded only once for the same reason", () => {
+    const shop = new Shop();
+    shop.run(REMOVE);
+    const kept = recordDeletionFailure("data", shop.dataNode, "container backup has it");
+    expect(kept(shop.world.state).events).toHaveLength(1);
+    shop.run(kept);
+    expect(kept(shop.world.state).changes).toEqual([]);
+    expect(copiesOf(shop)[0]?.failure).toBe("container backup has it");
+  });
+});
+
+describe("stale volume data", () => {
+  test("stale data is deleted on request, even before the volume is recreated, and the volume can then start empty on that node", () => {
+    const shop = new Shop();
+    shop.run(removeStaleData("data"));
+    expect(copiesOf(shop)).toEqual([]);
+    shop.world.lose(shop.dataNode);
+    shop.world.lose(shop.other);
+    shop.forget();
+    expect(shop.pin).toMatchObject({ nodeIds: [], old: [shop.dataNode] });
+    shop.run(removeStaleData("data"));
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }]);
+    shop.run(recordDataDeleted("data", shop.dataNode, true));
+    shop.world.reconnect(shop.dataNode);
+    shop.settle();
+    expect(shop.place).toBe(shop.dataNode);
+    expect(shop.pin).toEqual({ id: shop.pin?.id, nodeIds: [shop.dataNode], madeOn: [shop.dataNode], isRenewed: true });
+  });
+
+  test("stale data can be deleted once the task that used it on that node has ended", () => {
+    const shop = new Shop();
+    shop.world.lose(shop.dataNode);
+    shop.forget(shop.other);
+    shop.settle();
+    shop.world.reconnect(shop.dataNode);
+    shop.settle();
+    const hindrance = () => deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode });
+    shop.run(removeStaleData("data"));
+    expect(hindrance()).toBe("used");
+    shop.settle();
+    expect(hindrance()).toBeUndefined();
+    expect(shop.place).toBe(shop.other);
+  });
+
+  test("deleting stale data fails with a clear message if the node's agent is too old", () => {
+    const shop = new Shop();
+    shop.world.lose(shop.dataNode);
+    shop.forget(shop.other);
+    const status = shop.world.state.nodeStatus.get(shop.dataNode);
+    if (status !== undefined) shop.world.state.nodeStatus.set(shop.dataNode, { ...status, protocol: 1 });
+    expect(() => shop.run(removeStaleData("data"))).toThrow(`the agent is too old to delete data on ${shop.dataNode}`);
+  });
+});
+
+test("an unused volume can be removed with or without its data", () => {
+  for (const withData of [true, false]) {
+    const shop = new Shop();
+    shop.run(removeStack({ name: "shop", volumes: false }));
+    shop.settle();
+    shop.run(removeVolume("data", withData));
+    expect(shop.world.state.volume.size).toBe(0);
+    expect(copiesOf(shop)).toEqual(withData ? [{ nodeId: shop.dataNode, wasUsed: true }, { nodeId: shop.other }] : []);
+  }
+});

@@ -1,0 +1,121 @@
+// Tests moving a volume with its service. The service runs during the first copy, stops for the final sync, and starts
+// on the target node. The source is kept until the data has arrived.
+
+import { describe, expect, test } from "vitest";
+import {
+  endTransfer,
+  beginCutover,
+  importVolume,
+  moveVolume,
+  transferStage,
+  completeTransfer,
+  recordTransferFailure,
+} from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import type { VolumeTransfer } from "../../../../src/core/model/volume-transfer.ts";
+import type { State, World } from "../../../../src/core/model/world.ts";
+import { Shop } from "../shop-with-data.ts";
+
+const worldOf =
+  (shop: Shop) =>
+  (state: State): World => ({ ...shop.world.world(), state });
+
+function move(shop: Shop, node: string): VolumeTransfer | undefined {
+  shop.run(moveVolume({ ref: "data", node, worldOf: worldOf(shop) }));
+  return [...shop.world.state.volumeTransfer.values()][0];
+}
+
+function startMove(shop: Shop): VolumeTransfer {
+  const transfer = move(shop, shop.other);
+  if (transfer === undefined) expect.fail("nothing moves");
+  return transfer;
+}
+
+function stage(shop: Shop): string {
+  const [transfer] = shop.world.state.volumeTransfer.values();
+  return transfer === undefined ? "none" : transferStage(shop.world.world(), transfer).kind;
+}
+
+function hold(shop: Shop, { id }: VolumeTransfer): void {
+  shop.run(beginCutover(id, worldOf(shop), shop.world.nowMs));
+  shop.settle();
+}
+
+describe("volume move", () => {
+  test("a volume move keeps the service running during the first copy, stops it for the final sync, and starts it on the target node", () => {
+    const shop = new Shop();
+    const transfer = startMove(shop);
+    shop.settle();
+    expect([stage(shop), shop.place]).toEqual(["copy", shop.dataNode]);
+    shop.run(beginCutover(transfer.id, worldOf(shop), shop.world.nowMs));
+    expect(stage(shop)).toBe("wait");
+    shop.settle();
+    expect([stage(shop), shop.place]).toEqual(["place", `volume data moves to ${shop.other}`]);
+    shop.run(completeTransfer(transfer.id));
+    shop.settle();
+    expect([stage(shop), shop.place]).toEqual(["none", shop.other]);
+    expect(shop.pin).toMatchObject({ nodeIds: [shop.other], madeOn: [shop.other], old: [shop.dataNode] });
+  });
+
+  test("when a volume move fails after the service has stopped, the service resumes on the source node", () => {
+    const shop = new Shop();
+    const transfer = startMove(shop);
+    hold(shop, transfer);
+    shop.run(recordTransferFailure(transfer.id, "no answer"));
+    shop.settle();
+    expect([stage(shop), shop.place]).toEqual(["copy", shop.dataNode]);
+    expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ failure: "no answer" });
+  });
+
+  test("a volume move releases the service and waits when its target is lost, and ends when the volume is no longer pinned", () => {
+    const shop = new Shop();
+    const transfer = startMove(shop);
+    hold(shop, transfer);
+    shop.world.lose(shop.other);
+    expect(stage(shop)).toBe("release");
+    shop.run(recordTransferFailure(transfer.id, "away"));
+    expect(stage(shop)).toBe("wait");
+    shop.forget(shop.dataNode);
+    shop.world.state.volumePin.clear();
+    expect(stage(shop)).toBe("end");
+  });
+
+  test("repeating a volume move continues it, and moving to the node that has the data cancels it", () => {
+    const shop = new Shop();
+    const transfer = startMove(shop);
+    expect(move(shop, shop.other)).toBe(transfer);
+    move(shop, shop.dataNode);
+    expect(stage(shop)).toBe("none");
+    expect(shop.pin).toMatchObject({ nodeIds: [shop.dataNode] });
+  });
+
+  test("a volume move is rejected if the service cannot run on the target node or that node does not answer", () => {
+    const shop = new Shop();
+    const other = shop.world.state.node.get(shop.other);
+    if (other === undefined) expect.fail("there is no other node");
+    shop.world.state.node.set(shop.other, { ...other, availability: "drain" });
+    expect(() => move(shop, shop.other)).toThrow(/shop_db cannot run there: .*draining/);
+    shop.world.state.node.set(shop.other, other);
+    shop.world.lose(shop.other);
+    expect(() => move(shop, shop.other)).toThrow(`${shop.other} does not answer`);
+  });
+});
+
+test("imported data replaces the data of a volume while its service is stopped", () => {
+  const shop = new Shop();
+  shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }));
+  expect(stage(shop)).toBe("wait");
+  shop.settle();
+  expect([stage(shop), shop.place]).toEqual(["place", "volume data gets new data"]);
+  const [transfer] = shop.world.state.volumeTransfer.values();
+  if (transfer === undefined) expect.fail("nothing arrives");
+  shop.run(recordTransferFailure(transfer.id, "no answer"));
+  expect(stage(shop)).toBe("place");
+  shop.run(completeTransfer(transfer.id));
+  shop.settle();
+  expect(shop.place).toBe(shop.dataNode);
+  expect(() => shop.run(importVolume({ ref: "data", node: shop.other, worldOf: worldOf(shop) }))).toThrow(
+    `its data is on ${shop.dataNode}`,
+  );
+  shop.run(endTransfer(transfer.id, "twice"));
+  expect(shop.place).toBe(shop.dataNode);
+});

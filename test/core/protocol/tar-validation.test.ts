@@ -1,0 +1,70 @@
+// Tests that a truncated or damaged tar archive is detected, regardless of how it is split into chunks.
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { type ArchiveContents, validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
+import { tarOf } from "../../tar-archive.ts";
+
+async function* inPieces(bytes: Uint8Array, sizes: readonly number[]): AsyncGenerator<Uint8Array> {
+  let at = 0;
+  for (let turn = 0; at < bytes.length; turn++) {
+    const size = sizes[turn % sizes.length] ?? 1;
+    yield bytes.slice(at, at + size);
+    at += size;
+  }
+}
+
+async function readThrough(bytes: Uint8Array, sizes: readonly number[]): Promise<Uint8Array> {
+  const pieces: Uint8Array[] = [];
+  for await (const piece of validateTarStream("import data", inPieces(bytes, sizes))) pieces.push(piece);
+  return Buffer.concat(pieces);
+}
+
+const CONTENT = tarOf("seq 300 > one; head -c 2048 /dev/zero > zeros; echo 1 > two", "-b 1 one zeros two");
+
+test("a complete tar archive passes through unchanged in chunks of any size, and a truncated one is rejected", async () => {
+  const sizes = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 5 });
+  await fc.assert(
+    fc.asyncProperty(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {
+      expect(Buffer.compare(await readThrough(CONTENT, pieces), CONTENT)).toBe(0);
+      await expect(readThrough(CONTENT.subarray(0, cut), pieces)).rejects.toThrow(
+        "import data: the tar archive is cut off",
+      );
+    }),
+    { seed: 1, numRuns: 60 },
+  );
+});
+
+test("a tar archive that is truncated after a file of zeros is rejected", async () => {
+  await expect(readThrough(CONTENT.subarray(0, -2_048), [999])).rejects.toThrow("the tar archive is cut off");
+});
+
+test.each([0, 1])(
+  "a tar archive with a header that is overwritten with the byte %i is rejected as damaged",
+  async (byte) => {
+    await expect(
+      readThrough(Buffer.from(CONTENT).fill(byte, 2_048, 2_560).fill(1, 2_560, 2_561), [999]),
+    ).rejects.toThrow("is damaged");
+  },
+);
+
+async function contentsOf(archive: Uint8Array): Promise<ArchiveContents | undefined> {
+  let contents: ArchiveContents | undefined;
+  await Array.fromAsync(validateTarStream("import data", inPieces(archive, [700]), (found) => (contents = found)));
+  return contents;
+}
+
+test.each(["gnu -S", "oldgnu -S", "posix -S", "posix -S --sparse-version=0.1", "ustar"])(
+  "the files of a tar archive are counted and its leading folder is detected in the format %s",
+  async (format) => {
+    const files = `long=data/$(printf %090d 1)/$(printf %040d 2); mkdir -p $long; touch $long/é; seq 500 > data/a; ln data/a data/b; ln -s a data/c
+      for at in $(seq 30); do echo x | dd of=data/sparse bs=16k seek=$at status=none; done`;
+    expect(await contentsOf(tarOf(files, `--format=${format} ./data`))).toEqual({ files: 5, leadingFolder: "data" });
+    expect(await contentsOf(tarOf(files, `--format=${format} .`))).toEqual({ files: 5 });
+  },
+);
+
+test("a tar archive with a single file or with several top-level folders has no leading folder", async () => {
+  expect(await contentsOf(tarOf("touch a", "a"))).toEqual({ files: 1 });
+  expect(await contentsOf(tarOf("mkdir a b; touch a/1", "a b"))).toEqual({ files: 1 });
+});

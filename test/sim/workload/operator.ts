@@ -1,0 +1,287 @@
+// Simulates the cluster's users, who deploy, update, scale, roll back, drain, label and remove at random times with the
+// real commands. Commands may be rejected. Accepted ones are reported to the checks.
+
+import type { Command } from "../../../src/core/commands/command.ts";
+import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { runJob, suspendJob } from "../../../src/core/commands/jobs.ts";
+import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
+import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
+import { rollbackService, scaleService, updateService } from "../../../src/core/commands/services.ts";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { Change, Service } from "../../../src/core/model/records.ts";
+import { isJobMode, type ServiceSpec, type StackSpec } from "../../../src/core/model/service-spec.ts";
+import { hasReleasedResources } from "../../../src/core/facts/tasks.ts";
+import { versionKey } from "../../../src/core/model/world.ts";
+import type { EngineChecks } from "../checks/engine-checks.ts";
+import type { HistoryChecks } from "../checks/history-checks.ts";
+import type { SeededRandom } from "../kernel/seeded-random.ts";
+import type { Cluster } from "../world/cluster.ts";
+import type { Host } from "../world/host.ts";
+import { setGpusAction, randomPlacementAction, withRandomResources } from "./placement-actions.ts";
+import { randomRolloutRequest } from "./rollouts.ts";
+import { isWorkingImage, type ServiceGenerator } from "./services.ts";
+
+const MAX_STACKS = 3;
+/** A drained node is removed after this time if it is empty by then. */
+const DRAIN_WAIT_MS = 30_000;
+
+export class Operator {
+  readonly #cluster: Cluster;
+  readonly #chance: SeededRandom;
+  readonly #maker: ServiceGenerator;
+  readonly #history: HistoryChecks;
+  readonly #engines: EngineChecks;
+  readonly #stacks = new Map<string, StackSpec>();
+  #named = 0;
+
+  constructor(cluster: Cluster, maker: ServiceGenerator, history: HistoryChecks, engines: EngineChecks) {
+    this.#cluster = cluster;
+    this.#chance = cluster.simulation.chance.fork("operator");
+    this.#maker = maker;
+    this.#history = history;
+    this.#engines = engines;
+  }
+
+  /** Performs one random action. */
+  act(): void {
+    const chance = this.#chance;
+    if (this.#stacks.size > 0 && chance.happens(0.15)) return this.#changePlacement();
+    const dice = chance.below(100);
+    if (this.#stacks.size === 0 || (dice < 12 && this.#stacks.size < MAX_STACKS)) this.deployNew();
+    else if (dice < 30) this.#changeImage();
+    else if (dice < 38) this.#onJob();
+    else if (dice < 48) this.#onService((service) => scaleService({ ref: service.id, replicas: chance.below(6) }));
+    else if (dice < 54) this.#onService((service) => updateService({ ref: service.id, patch: { force: true } }));
+    else if (dice < 58) this.#onService((service) => rollbackService({ ref: service.id }));
+    else if (dice < 66) this.#onRollout();
+    else if (dice < 70) this.#changePolicy();
+    else if (dice < 74) this.#dropService();
+    else if (dice < 76) this.#dropStack();
+    else if (dice < 93) this.#onNode();
+    else if (dice < 95) this.#confirmDead();
+    else if (dice < 97) this.#removeNode();
+    else this.#deployTwice();
+  }
+
+  #changePlacement(): void {
+    if (this.#chance.happens(0.3)) return this.#redeployWith((stack) => withRandomResources(stack, this.#chance));
+    const act = randomPlacementAction(this.#cluster, this.#chance);
+    if (act !== undefined) void this.run(act.what, act.command);
+  }
+
+  /** Gives some nodes GPUs at the start. */
+  addGpus(): void {
+    for (const host of this.#cluster.nodes) {
+      if (!this.#chance.happens(0.4)) continue;
+      const act = setGpusAction(host, this.#chance.oneOf<number | readonly string[]>(2, ["a", "b"], ["a", "b", "c"]));
+      void this.run(act.what, act.command);
+    }
+  }
+
+  deployNew(): void {
+    const name = `st${++this.#named}`;
+    const stack = this.#maker.stack(name);
+    this.#stacks.set(name, stack);
+    this.#deploy(stack);
+  }
+
+  /** Updates every service with a broken image to a working one. */
+  fixBrokenImages(): void {
+    for (const service of this.#cluster.state.service.values()) {
+      const { image = "" } =
+        this.#cluster.state.serviceVersion.get(versionKey(service.id, service.version))?.spec.template.container ?? {};
+      if (isWorkingImage(image) || isJobMode(service.mode)) continue;
+      const patch = { image: this.#maker.image("good"), command: ["run"] };
+      void this.run(`mend ${service.name}`, updateService({ ref: service.id, patch }));
+    }
+  }
+
+  #deploy(stack: StackSpec): void {
+    const what = stack.services.map(({ name, template }) => `${name} ${template.container.image}`).join(", ");
+    void this.run(`deploy ${what}`, deployStack(stack));
+  }
+
+  #redeployWith(change: (stack: StackSpec) => StackSpec): void {
+    const stack = this.#chance.pick([...this.#stacks.values()]);
+    if (stack === undefined) return;
+    const next = change(stack);
+    this.#stacks.set(stack.name, next);
+    this.#deploy(next);
+  }
+
+  #changeImage(): void {
+    this.#redeployWith((stack) => {
+      const at = this.#chance.below(stack.services.length);
+      const services = stack.services.map((service, index) => {
+        if (index !== at) return service;
+        const { template } = service;
+        const { job } = service;
+        const image = job === undefined ? this.#maker.image() : this.#maker.jobImage();
+        return {
+          ...service,
+          template: { ...template, container: { ...template.container, image } },
+          // Without a timeout, a hanging job with overlapping runs would fill every node.
+          ...(job === undefined || !image.startsWith("hangs") ? {} : { job: { ...job, timeoutMs: 20_000 } }),
+        };
+      });
+      return { ...stack, services };
+    });
+  }
+
+  #changePolicy(): void {
+    const chance = this.#chance;
+    this.#onService((service) =>
+      updateService({
+        ref: service.id,
+        patch: { update: { parallelism: chance.below(3), order: chance.oneOf("start-first", "stop-first") } },
+      }),
+    );
+  }
+
+  #dropService(): void {
+    this.#redeployWith((stack) => {
+      const dropped = this.#chance.pick(stack.services);
+      if (stack.services.length < 2 || dropped === undefined) return stack;
+      const services = stack.services.filter((service) => service !== dropped);
+      return { ...stack, services: services.map((service) => withoutAfterEntry(service, dropped.name)) };
+    });
+  }
+
+  /** Runs, suspends or resumes a random job. */
+  #onJob(): void {
+    const job = this.#chance.pick(this.#jobs);
+    if (job === undefined) return this.#changeImage();
+    const ref = { ref: job.id };
+    const dice = this.#chance.below(10);
+    if (dice < 4) void this.run(`run ${job.name}`, runJob(ref));
+    else this.suspend(job, dice < 7);
+  }
+
+  get #jobs(): readonly Service[] {
+    return [...this.#cluster.state.service.values()].filter(({ mode }) => isJobMode(mode));
+  }
+
+  suspend(job: Service, suspended: boolean): void {
+    void this.run(`${suspended ? "suspend" : "resume"} ${job.name}`, suspendJob({ ref: job.id, suspended }));
+  }
+
+  /** Suspends all jobs, so that none starts automatically. */
+  suspendAll(): void {
+    for (const job of this.#jobs) this.suspend(job, true);
+  }
+
+  #dropStack(): void {
+    const name = this.#chance.pick([...this.#stacks.keys()]);
+    if (name === undefined) return;
+    this.#stacks.delete(name);
+    void this.run(`remove stack ${name}`, removeStack({ name, volumes: false }));
+  }
+
+  #deployTwice(): void {
+    this.#changeImage();
+    this.#changeImage();
+  }
+
+  #onService(make: (service: Service) => Command<unknown>): void {
+    const service = this.#chance.pick([...this.#cluster.state.service.values()]);
+    if (service !== undefined) void this.run(`change ${service.name}`, make(service));
+  }
+
+  #onRollout(): void {
+    const wish = randomRolloutRequest(this.#chance, this.#cluster.state);
+    if (wish !== undefined) void this.run(wish.what, wish.command);
+  }
+
+  #onNode(): void {
+    const chance = this.#chance;
+    const host = chance.pick(this.#cluster.nodes);
+    if (host === undefined) return;
+    const dice = chance.below(10);
+    if (dice < 4) this.availability(host, "drain");
+    else if (dice < 5) this.availability(host, "pause");
+    else if (dice < 9) this.availability(host, "active");
+    else this.#update(host, `label ${host.name}`, { labels: { disk: chance.oneOf("ssd", "hdd", null) } });
+  }
+
+  availability(host: Host, availability: "active" | "pause" | "drain"): void {
+    this.#update(host, `${availability} ${host.name}`, { availability });
+  }
+
+  #update(host: Host, what: string, patch: Parameters<typeof updateNode>[0]["patch"]): void {
+    void this.run(what, updateNode({ ref: host.id, patch }));
+  }
+
+  #confirmDead(): void {
+    const { state, machine } = this.#cluster;
+    const lost = this.#cluster.nodes.filter((host) => state.nodeStatus.get(host.id)?.unseenSinceMs !== undefined);
+    const host = this.#chance.pick(lost);
+    if (host === undefined) return;
+    const isInContact = machine.running?.coordinator.isReady(host.id) === true;
+    void this.run(`confirm ${host.name} dead`, confirmDead({ ref: host.id, isConnected: isInContact }), () =>
+      this.#engines.giveUp(host),
+    );
+  }
+
+  /** Removes a random node, either immediately by force or after draining it. */
+  #removeNode(): void {
+    const { nodes, state, simulation } = this.#cluster;
+    const members = nodes.filter((host) => state.node.has(host.id));
+    const host = this.#chance.pick(members);
+    if (host === undefined || members.length <= nodes.length / 2 || members.length < 2) return;
+    if (this.#chance.happens(0.5)) return this.#remove(host);
+    this.availability(host, "drain");
+    simulation.scheduler.after(DRAIN_WAIT_MS, undefined, () => {
+      const holds = [...state.task.values()].some(
+        (task) => task.nodeId === host.id && !hasReleasedResources(state, task),
+      );
+      if (!holds) this.#remove(host);
+    });
+  }
+
+  #remove(host: Host): void {
+    void this.run(`remove ${host.name}`, removeNode(host.id), () => this.#engines.giveUp(host)).then(() => {
+      if (this.#cluster.state.node.has(host.id)) return;
+      host.leave();
+      this.#forgetDataOf(host);
+    });
+  }
+
+  /** The host will not return, so services whose data was on it start with empty volumes. */
+  #forgetDataOf({ id }: Host): void {
+    const { state } = this.#cluster;
+    const isInContact = (): boolean => false;
+    for (const volume of state.volume.values())
+      if (state.volumePin.get(volume.id)?.nodeIds.includes(id) === true)
+        void this.run(`forget ${volume.name}`, forgetData({ ref: volume.id, isConnected: isInContact }));
+  }
+
+  /**
+   * Runs a command on the coordinator. Resolves even if the command is rejected, and never settles if the coordinator
+   * dies meanwhile.
+   */
+  async run(what: string, command: Command<unknown>, onDone: () => void = () => {}): Promise<void> {
+    const { machine, simulation } = this.#cluster;
+    let changes: readonly Change[] = [];
+    const watched: Command<unknown> = (state, context) => {
+      const outcome = command(state, context);
+      changes = outcome.changes;
+      // From here on the command may take effect, even if it is never acknowledged.
+      if (changes.length > 0) onDone();
+      return outcome;
+    };
+    try {
+      const { revision } = await machine.command(watched);
+      simulation.journal.write("operator", `${what}: done in revision ${revision}`);
+      this.#history.acknowledged(machine, revision, changes);
+    } catch (error) {
+      if (!(error instanceof DavitError)) throw error;
+      simulation.journal.write("operator", `${what}: ${error.message}`);
+    }
+  }
+}
+
+/** Returns the service with the named job removed from its `after` list. */
+function withoutAfterEntry(service: ServiceSpec, name: string): ServiceSpec {
+  const { job } = service;
+  return job === undefined ? service : { ...service, job: { ...job, after: job.after.filter((one) => one !== name) } };
+}

@@ -1,0 +1,70 @@
+// Tests volume operations on a host's container engine. davit must delete only the requested volume, and never one that
+// belongs to others.
+
+import { expect, test } from "vitest";
+import type { ExecResult, HostCommands } from "../../../src/ports/host-shell.ts";
+import { deleteVolume, listVolumes, volumeSizes } from "../../../src/ssh/volumes/host-volumes.ts";
+
+/**
+ * A fake engine. `volumes` maps each volume to the cluster that created it, and `holders` maps volumes to the
+ * containers that use them.
+ */
+function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string, string>> = {}): HostCommands {
+  const done = (stdout = ""): ExecResult => ({ exitCode: 0, stdout, stderr: "" });
+  return {
+    target: "n1",
+    exec: async ([, noun = "", verb = "", ...words]) => {
+      if (noun === "ps") {
+        const volume = words[0] === "--filter" ? words[1]?.replace("volume=", "") : undefined;
+        return done(volume === undefined ? "" : `${holders[volume] ?? ""}\n`);
+      }
+      if (verb === "ls") return done([...volumes].map(([name, maker]) => `${name} ${maker}\n`).join(""));
+      const [name = ""] = words;
+      if (holders[name] !== undefined) return { exitCode: 1, stdout: "", stderr: "Error: volume is in use\n" };
+      volumes.delete(name);
+      return done(`${name}\n`);
+    },
+  };
+}
+
+const DELETE_REQUEST = { volume: "data", clusterId: "ours" };
+
+test("a volume that a task used is deleted whoever created it, and an unused one only if this cluster created it", async () => {
+  const volumes = new Map([
+    ["data", ""],
+    ["data-2", "ours"],
+  ]);
+  const engine = engineOf(volumes);
+  expect(await listVolumes(engine)).toEqual(volumes);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: false })).toBe(false);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).toBe(true);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).toBe(false);
+  expect(await deleteVolume(engine, { ...DELETE_REQUEST, volume: "data-2", wasUsed: false })).toBe(true);
+  expect([...volumes]).toEqual([]);
+});
+
+test("deleting a volume that is in use fails with the name of the container that uses it", async () => {
+  const engine = engineOf(new Map([["data", "ours"]]), { data: "backup" });
+  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container backup has it");
+});
+
+test("measuring volume sizes returns the sizes that were complete before the timeout", async () => {
+  const engine: HostCommands = {
+    target: "n1",
+    exec: async (argv) => {
+      expect(argv.slice(-2)).toEqual(["data", "logs"]);
+      return { exitCode: 124, stdout: "8192 data\n40", stderr: "no end within 8 s" };
+    },
+  };
+  expect(await volumeSizes(engine, ["data", "logs"])).toEqual(new Map([["data", 8_192]]));
+});
+
+test("deleting a volume fails when the engine does not respond, instead of treating the volume as gone", async () => {
+  const engine: HostCommands = {
+    target: "n1",
+    exec: async () => ({ exitCode: 1, stdout: "", stderr: "Cannot connect to the Docker daemon\n" }),
+  };
+  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow(
+    "cannot list the volumes of n1: Cannot connect to the Docker daemon",
+  );
+});

@@ -1,0 +1,37 @@
+// Provides the settings with which Docker attaches containers to the cluster's network: the bridge's options and each
+// container's resolv.conf.
+
+import { existsSync, readFileSync } from "node:fs";
+import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { ContainerNetwork } from "../../../src/ports/node-network.ts";
+import { bridgeOptions } from "../engine/bridge-options.ts";
+import { resolvConfPath } from "./dns/dns-controller.ts";
+import { bridgeMtu } from "./mesh/plan-mesh.ts";
+import { linkMtu } from "./mesh/underlay.ts";
+import type { HostCommand } from "./run-command.ts";
+
+/** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
+export function createContainerNetwork(
+  engine: ContainerEngine,
+  run: HostCommand,
+  resolvConfDirectory: string,
+): ContainerNetwork {
+  return {
+    async bridgeOptions(name) {
+      const { version } = await engine.info();
+      return bridgeOptions(name, version, bridgeMtu(await linkMtu(run, [], mtuOfLink)));
+    },
+    resolvConf(task) {
+      const path = resolvConfPath(resolvConfDirectory, task);
+      return existsSync(path) ? path : undefined;
+    },
+  };
+}
+
+function mtuOfLink(link: string): number | undefined {
+  try {
+    return Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,214 @@
+// Runs DNS for the node's containers: builds the zone from the routes, listens on the bridge's address, and writes each
+// task's resolv.conf. That file is created before the container and is updated in place, because a bind mount keeps
+// referring to the original file.
+
+import { chmod, mkdir, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
+import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
+import type { Clock, Timer } from "../../../../src/ports/clock.ts";
+import type { Log } from "../../../../src/ports/log.ts";
+import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { type HostCommand, mustRun } from "../run-command.ts";
+import { Forwarder } from "./forwarder.ts";
+import { type ResolverState, listen, type NameServer } from "./name-server.ts";
+import { Responder } from "./respond.ts";
+import { hasManagedResolvConf, renderResolvConf } from "./resolv-conf.ts";
+import { gatewayOf, Zone } from "./zone.ts";
+
+const DNS_PORT = 53;
+/**
+ * The port used if another program on the host has bound port 53 on all addresses. DNS packets are then redirected to
+ * it.
+ */
+export const DNS_FALLBACK_PORT = 7353;
+const DNS_REDIRECT_TABLE = "davit_names";
+/** Delay between attempts to bind. The bridge and its address exist only once the node's first task is started. */
+const ADDRESS_RETRY_MS = 100;
+
+export type DnsControllerDeps = {
+  readonly run: HostCommand;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** The directory for the tasks' resolv.conf files, inside the agent's state directory. */
+  readonly directory: string;
+  /** Path of the host's resolv.conf. */
+  readonly hostResolvConf: string;
+};
+
+export class DnsController implements NetworkController {
+  readonly name = "resolver";
+  readonly #deps: DnsControllerDeps;
+  readonly #forwarder: Forwarder;
+  #state: ResolverState | undefined;
+  #gateways: ReadonlySet<string> = new Set();
+  #listening: { readonly address: string; readonly port: number; readonly server: NameServer } | undefined;
+  #retry: Timer | undefined;
+  #hasTasks = false;
+  #rotation = 0;
+
+  constructor(deps: DnsControllerDeps) {
+    this.#deps = deps;
+    this.#forwarder = new Forwarder(deps.clock, deps.hostResolvConf, () => this.#gateways);
+  }
+
+  async apply(view: Pick<NetworkView, "node" | "mesh" | "services" | "tasks">): Promise<void> {
+    const servers = new Map(view.tasks.flatMap(customDnsEntries));
+    this.#gateways = new Set(view.mesh.nodes.map(({ subnet }) => gatewayOf(subnet)));
+    const zone = new Zone(view, (items) => this.#rotate(items));
+    this.#state = { zone, responder: new Responder(zone), serversOf: (address) => servers.get(address) };
+    this.#hasTasks = view.tasks.length > 0;
+    await this.#writeFiles(view.tasks, view.mesh, view.node.nodeId);
+    await this.#ensureListening(gatewayOf(view.node.subnet));
+  }
+
+  async remove(): Promise<void> {
+    this.#retry?.cancel();
+    this.#listening?.server.close();
+    this.#listening = undefined;
+    await this.#deps.run(["nft", "delete", "table", "ip", DNS_REDIRECT_TABLE]);
+    await rm(this.#deps.directory, { recursive: true, force: true });
+  }
+
+  /** Rotates the list, so that successive answers start with different items (round robin). */
+  #rotate<Item>(items: readonly Item[]): readonly Item[] {
+    if (items.length < 2) return items;
+    const start = this.#rotation++ % items.length;
+    return [...items.slice(start), ...items.slice(0, start)];
+  }
+
+  async #ensureListening(address: string): Promise<void> {
+    if (this.#listening?.address === address) {
+      if (this.#listening.port === DNS_FALLBACK_PORT) await this.#ensureRedirect(address);
+      return;
+    }
+    this.#listening?.server.close();
+    this.#listening = undefined;
+    this.#retry?.cancel();
+    try {
+      await this.#listenOn(address, DNS_PORT);
+      await this.#deps.run(["nft", "delete", "table", "ip", DNS_REDIRECT_TABLE]);
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if (code === "EADDRNOTAVAIL") this.#scheduleRetry(address);
+      else if (code === "EADDRINUSE") await this.#listenOnFallbackPort(address);
+      else throw listenError(address, error);
+    }
+  }
+
+  async #listenOn(address: string, port: number): Promise<void> {
+    const getState = (): ResolverState => this.#state as ResolverState;
+    const server = await listen(address, port, getState, this.#forwarder, this.#deps.clock);
+    this.#listening = { address, port, server };
+    this.#deps.log.info("DNS queries are answered", { address, port });
+  }
+
+  /**
+   * Retries while the bridge's address is missing; until it exists, no container can send queries. A node without tasks
+   * does not retry, because the bridge is created with the first task.
+   */
+  #scheduleRetry(address: string): void {
+    if (!this.#hasTasks) return;
+    this.#retry = this.#deps.clock.after(ADDRESS_RETRY_MS, () => {
+      this.#ensureListening(address).catch((error: unknown) =>
+        this.#deps.log.error("DNS queries are not answered", { address, reason: reasonOf(error) }),
+      );
+    });
+  }
+
+  async #listenOnFallbackPort(address: string): Promise<void> {
+    try {
+      await this.#listenOn(address, DNS_FALLBACK_PORT);
+    } catch (error) {
+      throw listenError(address, error);
+    }
+    await this.#ensureRedirect(address);
+    this.#deps.log.warn(
+      "another program on this host uses port 53 on all addresses: DNS queries are redirected to another port",
+      {
+        address,
+        port: DNS_FALLBACK_PORT,
+      },
+    );
+  }
+
+  async #ensureRedirect(address: string): Promise<void> {
+    const { run } = this.#deps;
+    if ((await run(["nft", "list", "chain", "ip", DNS_REDIRECT_TABLE, "lead_names"])).exitCode === 0) return;
+    await mustRun(run, "redirect DNS queries to another port", ["nft", "-f", "-"], {
+      stdin: renderDnsRedirect(address),
+    });
+  }
+
+  async #writeFiles(tasks: readonly TaskAssignment[], mesh: MeshRoutes, nodeId: string): Promise<void> {
+    const { directory } = this.#deps;
+    await mkdir(directory, { recursive: true, mode: 0o755 });
+    const managedTasks = tasks.filter((task) => hasManagedResolvConf(task));
+    // Write in parallel: each new file is synced to disk, and no container starts before all are written.
+    await Promise.all(
+      managedTasks.map((task) => writeInPlace(resolvConfPath(directory, task), renderResolvConf(task, mesh, nodeId))),
+    );
+    const taskIds = new Set<string>(managedTasks.map(({ taskId }) => taskId));
+    for (const name of await readdir(directory))
+      if (!taskIds.has(name)) await rm(`${directory}/${name}`, { force: true });
+  }
+}
+
+/** Returns the path of the file that is mounted as /etc/resolv.conf in a task's container. */
+export function resolvConfPath(directory: string, task: Pick<TaskAssignment, "taskId">): string {
+  return `${directory}/${task.taskId}`;
+}
+
+/** Returns input for `nft -f` that redirects port 53 on the bridge's address to the fallback port. */
+export function renderDnsRedirect(address: string): string {
+  return `table ip ${DNS_REDIRECT_TABLE}
+delete table ip ${DNS_REDIRECT_TABLE}
+table ip ${DNS_REDIRECT_TABLE} {
+  chain lead_names {
+    type nat hook prerouting priority dstnat - 10; policy accept;
+    ip daddr ${address} meta l4proto { tcp, udp } th dport ${DNS_PORT} dnat to ${address}:${DNS_FALLBACK_PORT}
+  }
+}
+`;
+}
+
+function customDnsEntries(task: TaskAssignment): readonly (readonly [string, readonly string[]])[] {
+  const { dns = [] } = task.container.runtime;
+  return dns.length === 0 ? [] : [[task.address, dns]];
+}
+
+function listenError(address: string, cause: unknown): DavitError {
+  return new DavitError("unavailable", `cannot answer DNS queries at ${address}: ${reasonOf(cause)}`, {
+    wayOut: `see which program listens there (ss -lnup 'sport = :${DNS_PORT}')`,
+    cause,
+  });
+}
+
+/** Overwrites a file without replacing its inode. A container's bind mount refers to the inode, not to the path. */
+async function writeInPlace(path: string, text: string): Promise<void> {
+  const current = await readIfExists(path);
+  if (current === text) return;
+  if (current === undefined) {
+    await writeFile(path, text, { mode: 0o600, flush: true });
+    // The agent's umask restricts the mode at creation, but programs of any user must be able to read the file.
+    await chmod(path, 0o644);
+    return;
+  }
+  const file = await open(path, "r+");
+  try {
+    await file.write(text, 0);
+    await file.truncate(Buffer.byteLength(text));
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
+
+async function readIfExists(path: string): Promise<string | undefined> {
+  try {
+    return await readFile(path, "utf8");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw error;
+  }
+}

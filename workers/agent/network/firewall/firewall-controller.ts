@@ -1,0 +1,329 @@
+// Maintains the node's nftables rules. It plans the table from the network view, applies the difference in one
+// transaction, and recreates the table if another program removed it. Between views it tracks changes to the bridge and
+// its ports.
+
+import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import type { MeshNode } from "../../../../src/core/model/routes.ts";
+import type { Clock, Timer } from "../../../../src/ports/clock.ts";
+import type { Log } from "../../../../src/ports/log.ts";
+import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import { BRIDGE } from "../../plan/types.ts";
+import { activeEndpoints } from "./balance.ts";
+import type { Conntrack } from "./conntrack.ts";
+import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
+import { nodeAddresses } from "./rule-inputs.ts";
+import type { FirewallHost } from "./firewall-host.ts";
+import { FIREWALL_TABLE } from "./names.ts";
+import { planFirewall } from "./plan-firewall.ts";
+import { ANTI_SPOOFING_TABLE } from "./anti-spoofing-rules.ts";
+import type { AntiSpoofing } from "./anti-spoofing.ts";
+import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
+
+/**
+ * The kernel reports when a container joins the bridge, and Docker reports which container it is. Polling after such an
+ * event covers late reports. While nothing changes, the interval grows from `first` to `last`.
+ */
+const BRIDGE_POLL_MS = { first: 500, last: 30_000 } as const;
+/**
+ * A change notification this soon after a full reload was probably caused by that reload. The check that it triggers is
+ * postponed until this time has passed.
+ */
+const RELOAD_GRACE_MS = 2_000;
+/** A live endpoint answers a connection attempt within this time, over any link between nodes. */
+const CONNECT_GRACE_MS = 250;
+/**
+ * Minimum interval between checks that the rules still exist. Unchanged views are applied periodically for that
+ * purpose, but also during rollouts, which must not wait for half a dozen commands.
+ */
+const RULES_CHECK_INTERVAL_MS = 25_000;
+
+export type FirewallDeps = {
+  readonly host: FirewallHost;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly conntrack: Conntrack;
+  readonly antiSpoofing: AntiSpoofing;
+  /** Resolves the IPv4 address from which each node sends outside the mesh, by node id. */
+  readonly endpointsOf: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
+};
+
+export class FirewallController implements NetworkController {
+  readonly name = "firewall";
+  readonly #deps: FirewallDeps;
+  #watchers: readonly { close(): void }[] | undefined;
+  #view: NetworkView | undefined;
+  /** The last view for which stale connections were cleaned up. */
+  #lastSweptView: NetworkView | undefined;
+  /** The rules that are loaded in the kernel, or undefined if unknown. */
+  #appliedRules: Ruleset | undefined;
+  #isDockerFirewallOpen = false;
+  /** The times (since boot) of the last full reload and of the last check that the tables exist. */
+  #reloadedAtMs = Number.NEGATIVE_INFINITY;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  #bridgeIndex: string | undefined;
+  #areLinksPrepared = false;
+  #loggedTimeWaitError: string | undefined;
+  readonly #queue = new SerialQueue();
+  #bridgeTimer: Timer | undefined;
+  #bridgePollMs: number = BRIDGE_POLL_MS.first;
+  #deferredCheck: Timer | undefined;
+  #isClosed = false;
+
+  constructor(deps: FirewallDeps) {
+    this.#deps = deps;
+  }
+
+  get error(): string | undefined {
+    return this.#deps.antiSpoofing.trouble;
+  }
+
+  apply(view: NetworkView): Promise<void> {
+    return this.#queue.run(async () => {
+      this.#watchers ??= this.#watchHost();
+      await this.#reconcile(view);
+      const changes = this.#endpointChanges(view);
+      // A task that left the rotation may be stopped as soon as this view is acknowledged.
+      if (changes.hasLostEndpoint) await this.#runCleanup(() => this.#deleteUnansweredAttempts(view));
+      // The rules are in effect, so the remaining cleanup runs in the background.
+      if (changes.hasLostEndpoint || changes.removed.size > 0) {
+        void this.#queue.run(() => this.#runCleanup(() => this.#deps.conntrack.sweep(view, changes.removed)));
+      }
+    });
+  }
+
+  #watchHost(): readonly { close(): void }[] {
+    const { host } = this.#deps;
+    this.#resetBridgePolling();
+    return [
+      host.watchRules(() => void this.#checkRules()),
+      host.watchBridge(() => {
+        this.#resetBridgePolling();
+        void this.#checkBridge();
+      }),
+    ];
+  }
+
+  remove(): Promise<void> {
+    return this.#queue.run(async () => {
+      this.close();
+      const { host } = this.#deps;
+      this.#view = undefined;
+      this.#appliedRules = undefined;
+      const tables = [FIREWALL_TABLE, ANTI_SPOOFING_TABLE].map((table) => `table ${table}\ndelete table ${table}\n`);
+      const loadError = await host.load(tables.join(""));
+      if (loadError !== undefined) throw new DavitError("unavailable", `cannot remove the packet rules: ${loadError}`);
+      for (const argv of planDockerRuleRemoval(await host.readDockerFirewall())) {
+        await host.mustRun("remove davit's rule from Docker's firewall", argv);
+      }
+      await host.removeServiceRoute();
+    });
+  }
+
+  /** Stops the watchers and timers. The rules stay in place. */
+  close(): void {
+    this.#isClosed = true;
+    for (const watcher of this.#watchers ?? []) watcher.close();
+    this.#bridgeTimer?.cancel();
+    this.#deferredCheck?.cancel();
+  }
+
+  async #reconcile(view: NetworkView): Promise<void> {
+    await this.#deps.host.requireBridgeFiltering();
+    const endpoints = await this.#deps.endpointsOf(view.mesh.nodes);
+    this.#view = view;
+    const next = planFirewall(view, { endpoints });
+    await this.#applyRules(next);
+    await this.#shortenTimeWait();
+    await this.#openDockerFirewall(view.node.nodeName);
+    await this.#prepareBridge(view);
+  }
+
+  /**
+   * If the timeout cannot be set, a connection fails only very rarely. So the failure is logged once and does not block
+   * anything.
+   */
+  async #shortenTimeWait(): Promise<void> {
+    const { host, log } = this.#deps;
+    const failure = await host.shortenTimeWait();
+    if (failure !== undefined && failure !== this.#loggedTimeWaitError)
+      log.warn("closed connections are kept for too long: set net.netfilter.nf_conntrack_tcp_timeout_time_wait to 5", {
+        reason: failure,
+      });
+    this.#loggedTimeWaitError = failure;
+  }
+
+  /**
+   * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
+   * table is reloaded.
+   */
+  async #applyRules(next: Ruleset): Promise<void> {
+    const { host, log, clock } = this.#deps;
+    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, next);
+    if (difference === "" && (await this.#tableExists())) return;
+    this.#appliedRules = undefined;
+    const differenceError = difference === undefined || difference === "" ? "" : await host.load(difference);
+    if (differenceError !== undefined) {
+      if (differenceError !== "")
+        log.warn("the packet rules were changed by another program: creating all of them again", {
+          said: differenceError,
+        });
+      const loadError = await host.load(renderRuleset(next));
+      if (loadError !== undefined) throw new DavitError("unavailable", `cannot create the packet rules: ${loadError}`);
+      this.#reloadedAtMs = clock.bootMs();
+    }
+    this.#appliedRules = next;
+  }
+
+  async #openDockerFirewall(nodeName: string): Promise<void> {
+    if (this.#isDockerFirewallOpen) return;
+    const { host } = this.#deps;
+    const plan = planDockerAcceptRules(await host.readDockerFirewall());
+    if (plan.kind === "newBridge") {
+      const reason = `Docker's firewall drops packets from other nodes, because an older Docker created the network ${BRIDGE}`;
+      throw new DavitError("unavailable", `cannot open Docker's firewall for packets from other nodes: ${reason}`, {
+        wayOut: `run davit node drain ${nodeName}, then davit node activate ${nodeName}: this creates the network again`,
+      });
+    }
+    for (const argv of plan.commands) await host.mustRun("let packets through Docker's firewall", argv);
+    this.#isDockerFirewallOpen = true;
+  }
+
+  async #prepareBridge(view: NetworkView): Promise<void> {
+    const { host } = this.#deps;
+    const bridgeIndex = await host.bridgeIndex();
+    if (bridgeIndex !== this.#bridgeIndex || !this.#areLinksPrepared) {
+      await host.prepareLinks(nodeAddresses(view, { endpoints: new Map() }), bridgeIndex !== undefined);
+      this.#areLinksPrepared = true;
+    }
+    if (bridgeIndex !== undefined && bridgeIndex !== this.#bridgeIndex) {
+      // Docker creates its chains together with its first network.
+      this.#isDockerFirewallOpen = false;
+      await this.#openDockerFirewall(view.node.nodeName);
+    }
+    this.#bridgeIndex = bridgeIndex;
+    await host.setHairpin();
+  }
+
+  /**
+   * Returns the addresses that were removed since the last view, and whether any endpoint left the rotation. After an
+   * agent start there is no last view, so it assumes that one did.
+   */
+  #endpointChanges(view: NetworkView): { readonly removed: ReadonlySet<string>; readonly hasLostEndpoint: boolean } {
+    const previous = this.#lastSweptView;
+    this.#lastSweptView = view;
+    if (previous === undefined) return { removed: new Set(), hasLostEndpoint: true };
+    const listed = addressesOf(view);
+    const activeAddresses = activeAddressesOf(view);
+    return {
+      removed: new Set([...addressesOf(previous)].filter((address) => !listed.has(address))),
+      hasLostEndpoint: [...activeAddressesOf(previous)].some((address) => !activeAddresses.has(address)),
+    };
+  }
+
+  /**
+   * Deletes unanswered connection attempts to stale endpoints. A lost SYN is resent after one second, then three, to
+   * the same endpoint, which may have stopped by then. Attempts that get answered during a short wait are kept. Without
+   * such attempts, there is no wait.
+   */
+  async #deleteUnansweredAttempts(view: NetworkView): Promise<readonly string[]> {
+    const { conntrack, clock } = this.#deps;
+    const previous = new Set((await conntrack.staleAttempts(view)).map(({ key }) => key));
+    if (previous.size === 0) return [];
+    await new Promise<void>((resolve) => void clock.after(CONNECT_GRACE_MS, resolve));
+    const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => previous.has(key));
+    await conntrack.deleteAttempts(unanswered);
+    return [...new Set(unanswered.map(({ answeredBy }) => answeredBy))];
+  }
+
+  /** Runs a connection cleanup. A failure is logged and not retried, because the rules are in effect anyway. */
+  async #runCleanup(cleanup: () => Promise<readonly string[]>): Promise<void> {
+    const { log } = this.#deps;
+    try {
+      const ended = await cleanup();
+      if (ended.length > 0) log.info("ended connections", { endpoints: ended.join(", ") });
+    } catch (error) {
+      log.warn("cannot close connections to tasks that are gone", { reason: reasonOf(error) });
+    }
+  }
+
+  /**
+   * Checks that the table still exists when no rule needs to change. The kernel is queried at most once per interval.
+   */
+  async #tableExists(): Promise<boolean> {
+    const { host, log, clock } = this.#deps;
+    if (clock.bootMs() - this.#checkedAtMs < RULES_CHECK_INTERVAL_MS) return true;
+    this.#checkedAtMs = clock.bootMs();
+    this.#isDockerFirewallOpen = false;
+    const tables = await host.tables();
+    if (!tables.has(ANTI_SPOOFING_TABLE)) {
+      this.#deps.antiSpoofing.invalidate();
+      this.#resetBridgePolling();
+    }
+    if (tables.has(FIREWALL_TABLE)) return true;
+    log.warn("the packet rules were removed by another program: creating them again");
+    return false;
+  }
+
+  /**
+   * Reconciles after a change to the host's rules, which may have removed davit's table or its rule in Docker's
+   * firewall.
+   */
+  async #checkRules(): Promise<void> {
+    const { clock } = this.#deps;
+    const sinceMs = clock.bootMs() - this.#reloadedAtMs;
+    if (sinceMs < RELOAD_GRACE_MS) {
+      this.#deferredCheck ??= clock.after(RELOAD_GRACE_MS - sinceMs, () => {
+        this.#deferredCheck = undefined;
+        void this.#checkRules();
+      });
+      return;
+    }
+    await this.#runInBackground((view) => {
+      this.#checkedAtMs = Number.NEGATIVE_INFINITY;
+      return this.#reconcile(view);
+    });
+  }
+
+  async #checkBridge(): Promise<void> {
+    await this.#runInBackground((view) => this.#prepareBridge(view));
+    // Not awaited, because Docker can be slow to report which container joined.
+    void this.#deps.antiSpoofing.reconcile();
+  }
+
+  #resetBridgePolling(): void {
+    this.#bridgePollMs = BRIDGE_POLL_MS.first;
+    this.#scheduleBridgeCheck();
+  }
+
+  #scheduleBridgeCheck(): void {
+    this.#bridgeTimer?.cancel();
+    if (this.#isClosed) return;
+    this.#bridgeTimer = this.#deps.clock.after(this.#bridgePollMs, () => {
+      this.#bridgePollMs = this.#deps.antiSpoofing.isSettled
+        ? Math.min(2 * this.#bridgePollMs, BRIDGE_POLL_MS.last)
+        : BRIDGE_POLL_MS.first;
+      this.#scheduleBridgeCheck();
+      void this.#checkBridge();
+    });
+  }
+
+  async #runInBackground(action: (view: NetworkView) => Promise<void>): Promise<void> {
+    await this.#queue.run(async () => {
+      if (this.#view === undefined || this.#isClosed) return;
+      try {
+        await action(this.#view);
+      } catch (error) {
+        this.#deps.log.warn("cannot check the packet rules", { reason: reasonOf(error) });
+      }
+    });
+  }
+}
+
+function addressesOf(view: NetworkView): ReadonlySet<string> {
+  return new Set(view.services.flatMap((service) => service.endpoints.map(({ address }) => address)));
+}
+
+function activeAddressesOf(view: NetworkView): ReadonlySet<string> {
+  return new Set(view.services.flatMap((service) => activeEndpoints(service.endpoints).map(({ address }) => address)));
+}

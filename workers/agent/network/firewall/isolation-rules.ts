@@ -1,0 +1,131 @@
+// Plans the nftables chains that isolate containers: they drop spoofed source addresses, decide which traffic is
+// forwarded, and limit access to the host. Unknown traffic is dropped, so a node with outdated rules allows less, never
+// more. Pure.
+
+import type { NetworkView } from "../../../../src/ports/node-network.ts";
+import { BRIDGE } from "../../plan/types.ts";
+import { DNS_FALLBACK_PORT } from "../dns/dns-controller.ts";
+import { PEER_MARK } from "../mesh/names.ts";
+import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
+import { MATCH_PUBLISHED_PORT } from "./membership.ts";
+import { PASSED_MARK } from "./names.ts";
+import type { Chain } from "./ruleset.ts";
+
+const MATCH_REPLIES = "ct state established,related";
+/** Matches DNS traffic: port 53, and the fallback port that the resolver uses if another program has bound 53. */
+const MATCH_DNS = `meta l4proto { tcp, udp } th dport { 53, ${DNS_FALLBACK_PORT} }`;
+
+/**
+ * Returns the chains that give the final verdict. Denied connections are rejected, not dropped, so clients do not wait
+ * for a timeout. The rejection is a TCP reset. After NAT, a reset would have the wrong source address, so ICMP is used,
+ * which clients also treat as "connection refused".
+ */
+export function finalChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
+  return [
+    ["passed", { rules: [`meta mark set meta mark | ${hex(PASSED_MARK)}`, "accept"] }],
+    [
+      "refused",
+      {
+        rules: [
+          "ct status & dnat == 0 meta l4proto tcp reject with tcp reset",
+          "reject with icmp type port-unreachable",
+        ],
+      },
+    ],
+    [
+      "outward",
+      {
+        rules: [
+          `${MATCH_PUBLISHED_PORT}${addresses.servicePool} goto passed`,
+          `ip daddr ${addresses.pool} goto refused`,
+          "goto passed",
+        ],
+      },
+    ],
+  ];
+}
+
+/** Returns the filter chains: first for source addresses, then for forwarded traffic, then for the host itself. */
+export function isolationChains(
+  addresses: NodeAddresses,
+  activations: NetworkView["activations"],
+): readonly (readonly [string, Chain])[] {
+  const { pool, subnet, gateway, servicePool } = addresses;
+  return [
+    [
+      "check_source",
+      {
+        hook: "type filter hook prerouting priority raw; policy accept;",
+        rules: [
+          'iifname != "lo" ip daddr 127.0.0.0/8 drop',
+          `iifname "${BRIDGE}" ip saddr != ${subnet} drop`,
+          `iifname "${BRIDGE}" ip saddr ${gateway} drop`,
+          `iifname != { "lo", "${BRIDGE}" } ip saddr ${subnet} drop`,
+          ...(addresses.isEncrypted ? [`iifname != ${CLUSTER_LINKS} ip saddr ${pool} drop`] : []),
+        ],
+      },
+    ],
+    [
+      "guard_forwarded",
+      {
+        hook: "type filter hook forward priority filter - 10; policy accept;",
+        rules: [`ip saddr ${pool} goto judge`, `ip daddr ${pool} goto judge`],
+      },
+    ],
+    [
+      "judge",
+      {
+        rules: [
+          `${MATCH_REPLIES} goto passed`,
+          `ct mark & ${hex(PEER_MARK)} != 0 goto passed`,
+          "ip saddr @nodes goto passed",
+          `ip daddr ${servicePool} goto refused`,
+          `ip saddr != ${pool} ct status dnat goto passed`,
+          `ip saddr != ${pool} drop`,
+          `ip daddr @gateways ${MATCH_DNS} goto passed`,
+          "ip daddr vmap @narrowed",
+          "ip saddr vmap @senders",
+          "drop",
+        ],
+      },
+    ],
+    [
+      "guard_host",
+      {
+        hook: "type filter hook input priority filter - 10; policy accept;",
+        rules: [`ip saddr ${pool} ip saddr != @nodes goto host_door`],
+      },
+    ],
+    ["host_door", { rules: hostRules(addresses, activations) }],
+    [
+      "guard_own",
+      {
+        hook: "type filter hook output priority filter + 5; policy accept;",
+        rules: [`ip daddr ${servicePool} goto refused`],
+      },
+    ],
+  ];
+}
+
+/**
+ * Allows containers to reach only these services on the host: DNS, the activator for sleeping services, host ports
+ * published through Docker, and the ingress.
+ */
+function hostRules({ gateway, pool }: NodeAddresses, activations: NetworkView["activations"]): readonly string[] {
+  const activatorPorts = [...(activations?.values() ?? [])]
+    .flatMap(({ ports }) => [...ports.values()])
+    .toSorted((a, b) => a - b);
+  return [
+    `${MATCH_REPLIES} accept`,
+    ...(activatorPorts.length === 0
+      ? []
+      : [`ct status dnat ip daddr ${gateway} tcp dport { ${activatorPorts.join(", ")} } accept`]),
+    `ip daddr ${gateway} ${MATCH_DNS} accept`,
+    `ip daddr ${gateway} icmp type echo-request accept`,
+    `ip daddr ${pool} goto refused`,
+    "tcp dport { 80, 443 } accept",
+    "meta l4proto . th dport @host_ports accept",
+    "ip daddr . meta l4proto . th dport @host_ports_at accept",
+    "goto refused",
+  ];
+}

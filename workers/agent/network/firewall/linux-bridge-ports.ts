@@ -1,0 +1,88 @@
+// Lists the bridge's ports on Linux and maps them to containers. Docker reports the containers on the bridge, their
+// addresses and their network namespaces. The kernel reports which host interface leads to each namespace.
+
+import { readdir, readFile } from "node:fs/promises";
+import { reasonOf } from "../../../../src/core/model/errors.ts";
+import type { ContainerEngine, NetworkMember } from "../../../../src/ports/container-engine.ts";
+import type { Log } from "../../../../src/ports/log.ts";
+import { BRIDGE } from "../../plan/types.ts";
+import type { CommandResult, HostCommand } from "../run-command.ts";
+import { loadRules } from "./linux-host.ts";
+import { gatewayOf } from "./rule-inputs.ts";
+import type { BridgePortHost } from "./anti-spoofing.ts";
+import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver.ts";
+
+const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
+
+export class LinuxBridgePorts implements BridgePortHost {
+  readonly #run: HostCommand;
+  readonly #engine: ContainerEngine;
+  readonly #log: Log;
+  /** The bridge's own address. */
+  #gateway = "";
+
+  constructor(run: HostCommand, engine: ContainerEngine, log: Log) {
+    this.#run = run;
+    this.#engine = engine;
+    this.#log = log;
+  }
+
+  async ports(): Promise<ReadonlyMap<string, number>> {
+    const names = await readdir(BRIDGE_PORTS_PATH).catch(() => []);
+    const entries = names.map(async (name) => {
+      const index = await readFile(`/sys/class/net/${name}/ifindex`, "utf8").catch(() => "");
+      return index === "" ? [] : [[name, Number(index)] as const];
+    });
+    return new Map((await Promise.all(entries)).flat().toSorted(([, a], [, b]) => a - b));
+  }
+
+  async members(): Promise<readonly NetworkMember[]> {
+    const network = await this.#engine.inspectNetwork(BRIDGE);
+    if (network !== undefined) this.#gateway = gatewayOf(network.subnet);
+    return network?.members ?? [];
+  }
+
+  /**
+   * Enters the namespace through Docker's path, not through a process id. The id may have been reused by another
+   * process.
+   */
+  async hostInterfaceIndex(containerId: string): Promise<number | undefined> {
+    const result = await this.#runInNamespace(containerId, ["ip", "-o", "link", "show", "dev", "eth0"]);
+    return result?.exitCode === 0 ? parsePeerIndex(result.stdout) : undefined;
+  }
+
+  /** Redirects the container's queries for Docker's embedded resolver to the node's resolver. */
+  async onPortIdentified(containerId: string): Promise<void> {
+    const script = `echo 1 > ${ROUTE_LOCALNET_PATH} && nft -f -`;
+    try {
+      const result = await this.#runInNamespace(containerId, ["sh", "-c", script], renderResolverRules(this.#gateway));
+      if (result !== undefined && result.exitCode !== 0) throw new Error(result.stderr.trim());
+    } catch (error) {
+      const reason = reasonOf(error);
+      this.#log.warn("cannot redirect a container's DNS queries from 127.0.0.11 to the node's resolver", {
+        containerId,
+        reason,
+      });
+    }
+  }
+
+  async #runInNamespace(
+    containerId: string,
+    argv: readonly string[],
+    stdin?: string,
+  ): Promise<CommandResult | undefined> {
+    const path = (await this.#engine.inspectContainer(containerId))?.networkPath;
+    if (path === undefined) return undefined;
+    return this.#run(["nsenter", `--net=${path}`, ...argv], stdin === undefined ? {} : { stdin });
+  }
+
+  load(rules: string): Promise<string | undefined> {
+    return loadRules(this.#run, rules);
+  }
+}
+
+/** Parses a line such as `12: eth0@if13: <BROADCAST,…` and returns the index of the veth peer on the host (13). */
+export function parsePeerIndex(line: string): number | undefined {
+  const [, peer] = /^\d+: eth0@if(\d+): /.exec(line) ?? [];
+  return peer === undefined ? undefined : Number(peer);
+}

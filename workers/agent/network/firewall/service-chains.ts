@@ -1,0 +1,126 @@
+// Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
+// address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
+// chain. A service without endpoints gets no chain, so connections are rejected, unless it is asleep. Pure.
+
+import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
+import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
+import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
+import { BRIDGE } from "../../plan/types.ts";
+import { PUBLISHED_MARK } from "../mesh/names.ts";
+import { type BalanceRule, balanceRules, activeEndpoints } from "./balance.ts";
+import { hex, networkSetName, objectName } from "./rule-inputs.ts";
+import { callerSetName } from "./membership.ts";
+import { ACTIVITY_MARK } from "./names.ts";
+import type { Chain, NamedSet } from "./ruleset.ts";
+
+export type ServiceChains = {
+  readonly sets: ReadonlyMap<string, NamedSet>;
+  readonly chains: ReadonlyMap<string, Chain>;
+};
+
+/**
+ * Rules for both hooks that see a connection before routing: prerouting for incoming connections, and output for those
+ * from the host itself.
+ */
+export const SERVICE_ADDRESS_RULE = "ip daddr vmap @service_addresses";
+export const PUBLISHED_PORT_RULES = [
+  "ip daddr . meta l4proto . th dport vmap @published_at",
+  "meta l4proto . th dport vmap @published",
+] as const;
+
+export function planServiceChains(view: NetworkView): ServiceChains {
+  const addresses = new Map<string, string>();
+  const published = new Map<string, string>();
+  const publishedAt = new Map<string, string>();
+  const chains = new Map<string, Chain>();
+  for (const service of view.services) {
+    const endpoints = activeEndpoints(service.endpoints);
+    const activation = endpoints.length === 0 ? view.activations?.get(service.serviceId) : undefined;
+    if (endpoints.length === 0 && activation === undefined) continue;
+    if (service.address !== undefined) {
+      const name = objectName("service", service.name, service.serviceId);
+      const rules =
+        activation === undefined
+          ? [
+              ...activityMarkRules(service),
+              ...balanceRules(endpoints, service.balance).map((balanceRule) => renderNatRule(balanceRule, "dnat to")),
+            ]
+          : activatorRules(service, activation);
+      chains.set(name, { rules: [...skipNonMembers(service), ...rules] });
+      addresses.set(service.address, `goto ${name}`);
+    }
+    for (const port of bindablePorts(service.ports)) {
+      const name = portChainName(port);
+      const activatorPort = activation?.ports.get(port.target);
+      if (activation === undefined) chains.set(name, { rules: publishedRules(service, port, endpoints) });
+      else if (port.protocol === "tcp" && activatorPort !== undefined)
+        chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activation.address}:${activatorPort}`] });
+      else continue;
+      const key = `${port.protocol} . ${port.published}`;
+      if (isAnyAddress(port.hostIp)) published.set(key, `goto ${name}`);
+      else publishedAt.set(`${port.hostIp} . ${key}`, `goto ${name}`);
+    }
+  }
+  const sets = new Map<string, NamedSet>([
+    ["service_addresses", { type: "ipv4_addr : verdict", elements: addresses }],
+    ["published", { type: "inet_proto . inet_service : verdict", elements: published }],
+    ["published_at", { type: "ipv4_addr . inet_proto . inet_service : verdict", elements: publishedAt }],
+  ]);
+  return { sets, chains };
+}
+
+/**
+ * Skips NAT for a container that shares no network with the service, so the connection is rejected at the service
+ * address. After NAT it could not be rejected as cleanly.
+ */
+function skipNonMembers(service: ServiceRoutes): readonly string[] {
+  const notInAnyNetwork = service.networks.map(({ network }) => `ip saddr != @${networkSetName(network)}`);
+  return [[`iifname "${BRIDGE}"`, ...notInAnyNetwork, "return"].join(" ")];
+}
+
+/** Marks the connections of a scale-to-zero service, so that its traffic can be detected. */
+function activityMarkRules(service: ServiceRoutes): readonly string[] {
+  return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`];
+}
+
+/**
+ * Redirects connections for a sleeping service to the activator. The service's policy is enforced here, because the
+ * activator connects from the node's address, which every service accepts. Other ports and disallowed clients are not
+ * redirected.
+ */
+function activatorRules({ policy }: ServiceRoutes, activation: Activation): readonly string[] {
+  const redirectRules = (ports: readonly number[] | undefined): readonly string[] =>
+    [...activation.ports]
+      .filter(([port]) => ports === undefined || ports.includes(port))
+      .map(([port, activatorPort]) => `tcp dport ${port} dnat ip to ${activation.address}:${activatorPort}`);
+  if (policy === undefined) return redirectRules(undefined);
+  const allowed = policy.flatMap(({ from, ports }) =>
+    redirectRules(ports.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port)).map(
+      (rule) => `ip saddr @${callerSetName(from)} ${rule}`,
+    ),
+  );
+  return [...allowed, ...redirectRules(undefined).map((rule) => `iifname != "${BRIDGE}" ${rule}`)];
+}
+
+/** Returns the rules for a published port. They mark the connection as having entered through a published port. */
+function publishedRules(
+  service: ServiceRoutes,
+  port: PublishedPort,
+  endpoints: readonly Endpoint[],
+): readonly string[] {
+  return [
+    `ct mark set ct mark | ${hex(service.waking === undefined ? PUBLISHED_MARK : PUBLISHED_MARK | ACTIVITY_MARK)}`,
+    ...balanceRules(endpoints, service.balance, port.target).map((balanceRule) =>
+      renderNatRule(balanceRule, `meta l4proto ${port.protocol} dnat ip to`),
+    ),
+  ];
+}
+
+function renderNatRule({ condition, target }: BalanceRule, statement: string): string {
+  return `${condition === "" ? "" : `${condition} `}${statement} ${target}`;
+}
+
+function portChainName(port: PublishedPort): string {
+  const addressParts = isAnyAddress(port.hostIp) ? [] : [port.hostIp ?? ""];
+  return objectName(port.protocol, String(port.published), ...addressParts);
+}

@@ -1,0 +1,427 @@
+// Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there is something to
+// serve, and applies changes at run time. Changes that need a reload are applied at most once a minute. A problem with
+// one route, one certificate or the host's ports is reported and blocks nothing else.
+
+import type { Clock, Timer } from "../../../../src/ports/clock.ts";
+import type { Log } from "../../../../src/ports/log.ts";
+import type { ServiceId } from "../../../../src/core/model/ids.ts";
+import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
+import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import { reasonOf } from "../../../../src/core/model/errors.ts";
+import { needsReload, routeKey } from "../../../../src/core/model/ingress.ts";
+import type { NodeTrafficStats } from "../../../../src/core/model/traffic-stats.ts";
+import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
+import { IdleConnections } from "./idle-connections.ts";
+import type { IngressFiles } from "./ingress-files.ts";
+import { EMPTY_POOL, type BackendPool, planBackendPool } from "./backend-pool.ts";
+import { challengesMap, renderMap, routesMap } from "./maps.ts";
+import type { ProxySocket } from "./proxy-socket.ts";
+import type { ProxyUnit } from "./proxy-unit.ts";
+import { backendInput, DEFAULT_BACKEND_INPUT } from "./render-backend.ts";
+import {
+  backendSignature,
+  CERTIFICATE_LIST,
+  CHALLENGES_MAP,
+  CONFIG_FILE,
+  globalSettingsFor,
+  globalSettingsSignature,
+  type IngressPaths,
+  renderConfig,
+  ROUTES_MAP,
+} from "./render-config.ts";
+import { TrafficCounters } from "./traffic-counters.ts";
+import type { BackendSample } from "./parse-runtime.ts";
+import { RejectedConfig } from "./rejected-config.ts";
+import { type AvailableCertificate, RunningProxy, type ServableConfig, type SyncTarget } from "./running-proxy.ts";
+import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
+
+/** A reload affects clients with open connections, so changes within this interval share one reload. */
+export const MIN_RELOAD_INTERVAL_MS = 60_000;
+/** How often the ports are opened again in the host's firewall. */
+const OPEN_PORTS_INTERVAL_MS = 600_000;
+/** How long the new worker may take to respond after a reload is requested. */
+const RELOAD_TIMEOUT_MS = 15_000;
+const RELOAD_POLL_MS = 50;
+/**
+ * Interval between samples of the traffic counters. After a reload, traffic that an old worker handles after its last
+ * sample is not counted.
+ */
+const SAMPLE_INTERVAL_MS = 10_000;
+const BACKEND_POOL_FILE = "layout.json";
+const CERTIFICATES_DIRECTORY = "certificates";
+const PORTS = ["80/tcp", "443/tcp"] as const;
+
+export type IngressContext = {
+  readonly paths: IngressPaths;
+  readonly files: IngressFiles;
+  /** The agent's state files. Traffic statistics are stored there so that they outlive the proxy's files. */
+  readonly stateFiles: IngressFiles;
+  readonly unit: ProxyUnit;
+  readonly socket: ProxySocket;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Returns a hex digest. */
+  readonly hash: (text: string) => string;
+  /** Takes a snapshot of the host's listening ports. The returned function names the process that uses a port. */
+  readonly portOwners: () => (port: string) => string | undefined;
+};
+
+export class IngressController implements NetworkController {
+  readonly name = "ingress";
+  readonly isForCallers = true;
+  readonly #context: IngressContext;
+  readonly #proxy: RunningProxy;
+  readonly #rejectedConfig: RejectedConfig;
+  #problems: readonly string[] = [];
+  #pool: BackendPool | undefined;
+  #reloadedAtMs: number | undefined;
+  #openedAtMs = Number.NEGATIVE_INFINITY;
+  /** Why the host's firewall may be blocking clients. */
+  #firewallProblem: string | undefined;
+  #reloadTimer: Timer | undefined;
+  #view: NetworkView | undefined;
+  readonly #queue = new SerialQueue();
+  readonly #idleConnections: IdleConnections;
+  readonly #counters: TrafficCounters;
+  #sampleTimer: Timer | undefined;
+  #pendingSample: Promise<void> = Promise.resolve();
+  /** The view that the current backend pool serves. */
+  #servedView: NetworkView | undefined;
+  /** The samples from the previous call of `activeServices`. */
+  #previousSamples: ReadonlyMap<string, BackendSample> = new Map();
+
+  constructor(context: IngressContext) {
+    this.#context = context;
+    this.#proxy = new RunningProxy(context.socket, context.paths);
+    this.#idleConnections = new IdleConnections(this.#proxy, this.#queue, context);
+    this.#rejectedConfig = new RejectedConfig(context);
+    this.#counters = new TrafficCounters({ files: context.stateFiles, bootMs: () => context.clock.bootMs() });
+  }
+
+  /** Describes the problems that remain after the last apply, or is undefined if there are none. */
+  get error(): string | undefined {
+    const problems = [...this.#problems, ...this.#rejectedConfig.messages];
+    return problems.length === 0 ? undefined : problems.join("; ");
+  }
+
+  apply(view: NetworkView): Promise<void> {
+    this.#view = view;
+    return this.#queue.run(() => this.#apply(view));
+  }
+
+  /** Returns those of the given services that have open requests or had requests since the previous call. */
+  async called(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
+    const [view, pool] = [this.#view, this.#pool];
+    const serviceIds = new Set(services.map(({ serviceId }) => serviceId));
+    if (view?.ingress.some(({ serviceId }) => serviceIds.has(serviceId)) !== true || pool === undefined) return [];
+    const workers = await this.#proxy.workers();
+    if (workers === undefined) return [];
+    const samples = await this.#proxy.samples(workers);
+    const previous = this.#previousSamples;
+    this.#previousSamples = samples;
+    const busy = [...samples].filter(
+      ([key, { open, counts }]) => open > 0 || counts.requests > (previous.get(key)?.counts.requests ?? 0),
+    );
+    const backends = new Set(busy.map(([key]) => key.slice(key.indexOf("/") + 1)));
+    const routes = new Set(pool.backends.flatMap(({ name, route }) => (backends.has(name) ? (route ?? []) : [])));
+    const activeRoutes = proxyConfig(view).routes.filter(
+      ({ key, serviceId }) => routes.has(key) && serviceIds.has(serviceId),
+    );
+    return [...new Set(activeRoutes.map(({ serviceId }) => serviceId))];
+  }
+
+  /**
+   * Returns current traffic statistics for each service with routes. If the proxy does not respond, they are as of the
+   * last sample.
+   */
+  async figures(): Promise<NodeTrafficStats> {
+    await this.#queueSample();
+    const { stats } = this.#counters;
+    await this.#counters.save().catch((error: unknown) => this.#logSampleError(error));
+    return stats;
+  }
+
+  async remove(): Promise<void> {
+    this.#reloadTimer?.cancel();
+    this.#view = undefined;
+    await this.#queue.run(() => this.#stop());
+  }
+
+  /** Samples run one at a time, because each adds the difference to the previous one. */
+  #queueSample(): Promise<void> {
+    this.#pendingSample = this.#pendingSample.then(() => this.#sample());
+    return this.#pendingSample;
+  }
+
+  /** Samples the proxy's counters. Never rejects, because statistics must not block anything. */
+  async #sample(): Promise<void> {
+    const [view, pool] = [this.#servedView, this.#pool];
+    this.#sampleTimer?.cancel();
+    this.#sampleTimer = undefined;
+    if (view === undefined || pool === undefined) return;
+    this.#sampleTimer = this.#context.clock.after(SAMPLE_INTERVAL_MS, () => void this.#queueSample());
+    try {
+      const workers = await this.#proxy.workers();
+      if (workers === undefined) return;
+      const samples = await this.#proxy.samples(workers);
+      const services = new Map(
+        view.ingress.flatMap(({ serviceId, routes }) => routes.map((spec) => [routeKey(spec), serviceId])),
+      );
+      const routes = new Map(pool.backends.map(({ name, route }) => [name, route]));
+      const ids = new Set<string>((this.#view ?? view).ingress.map(({ serviceId }) => serviceId));
+      await this.#counters.addSamples(samples, (backend) => services.get(routes.get(backend) ?? ""), ids);
+    } catch (error) {
+      this.#logSampleError(error);
+    }
+  }
+
+  #logSampleError(error: unknown): void {
+    this.#context.log.warn("cannot count requests", { reason: reasonOf(error) });
+  }
+
+  /**
+   * Applies a view and records any failure as a problem. Rejects only if a running proxy may still send requests to a
+   * removed server, because task shutdown waits only for that.
+   */
+  async #apply(view: NetworkView): Promise<void> {
+    const all = proxyConfig(view);
+    this.#problems = [];
+    try {
+      if (all.routes.length === 0 && all.challenges.length === 0) return await this.#stop();
+      await this.#queueSample(); // Sample before backends are reassigned.
+      await this.#serve(all);
+      await this.#openPorts();
+      this.#servedView = view;
+      this.#idleConnections.scheduleClose();
+    } catch (error) {
+      this.#addProblem(reasonOf(error));
+      const workers = await this.#proxy.workers();
+      const inUse = all.routes.flatMap(({ servers }) => servers.map(({ address, port }) => `${address}:${port}`));
+      if (workers !== undefined) await this.#proxy.disableAllExcept(workers, new Set(inUse));
+    }
+  }
+
+  /** Repeated periodically, because a firewall may have been enabled since the last time. */
+  async #openPorts(): Promise<void> {
+    const nowMs = this.#context.clock.bootMs();
+    if (nowMs >= this.#openedAtMs + OPEN_PORTS_INTERVAL_MS) {
+      this.#openedAtMs = nowMs;
+      this.#firewallProblem = await this.#context.unit.openPorts();
+    }
+    if (this.#firewallProblem !== undefined) this.#addProblem(this.#firewallProblem);
+  }
+
+  async #serve(all: ProxyConfig): Promise<void> {
+    const target = await this.#writeFiles(all).catch(async (error: unknown) => {
+      this.#addProblem(reasonOf(error));
+      return await this.#targetWithoutFiles(all);
+    });
+    const workers = await this.#proxy.workers();
+    if (workers === undefined) return target.certificateFiles === undefined ? undefined : await this.#start();
+    const { pendingRoutes, isOutdated, errors } = await this.#proxy.sync(workers, target);
+    for (const problem of errors) this.#addProblem(problem);
+    if (target.certificateFiles !== undefined && (pendingRoutes.length > 0 || isOutdated))
+      await this.#reloadWhenDue(target, pendingRoutes);
+  }
+
+  /**
+   * Plans what can still be applied to a running proxy when its files cannot be written or validated, for example
+   * because the disk is full.
+   */
+  async #targetWithoutFiles(all: ProxyConfig): Promise<SyncTarget> {
+    const config = this.#rejectedConfig.withoutRejected({ ...all, certificates: [] });
+    const pool = await this.#planPool(config);
+    return {
+      config,
+      pool,
+      settingsSignature: globalSettingsSignature(this.#context.paths, pool.frame, this.#context.hash),
+    };
+  }
+
+  /**
+   * Writes all files, the configuration last. A route or certificate that HAProxy rejects is left out until it changes.
+   */
+  async #writeFiles(all: ProxyConfig): Promise<Required<SyncTarget>> {
+    const { paths, files, hash } = this.#context;
+    for (;;) {
+      const config = this.#rejectedConfig.withoutRejected({
+        ...all,
+        certificates: await this.#availableCertificates(all.certificates),
+      });
+      const pool = await this.#planPool(config);
+      const certificateFiles = await this.#writeCertificates(config.certificates);
+      const text = renderConfig({ paths, pool, routes: config.routes, hash });
+      const backendOf = new Map(pool.backends.map(({ route, name }) => [route, name]));
+      await files.write(ROUTES_MAP, renderMap(routesMap(config.routes, (key) => backendOf.get(key))));
+      await files.write(CHALLENGES_MAP, renderMap(challengesMap(config)));
+      const target = {
+        config,
+        pool,
+        certificateFiles,
+        settingsSignature: globalSettingsSignature(paths, pool.frame, hash),
+      };
+      if (await this.#rejectedConfig.isAccepted(text, target)) {
+        await files.write(CONFIG_FILE, text);
+        await files.write(BACKEND_POOL_FILE, JSON.stringify(pool));
+        this.#pool = pool;
+        return target;
+      }
+    }
+  }
+
+  async #planPool(config: ServableConfig): Promise<BackendPool> {
+    const { hash } = this.#context;
+    const demands = config.routes.map((route) => ({
+      key: route.key,
+      input: backendInput(route),
+      servers: route.servers.length,
+    }));
+    const signatureOf = (input: typeof DEFAULT_BACKEND_INPUT): string => backendSignature(input, hash);
+    return planBackendPool(
+      await this.#loadPool(),
+      demands,
+      signatureOf(DEFAULT_BACKEND_INPUT),
+      signatureOf,
+      globalSettingsFor(config.routes),
+    );
+  }
+
+  async #loadPool(): Promise<BackendPool> {
+    if (this.#pool !== undefined) return this.#pool;
+    const text = await this.#context.files.read(BACKEND_POOL_FILE);
+    try {
+      return text === undefined ? EMPTY_POOL : { ...EMPTY_POOL, ...(JSON.parse(text) as Partial<BackendPool>) };
+    } catch {
+      // Starting over after a damaged file only costs a reload.
+      return EMPTY_POOL;
+    }
+  }
+
+  /**
+   * Returns the certificates with their PEM, taken from the view or else from disk. Certificates that are not available
+   * yet are left out.
+   */
+  async #availableCertificates(certificates: readonly ProxyCertificate[]): Promise<readonly AvailableCertificate[]> {
+    const available: AvailableCertificate[] = [];
+    for (const certificate of certificates) {
+      const pem = certificate.pem ?? (await this.#context.files.read(this.#fileOf(certificate)));
+      if (pem !== undefined) available.push({ ...certificate, pem });
+    }
+    return available;
+  }
+
+  #fileOf({ name, hosts }: ProxyCertificate): string {
+    return `${CERTIFICATES_DIRECTORY}/${name.replace("*", "_")}-${this.#context.hash(hosts.join(" ")).slice(0, 8)}.pem`;
+  }
+
+  /**
+   * Writes the certificates and removes unused ones. Returns their paths by certificate name. A file name includes a
+   * hash of the hosts, so changing the hosts creates a new file.
+   */
+  async #writeCertificates(certificates: readonly AvailableCertificate[]): Promise<ReadonlyMap<string, string>> {
+    const { files, paths } = this.#context;
+    const byName = new Map<string, string>();
+    for (const certificate of certificates) {
+      const { name, pem } = certificate;
+      const file = this.#fileOf(certificate);
+      await files.write(file, pem);
+      byName.set(name, `${paths.directory}/${file}`);
+    }
+    const lines = certificates.map(({ name, hosts }) => `${byName.get(name) ?? ""} ${hosts.join(" ")}\n`);
+    await files.write(CERTIFICATE_LIST, lines.join(""));
+    const inUse = new Set(byName.values());
+    for (const name of await files.list(CERTIFICATES_DIRECTORY))
+      if (!inUse.has(`${paths.directory}/${CERTIFICATES_DIRECTORY}/${name}`))
+        await files.remove(`${CERTIFICATES_DIRECTORY}/${name}`);
+    return byName;
+  }
+
+  /**
+   * Starts the proxy, or records why it cannot start. That is not an error for the caller: a stopped proxy sends no
+   * requests to deregistered tasks.
+   */
+  async #start(): Promise<void> {
+    const owner = this.#context.portOwners();
+    const conflicts = PORTS.flatMap((port) => {
+      const holder = owner(port);
+      return holder === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${holder}`];
+    });
+    if (conflicts.length > 0) {
+      return this.#addProblem(
+        `HTTP routes are not served on this node: ${conflicts.join(", ")}; stop it, or move it to another port`,
+      );
+    }
+    try {
+      await this.#context.unit.start();
+      this.#reloadedAtMs = undefined;
+    } catch (error) {
+      this.#addProblem(`HTTP routes are not served on this node: ${reasonOf(error)}`);
+    }
+  }
+
+  async #stop(): Promise<void> {
+    this.#reloadTimer?.cancel();
+    this.#idleConnections.stop();
+    this.#sampleTimer?.cancel();
+    this.#servedView = undefined;
+    await this.#context.unit.remove();
+    this.#openedAtMs = Number.NEGATIVE_INFINITY;
+    await this.#context.files.clear();
+    await this.#counters.clear();
+    this.#rejectedConfig.clear();
+    this.#pool = undefined;
+  }
+
+  async #reloadWhenDue(target: SyncTarget, waiting: readonly string[]): Promise<void> {
+    const { clock } = this.#context;
+    const delayMs = this.#reloadedAtMs === undefined ? 0 : this.#reloadedAtMs + MIN_RELOAD_INTERVAL_MS - clock.bootMs();
+    if (delayMs <= 0) return await this.#reload(target);
+    const routesNeedingReload = target.config.routes.filter(
+      ({ key, spec }) => waiting.includes(key) && needsReload(spec),
+    );
+    const names = (routesNeedingReload.length > 0 ? routesNeedingReload.map(({ key }) => key) : waiting)
+      .slice(0, 5)
+      .join(", ");
+    const prefix = names === "" ? "" : `${names}: `;
+    this.#addProblem(`${prefix}changes come with the next reload of the ingress, within a minute`);
+    this.#reloadTimer?.cancel();
+    this.#reloadTimer = clock.after(delayMs, () => {
+      const view = this.#view;
+      if (view !== undefined)
+        void this.#queue
+          .run(() => this.#apply(view))
+          .catch((error: unknown) => this.#addAndLogProblem(reasonOf(error)));
+    });
+  }
+
+  async #reload(target: SyncTarget): Promise<void> {
+    const { unit, clock, log } = this.#context;
+    const previous = (await this.#proxy.workers())?.current;
+    this.#reloadedAtMs = clock.bootMs();
+    log.info("the ingress proxy reloads", { routes: target.config.routes.length });
+    await unit.reload();
+    const deadlineMs = clock.bootMs() + RELOAD_TIMEOUT_MS;
+    for (;;) {
+      const workers = await this.#proxy.workers();
+      if (workers?.current !== undefined && workers.current !== previous) {
+        for (const problem of (await this.#proxy.sync(workers, target)).errors) this.#addProblem(problem);
+        return;
+      }
+      if (clock.bootMs() > deadlineMs) {
+        this.#addAndLogProblem("the ingress proxy did not reload in time: the settings of before are in force");
+        return;
+      }
+      await clock.sleep(RELOAD_POLL_MS);
+    }
+  }
+
+  /** Records a problem, without duplicates, until the next apply. */
+  #addProblem(trouble: string): void {
+    if (!this.#problems.includes(trouble)) this.#problems = [...this.#problems, trouble];
+  }
+
+  #addAndLogProblem(trouble: string): void {
+    this.#addProblem(trouble);
+    this.#context.log.error("ingress", { reason: trouble });
+  }
+}

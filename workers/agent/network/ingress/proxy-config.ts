@@ -1,0 +1,116 @@
+// Derives the ingress proxy's desired configuration from the node's network view: one route per host and path, with the
+// servers that accept new requests. Pure.
+
+import { certificateName, type IngressSpec, routeKey, withKnownPages } from "../../../../src/core/model/ingress.ts";
+import type { ServiceId } from "../../../../src/core/model/ids.ts";
+import type { CertificateRoutes, ChallengeRoutes } from "../../../../src/core/model/routes.ts";
+import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
+import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
+import { activeEndpoints } from "../firewall/balance.ts";
+
+export type ProxyServer = {
+  readonly address: string;
+  readonly port: number;
+  /**
+   * The server's relative share of new requests, reduced to the smallest integers, because HAProxy creates sixteen tree
+   * entries per unit of weight.
+   */
+  readonly weight: number;
+};
+
+export type ProxyRoute = {
+  /** The lookup key for requests: host and path, with a trailing slash. */
+  readonly key: string;
+  readonly serviceId: ServiceId;
+  /** The service's full name. */
+  readonly service: string;
+  readonly spec: IngressSpec;
+  readonly isInMaintenance: boolean;
+  /** Sorted by address. */
+  readonly servers: readonly ProxyServer[];
+};
+
+export type ProxyCertificate = {
+  readonly name: string;
+  /**
+   * Absent if the coordinator has not sent it, for example after a reboot while it is unreachable. The file on disk is
+   * then used.
+   */
+  readonly pem?: string;
+  /** The hosts of the routes that use this certificate, sorted. */
+  readonly hosts: readonly string[];
+};
+
+export type ProxyConfig = {
+  /** Sorted by key. If two services claim the same key, the one with the lower id gets it. */
+  readonly routes: readonly ProxyRoute[];
+  readonly certificates: readonly ProxyCertificate[];
+  readonly challenges: ChallengeRoutes["answers"];
+};
+
+/** Returns everything that this node's proxy must serve. */
+export function proxyConfig(
+  view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "activations">,
+): ProxyConfig {
+  const routes = new Map<string, ProxyRoute>();
+  const services = new Map(view.services.map((service) => [service.serviceId, service]));
+  for (const { serviceId, name, maintenance, routes: specs } of view.ingress.toSorted(byId)) {
+    const endpoints = activeEndpoints(services.get(serviceId)?.endpoints ?? []);
+    for (const spec of specs.map(withKnownPages)) {
+      const key = routeKey(spec);
+      if (routes.has(key)) continue;
+      const servers = [
+        ...endpoints.map(({ address, weight }) => ({ address, port: spec.port, weight })),
+        ...(endpoints.length === 0 ? activatorServers(view.activations?.get(serviceId), spec.port) : []),
+      ];
+      routes.set(key, {
+        key,
+        serviceId,
+        service: name,
+        spec,
+        isInMaintenance: maintenance,
+        servers: withReducedWeights(servers).sort((a, b) => (a.address < b.address ? -1 : 1)),
+      });
+    }
+  }
+  const sorted = [...routes.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+  return { routes: sorted, certificates: certificatesFor(sorted, view.certificates), challenges: view.challenges };
+}
+
+function withReducedWeights(servers: readonly ProxyServer[]): ProxyServer[] {
+  const unit = greatestCommonDivisor(servers.map(({ weight }) => weight));
+  return servers.map((server) => ({ ...server, weight: server.weight / unit }));
+}
+
+/** Returns the activator as the only server of a sleeping service, so that requests wait there. */
+function activatorServers(activation: Activation | undefined, port: number): readonly ProxyServer[] {
+  const activatorPort = activation?.ports.get(port);
+  return activation === undefined || activatorPort === undefined
+    ? []
+    : [{ address: activation.address, port: activatorPort, weight: 1 }];
+}
+
+/**
+ * Returns only the certificates that a route uses. Serving a certificate for a name without routes would disclose that
+ * name.
+ */
+function certificatesFor(
+  routes: readonly ProxyRoute[],
+  certificates: readonly CertificateRoutes[],
+): readonly ProxyCertificate[] {
+  const hosts = new Map<string, Set<string>>();
+  for (const { spec } of routes) {
+    const name = certificateName(spec);
+    if (name !== undefined) hosts.set(name, (hosts.get(name) ?? new Set()).add(spec.host));
+  }
+  return [...hosts]
+    .toSorted(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, certificateHosts]) => {
+      const pem = certificates.find((certificate) => certificate.name === name)?.pem;
+      return { name, hosts: [...certificateHosts].sort(), ...(pem === undefined ? {} : { pem }) };
+    });
+}
+
+function byId(a: { readonly serviceId: string }, b: { readonly serviceId: string }): number {
+  return a.serviceId < b.serviceId ? -1 : 1;
+}

@@ -1,0 +1,127 @@
+// Validates the proxy's configuration and tracks the routes and certificates that HAProxy rejects. A rejected item is
+// left out until it changes, so the others keep working.
+
+import { DavitError } from "../../../../src/core/model/errors.ts";
+import type { Log } from "../../../../src/ports/log.ts";
+import { findConfigErrorSource } from "./config-errors.ts";
+import type { IngressFiles } from "./ingress-files.ts";
+import type { ProxyUnit } from "./proxy-unit.ts";
+import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
+import type { ServableConfig, SyncTarget } from "./running-proxy.ts";
+
+export type RejectedConfigContext = {
+  readonly paths: IngressPaths;
+  readonly files: IngressFiles;
+  readonly unit: ProxyUnit;
+  readonly log: Log;
+  /** Returns a hex digest. */
+  readonly hash: (text: string) => string;
+};
+
+export class RejectedConfig {
+  readonly #context: RejectedConfigContext;
+  /** The error message for each rejected route or certificate, by identity (name and content hash). */
+  readonly #rejected = new Map<string, string>();
+  /** The identities in the last configuration that HAProxy accepted. */
+  #accepted: ReadonlySet<string> = new Set();
+  #validatedDigest = "";
+
+  constructor(context: RejectedConfigContext) {
+    this.#context = context;
+  }
+
+  /** One message for each item that is left out, with the reason. */
+  get messages(): readonly string[] {
+    return [...this.#rejected.values()];
+  }
+
+  clear(): void {
+    this.#rejected.clear();
+    this.#accepted = new Set();
+    this.#validatedDigest = "";
+  }
+
+  /**
+   * Validates the configuration with HAProxy, unless only servers have changed. On failure, records the responsible
+   * item and returns false. Rejects if no item can be identified.
+   */
+  async isAccepted(text: string, target: Required<SyncTarget>): Promise<boolean> {
+    const { files, unit, paths } = this.#context;
+    const digest = this.#digest(target);
+    if (digest === this.#validatedDigest) return true;
+    await files.write(`${CONFIG_FILE}.next`, text);
+    const output = await unit.check(`${paths.directory}/${CONFIG_FILE}.next`);
+    await files.remove(`${CONFIG_FILE}.next`);
+    if (output === undefined) {
+      this.#validatedDigest = digest;
+      this.#accepted = new Set(this.#identities(target.config).keys());
+      return true;
+    }
+    this.#reject(output, text, target);
+    return false;
+  }
+
+  /**
+   * Returns the configuration without the rejected items. A rejection applies to one version of an item, so a changed
+   * item is tried again.
+   */
+  withoutRejected(config: ServableConfig): ServableConfig {
+    const present = new Set<string>();
+    const isUsable = (identity: string): boolean => {
+      present.add(identity);
+      return !this.#rejected.has(identity);
+    };
+    const routes = config.routes.filter(({ key }) => isUsable(this.#identity(config, key, false)));
+    const certificates = config.certificates.filter(({ name }) => isUsable(this.#identity(config, name, true)));
+    for (const identity of this.#rejected.keys()) if (!present.has(identity)) this.#rejected.delete(identity);
+    return { ...config, routes, certificates };
+  }
+
+  /** Returns a digest of everything that can make the validation fail. */
+  #digest({ pool, config }: Required<SyncTarget>): string {
+    const { hash } = this.#context;
+    const names = pool.backends.map(({ name }) => name).join(" ");
+    return hash(`${names} ${config.certificates.map(({ pem, hosts }) => hash(`${pem} ${hosts.join(" ")}`)).join(" ")}`);
+  }
+
+  #reject(output: string, text: string, { pool, certificateFiles, config }: Required<SyncTarget>): void {
+    const source = findConfigErrorSource(output, text, [...certificateFiles.values()]);
+    const isCertificate = source?.kind === "certificate";
+    const subject = isCertificate
+      ? [...certificateFiles].find(([, file]) => file === source.file)?.[0]
+      : pool.backends.find(({ name }) => name === source?.name)?.route;
+    if (source === undefined || subject === undefined) return this.#rejectNewItems(config, output);
+    const message = `${isCertificate ? "certificate" : "route"} ${subject} is left out: the proxy says: ${source.reason}`;
+    this.#context.log.error("the ingress proxy refuses a part of its settings", { fault: message });
+    this.#rejected.set(this.#identity(config, subject, isCertificate), message);
+  }
+
+  /**
+   * Handles an error that names no single item: rejects all items that are new since the last accepted configuration.
+   * Throws if there are none.
+   */
+  #rejectNewItems(config: ServableConfig, output: string): void {
+    const newItems = [...this.#identities(config)].filter(([identity]) => !this.#accepted.has(identity));
+    if (newItems.length === 0 || this.#accepted.size === 0)
+      throw new DavitError("internal", `cannot check the ingress proxy's settings: ${output.slice(0, 500)}`);
+    for (const [identity, subject] of newItems)
+      this.#rejected.set(identity, `${subject} is left out: the proxy says: ${output.slice(0, 300)}`);
+    this.#context.log.error("the ingress proxy refuses what came last", { said: output.slice(0, 500) });
+  }
+
+  /** Maps the identity of each route and certificate to its label in messages. */
+  #identities(config: ServableConfig): ReadonlyMap<string, string> {
+    const routes = config.routes.map(({ key }) => [this.#identity(config, key, false), `route ${key}`] as const);
+    const certificates = config.certificates.map(
+      ({ name }) => [this.#identity(config, name, true), `certificate ${name}`] as const,
+    );
+    return new Map([...routes, ...certificates]);
+  }
+
+  #identity(config: ServableConfig, subject: string, isCertificate: boolean): string {
+    const content = isCertificate
+      ? config.certificates.find(({ name }) => name === subject)?.pem
+      : config.routes.find(({ key }) => key === subject)?.spec;
+    return `${isCertificate ? "certificate" : "route"} ${subject} ${this.#context.hash(JSON.stringify(content ?? ""))}`;
+  }
+}

@@ -1,0 +1,113 @@
+// Accumulates traffic counters per service. HAProxy counts per worker and backend, and loses the counters when a worker
+// exits, so each increase since the previous sample is added to the backend's service. The last sample and the totals
+// share one file, so an agent restart neither loses nor duplicates counts. Traffic that an old worker handles after its
+// last sample is not counted.
+
+import {
+  addCounts,
+  countsSince,
+  type TrafficCounts,
+  type TrafficStats,
+  NO_TRAFFIC,
+  type NodeTrafficStats,
+  sumTrafficStats,
+} from "../../../../src/core/model/traffic-stats.ts";
+import type { IngressFiles } from "./ingress-files.ts";
+import type { BackendSample } from "./parse-runtime.ts";
+
+export const TRAFFIC_STATS_FILE = "ingress-figures.json";
+/**
+ * The file may be this much out of date. Nothing is lost while the workers run, because their counters keep growing.
+ */
+const SAVE_INTERVAL_MS = 60_000;
+
+type CounterState = {
+  /** The counters at the previous sample, keyed by worker and backend. */
+  readonly seen: Readonly<Record<string, TrafficCounts>>;
+  /** The totals, keyed by service id. */
+  readonly sums: Readonly<Record<string, TrafficCounts>>;
+};
+
+export type TrafficCountersContext = {
+  readonly files: IngressFiles;
+  /** A monotonic clock, in milliseconds. */
+  readonly bootMs: () => number;
+};
+
+export class TrafficCounters {
+  readonly #context: TrafficCountersContext;
+  #state: CounterState | undefined;
+  #savedAtMs = 0;
+  #currentByService: ReadonlyMap<string, readonly TrafficStats[]> = new Map();
+
+  constructor(context: TrafficCountersContext) {
+    this.#context = context;
+  }
+
+  /**
+   * Adds a set of samples, keyed by worker and backend. `serviceOf` returns the service of a backend. `services` lists
+   * the services that have routes; the totals of all others are dropped.
+   */
+  async addSamples(
+    samples: ReadonlyMap<string, BackendSample>,
+    serviceOf: (backend: string) => string | undefined,
+    services: ReadonlySet<string>,
+  ): Promise<void> {
+    const previous = await this.#load();
+    const sums: Record<string, TrafficCounts> = {};
+    for (const id of services) sums[id] = previous.sums[id] ?? NO_TRAFFIC;
+    const seen: Record<string, TrafficCounts> = {};
+    const currentByService = new Map<string, TrafficStats[]>();
+    for (const [key, sample] of samples) {
+      const { counts, open, firstByteMs, tookMs } = sample;
+      if (hasNoTraffic(counts)) continue;
+      seen[key] = counts;
+      const id = serviceOf(key.slice(key.indexOf("/") + 1));
+      const sum = id === undefined ? undefined : sums[id];
+      if (id === undefined || sum === undefined) continue;
+      sums[id] = addCounts(sum, countsSince(counts, previous.seen[key] ?? NO_TRAFFIC));
+      currentByService.set(id, [...(currentByService.get(id) ?? []), { ...counts, open, firstByteMs, tookMs }]);
+    }
+    const hasCounterDisappeared = Object.keys(previous.seen).some((key) => seen[key] === undefined);
+    this.#state = { seen, sums };
+    this.#currentByService = currentByService;
+    if (hasCounterDisappeared || this.#context.bootMs() - this.#savedAtMs >= SAVE_INTERVAL_MS) await this.save();
+  }
+
+  /** Saves the counters. Call it before reporting them, so that a reported total never decreases after a restart. */
+  async save(): Promise<void> {
+    if (this.#state === undefined) return;
+    await this.#context.files.write(TRAFFIC_STATS_FILE, JSON.stringify(this.#state));
+    this.#savedAtMs = this.#context.bootMs();
+  }
+
+  /** The statistics as of the last sample. */
+  get stats(): NodeTrafficStats {
+    return Object.entries(this.#state?.sums ?? {}).map(([serviceId, counts]) => {
+      const { open, firstByteMs, tookMs } = sumTrafficStats(this.#currentByService.get(serviceId) ?? []);
+      return { serviceId, figures: { ...counts, open, firstByteMs, tookMs } };
+    });
+  }
+
+  /** Discards all counters. Called when no service has routes. */
+  async clear(): Promise<void> {
+    this.#state = { seen: {}, sums: {} };
+    this.#currentByService = new Map();
+    await this.#context.files.remove(TRAFFIC_STATS_FILE);
+  }
+
+  async #load(): Promise<CounterState> {
+    if (this.#state !== undefined) return this.#state;
+    try {
+      const text = await this.#context.files.read(TRAFFIC_STATS_FILE);
+      if (text !== undefined) return JSON.parse(text) as CounterState;
+    } catch {
+      // The file is damaged. Counting restarts as on a new node.
+    }
+    return { seen: {}, sums: {} };
+  }
+}
+
+function hasNoTraffic({ requests, bytesIn, rejected }: TrafficCounts): boolean {
+  return requests === 0 && bytesIn === 0 && rejected === 0;
+}

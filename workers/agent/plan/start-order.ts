@@ -1,0 +1,35 @@
+// Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The node can
+// see that itself, so it does not wait for the coordinator. Has no side effects.
+
+import type { TaskId } from "../../../src/core/model/ids.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { PlanInput, ObservedContainer } from "./types.ts";
+
+/**
+ * Returns whether a task may be started instead of only prepared: either the coordinator allows it, or all its
+ * predecessors on this node have ended.
+ */
+export function mayStartNow(
+  input: Pick<PlanInput, "tasks" | "containers">,
+  { onlyPrepare, after }: TaskAssignment,
+): boolean {
+  if (onlyPrepare !== true) return true;
+  return after?.every((taskId) => hasEnded(input, taskId)) === true;
+}
+
+/**
+ * Returns whether a task gets no further attempt and all its containers have exited. A created container does not count
+ * as exited, because Docker may be starting it.
+ */
+function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">, taskId: TaskId): boolean {
+  if (tasks.get(taskId)?.desired === "running") return false;
+  return containers.every((container) => container.labels["davit.task"] !== taskId || isDown(container));
+}
+
+/**
+ * A container shows as exited only after Docker has released its ports. For one without ports, the `die` event is
+ * enough.
+ */
+function isDown({ state, labels, hasDied }: ObservedContainer): boolean {
+  return state === "exited" || state === "dead" || (hasDied === true && (labels["davit.ports"] ?? "") === "");
+}

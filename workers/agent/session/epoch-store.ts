@@ -1,0 +1,76 @@
+// Stores the newest coordinator epoch (number and nonce) that this node has accepted, and accepts only a coordinator
+// whose epoch chain contains it. The epoch is on disk before the agent acts for that coordinator, so a coordinator that
+// returns with old data cannot take over the node.
+
+import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
+import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import type { AgentDisk } from "../state/disk.ts";
+import { readState } from "../state/read-state.ts";
+
+const EPOCH_FILE = "epoch.json";
+/**
+ * Holds the coordinator's whole epoch chain. A coordinator that is restored from a backup reads it to find the epochs
+ * that its data lacks.
+ */
+const CHAIN_FILE = "epochs.json";
+
+export type EpochCheck = { readonly kind: "accepted" } | { readonly kind: "forked"; readonly message: string };
+
+export class EpochStore {
+  readonly #disk: AgentDisk;
+  #newest: Epoch | undefined;
+  readonly #queue = new SerialQueue();
+
+  private constructor(disk: AgentDisk, newest: Epoch | undefined) {
+    this.#disk = disk;
+    this.#newest = newest;
+  }
+
+  static async load(disk: AgentDisk): Promise<EpochStore> {
+    return new EpochStore(disk, (await readState(disk, EPOCH_FILE)) as Epoch | undefined);
+  }
+
+  get newest(): Epoch | undefined {
+    return this.#newest;
+  }
+
+  /** Returns the epochs that this node has seen, oldest first, ending with the newest accepted one. */
+  async chain(): Promise<EpochChain> {
+    // Older agent versions did not write this file.
+    const storedChain = (await readState(this.#disk, CHAIN_FILE).catch(() => undefined)) as EpochChain | undefined;
+    const newest = this.#newest;
+    if (newest === undefined) return [];
+    return [...(storedChain ?? []).filter((epoch) => !isSameEpoch(epoch, newest)), newest];
+  }
+
+  /**
+   * Accepts the head of a chain if the chain contains the newest accepted epoch. The head is on disk when this
+   * resolves.
+   */
+  accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
+    // Calls are queued, so that each one is checked against the epoch that the previous one stored.
+    return this.#queue.run(() => this.#accept(head, chain));
+  }
+
+  async #accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
+    const newest = this.#newest;
+    const last = chain.at(-1);
+    if (last === undefined || !isSameEpoch(last, head))
+      return { kind: "forked", message: "the coordinator's token is not of the newest epoch of its chain" };
+    if (newest !== undefined && !chain.some((epoch) => isSameEpoch(epoch, newest))) {
+      return {
+        kind: "forked",
+        message: `its data is old or belongs to another cluster: it does not contain epoch ${newest.epoch}, which this node has accepted`,
+      };
+    }
+    if (newest !== undefined && isSameEpoch(newest, head)) return { kind: "accepted" };
+    await this.#disk.write(CHAIN_FILE, JSON.stringify(chain));
+    await this.#disk.write(EPOCH_FILE, JSON.stringify(head));
+    this.#newest = head;
+    return { kind: "accepted" };
+  }
+}
+
+function isSameEpoch(a: Epoch, b: Epoch): boolean {
+  return a.epoch === b.epoch && a.nonce === b.nonce;
+}

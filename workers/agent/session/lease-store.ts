@@ -1,0 +1,182 @@
+// Tracks the agent's side of the node's lease. The lease expires one lease length after the newest granted heartbeat
+// was SENT, measured in boot time (Gray and Cheriton, 1989). No other frame renews it. It is stored on tmpfs, so its
+// remaining time survives an agent restart but not a reboot.
+
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { AgentDisk } from "../state/disk.ts";
+
+const LEASE_FILE = "lease.json";
+/**
+ * The format of the lease file. A fence also reads it, because it must stop tasks with an expired lease if the agent
+ * does not.
+ */
+type StoredLease = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
+
+export class LeaseStore {
+  readonly #disk: AgentDisk;
+  readonly #clock: Clock;
+  readonly #log: Log;
+  #lease: AgentLease;
+  #isWriting = false;
+  /** Called when task leases are renewed, so that these tasks can continue or start. */
+  onConfirmed: () => void = () => {};
+
+  private constructor(disk: AgentDisk, clock: Clock, log: Log, lease: AgentLease) {
+    this.#disk = disk;
+    this.#clock = clock;
+    this.#log = log;
+    this.#lease = lease;
+  }
+
+  static async load(disk: AgentDisk, clock: Clock, log: Log): Promise<LeaseStore> {
+    const text = await disk.readVolatile(LEASE_FILE);
+    const { endsBootMs, confirmedBootMs } = text === undefined ? { endsBootMs: 0 } : (JSON.parse(text) as StoredLease);
+    return new LeaseStore(disk, clock, log, initialLease(endsBootMs, confirmedBootMs));
+  }
+
+  /** When the node's lease expires, in boot-time milliseconds. */
+  get endsBootMs(): number {
+    return this.#lease.endsBootMs;
+  }
+
+  /** Returns the remaining time of a task lease of this length, in milliseconds. At 0 or less, it has expired. */
+  remainingTaskLeaseMs(leaseMs: number): number {
+    return this.#lease.confirmedBootMs + leaseMs - this.#clock.bootMs();
+  }
+
+  get isHeld(): boolean {
+    return isLeaseHeld(this.#lease, this.#clock.bootMs());
+  }
+
+  beginSession(): void {
+    this.#lease = beginSession(this.#lease);
+  }
+
+  /** Records that a heartbeat is being sent, and returns its sequence number. */
+  recordHeartbeat(): number {
+    const { lease, seq } = sendHeartbeat(this.#lease, this.#clock.bootMs());
+    this.#lease = lease;
+    return seq;
+  }
+
+  /**
+   * Applies a lease renewal. `requiredVersion` is the assignments version that it was granted for, and `storedVersion`
+   * is the version that this node has.
+   */
+  renew(seq: number, leaseMs: number, requiredVersion?: DocumentVersion, storedVersion?: DocumentVersion): void {
+    this.#setLease(confirmLease(applyRenewal(this.#lease, seq, leaseMs, requiredVersion), storedVersion));
+  }
+
+  /** Call this when new assignments are stored. Renewals that were waiting for this version now take effect. */
+  confirm(storedVersion: DocumentVersion | undefined): void {
+    this.#setLease(confirmLease(this.#lease, storedVersion));
+  }
+
+  #setLease(lease: AgentLease): void {
+    const previous = this.#lease;
+    this.#lease = lease;
+    if (lease.endsBootMs !== previous.endsBootMs || lease.confirmedBootMs !== previous.confirmedBootMs)
+      void this.#write();
+    if (lease.confirmedBootMs !== previous.confirmedBootMs) this.onConfirmed();
+  }
+
+  async #write(): Promise<void> {
+    if (this.#isWriting) return;
+    this.#isWriting = true;
+    try {
+      for (let written: AgentLease | undefined; written !== this.#lease;) {
+        written = this.#lease;
+        await this.#disk.writeVolatile(LEASE_FILE, JSON.stringify(toStoredLease(written)));
+      }
+    } catch (error) {
+      this.#log.error("cannot write the lease", { reason: reasonOf(error) });
+    } finally {
+      this.#isWriting = false;
+    }
+  }
+}
+
+/** Omits `confirmedBootMs` if nothing was confirmed in this boot, because JSON cannot represent -Infinity. */
+function toStoredLease({ endsBootMs, confirmedBootMs }: AgentLease): StoredLease {
+  return { endsBootMs, ...(Number.isFinite(confirmedBootMs) ? { confirmedBootMs } : {}) };
+}
+
+/** The number of heartbeats whose send time is kept. A renewal for an older heartbeat would already have expired. */
+export const MAX_TRACKED_HEARTBEATS = 64;
+
+export type AgentLease = {
+  /** The expiry in boot-time milliseconds. 0 if no lease has been granted in this boot. */
+  readonly endsBootMs: number;
+  readonly grantedSeq: number;
+  /** The send time (boot time) of each heartbeat of the current session, by sequence number. */
+  readonly sent: ReadonlyMap<number, number>;
+  readonly nextSeq: number;
+  /**
+   * The send time of the newest heartbeat that was granted for assignments that this node has stored. Task leases are
+   * measured from it. In boot-time milliseconds, and -Infinity if there was none in this boot.
+   */
+  readonly confirmedBootMs: number;
+  /** Granted heartbeats whose assignments version has not arrived yet, oldest first. */
+  readonly unconfirmed: readonly PendingRenewal[];
+};
+
+type PendingRenewal = { readonly sentMs: number; readonly work: DocumentVersion };
+
+/** Returns the lease state at agent startup. It keeps only the remaining time of a lease from the same boot. */
+export function initialLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_INFINITY): AgentLease {
+  return { endsBootMs, grantedSeq: 0, sent: new Map(), nextSeq: 1, confirmedBootMs, unconfirmed: [] };
+}
+
+/**
+ * Starts a new session. Heartbeats of the previous session can no longer be granted, but time that was already granted
+ * remains.
+ */
+export function beginSession(lease: AgentLease): AgentLease {
+  return { ...lease, grantedSeq: lease.nextSeq - 1, sent: new Map(), unconfirmed: [] };
+}
+
+/** Records a heartbeat that is about to be sent, and returns its sequence number. */
+export function sendHeartbeat(lease: AgentLease, bootMs: number): { readonly lease: AgentLease; readonly seq: number } {
+  const seq = lease.nextSeq;
+  const sent = new Map(lease.sent);
+  sent.set(seq, bootMs);
+  sent.delete(seq - MAX_TRACKED_HEARTBEATS);
+  return { lease: { ...lease, sent, nextSeq: seq + 1 }, seq };
+}
+
+/**
+ * Applies a lease renewal. It is ignored if its heartbeat was never sent, or is not newer than the last granted one.
+ */
+export function applyRenewal(
+  lease: AgentLease,
+  seq: number,
+  leaseMs: number,
+  requiredVersion?: DocumentVersion,
+): AgentLease {
+  const sentMs = lease.sent.get(seq);
+  if (sentMs === undefined || seq <= lease.grantedSeq) return lease;
+  const renewals = requiredVersion === undefined ? [] : [{ sentMs, work: requiredVersion }];
+  const unconfirmed = [...lease.unconfirmed, ...renewals].slice(-MAX_TRACKED_HEARTBEATS);
+  return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };
+}
+
+/**
+ * Confirms the renewals that were granted for the stored assignments version or an earlier one. Only confirmed renewals
+ * extend task leases.
+ */
+export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion | undefined): AgentLease {
+  const isStored = ({ work }: PendingRenewal): boolean =>
+    storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;
+  const confirmed = lease.unconfirmed.filter(isStored).map(({ sentMs }) => sentMs);
+  if (confirmed.length === 0) return lease;
+  const unconfirmed = lease.unconfirmed.filter((grant) => !isStored(grant));
+  return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmed) };
+}
+
+/** Returns whether the node's lease is valid. Check it again after every await that precedes a side effect. */
+export function isLeaseHeld(lease: AgentLease, bootMs: number): boolean {
+  return bootMs < lease.endsBootMs;
+}

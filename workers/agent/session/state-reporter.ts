@@ -1,0 +1,54 @@
+// Reports this node's state to a coordinator that is being restored from a backup. The report contains container
+// environments, so it requires a token from the cluster's issuer. The challenge in the token prevents a replay.
+
+import { checkClaims } from "../../../src/auth/claims.ts";
+import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
+import { STORED_STATE_PART_CHARS, type StoredStatePart } from "../../../src/core/protocol/frames.ts";
+import type { SessionShared } from "./shared.ts";
+
+/** The kinds of route sections that are omitted, because they contain private keys or ACME challenge responses. */
+const SECRET_KINDS: ReadonlySet<string> = new Set(["certificate", "challenge"]);
+
+export class StateReporter {
+  readonly #shared: SessionShared;
+  readonly #nonce: string;
+  /** The serialised report. It is cached, so that all parts come from the same snapshot. */
+  #reportJson: string | undefined;
+
+  constructor(shared: SessionShared, nonce: string) {
+    this.#shared = shared;
+    this.#nonce = nonce;
+  }
+
+  /**
+   * Returns the part of the report at `offset`. Rejects with `unauthenticated` or `forbidden` unless the token is from
+   * the issuer and for this node.
+   */
+  async readPart(token: string, offset: number): Promise<StoredStatePart> {
+    const { verifier, nodeId } = this.#shared;
+    const claims = await verifier.verify(token);
+    checkClaims(claims, { audience: nodeId, scope: "agent:held", challenge: this.#nonce });
+    this.#reportJson ??= JSON.stringify(await buildReport(this.#shared));
+    return {
+      type: "held",
+      offset,
+      length: this.#reportJson.length,
+      data: this.#reportJson.slice(offset, offset + STORED_STATE_PART_CHARS),
+    };
+  }
+}
+
+async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
+  const { assignments, routes, epochs, lease } = shared;
+  return {
+    chain: await epochs.chain(),
+    // Check the lease too, because a connection to a machine that has lost power looks open for a long time.
+    isDriven: shared.isConnected && lease.isHeld,
+    tasks: [...assignments.tasks.values()],
+    statuses: shared.statuses(),
+    routes: Object.values(routes.sections)
+      .map(({ content }) => content)
+      .filter(({ kind }) => !SECRET_KINDS.has(kind)),
+    copies: await shared.listStateBackups(),
+  };
+}

@@ -1,0 +1,35 @@
+// Records which node and cluster the agent's state belongs to. After a new join the node has a new id, so the old state
+// is deleted before anything reads it.
+
+import type { Log } from "../../../src/ports/log.ts";
+import type { NodeConfig } from "../config.ts";
+import { CONFIG_DIRECTORY } from "./config-store.ts";
+import { SECRET_DIRECTORY } from "./secret-store.ts";
+import { ROUTES_FILE } from "./routes-store.ts";
+import type { AgentDisk } from "./disk.ts";
+
+const IDENTITY_FILE = "identity.json";
+/** The state files that belong to one node of one cluster. */
+const STATE_FILES = [
+  "work.json",
+  ROUTES_FILE,
+  "attempts.json",
+  "epoch.json",
+  "epochs.json",
+  "issuers.json",
+  "images.json",
+];
+
+/** Assigns the state directory to this node, deleting the state of any other join. Resolves when that is on disk. */
+export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
+  const identity = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });
+  const storedIdentity = await disk.read(IDENTITY_FILE);
+  if (storedIdentity === identity) return;
+  if (storedIdentity !== undefined) {
+    log.warn("state of another join is dropped", { node: config.nodeId });
+    for (const name of STATE_FILES) await disk.remove(name);
+    for (const directory of [CONFIG_DIRECTORY, SECRET_DIRECTORY])
+      for (const name of await disk.list(directory)) await disk.remove(`${directory}/${name}`);
+  }
+  await disk.write(IDENTITY_FILE, identity);
+}

@@ -1,0 +1,83 @@
+// Stores the last routes that the node received. They are written to disk before they are applied, so that a reboot
+// never restores routes that the node has reported as replaced. Sections whose key begins with "secret/" are kept on
+// tmpfs only.
+
+import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
+import type { DocumentVersion } from "../../../src/core/model/assignments.ts";
+import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import type { AgentDisk } from "./disk.ts";
+import type { ApplyResult } from "./assignment-store.ts";
+import { readState } from "./read-state.ts";
+import { applyDelta } from "./sections.ts";
+
+export const ROUTES_FILE = "routes.json";
+const SECRETS_FILE = "routes-secrets.json";
+const SECRET_PREFIX = "secret/";
+
+type Sections = Routes["sections"];
+type StoredRoutes = { readonly position: DocumentVersion; readonly sections: Sections };
+
+export class RoutesStore {
+  readonly #disk: AgentDisk;
+  #position: DocumentVersion | undefined;
+  #sections: Sections = {};
+  readonly #queue = new SerialQueue();
+
+  private constructor(disk: AgentDisk) {
+    this.#disk = disk;
+  }
+
+  /**
+   * Loads the routes stored before the agent started. After a reboot the secret sections are missing, and count as not
+   * received.
+   */
+  static async load(disk: AgentDisk): Promise<RoutesStore> {
+    const store = new RoutesStore(disk);
+    const stored = (await readState(disk, ROUTES_FILE)) as StoredRoutes | undefined;
+    if (stored === undefined) return store;
+    const secrets = await disk.readVolatile(SECRETS_FILE);
+    store.#position = stored.position;
+    store.#sections =
+      secrets === undefined ? stored.sections : { ...stored.sections, ...(JSON.parse(secrets) as Sections) };
+    return store;
+  }
+
+  get position(): DocumentVersion | undefined {
+    return this.#position;
+  }
+
+  get sections(): Sections {
+    return this.#sections;
+  }
+
+  get hashes(): Readonly<Record<string, string>> {
+    return Object.fromEntries(Object.entries(this.#sections).map(([key, section]) => [key, section.hash]));
+  }
+
+  /**
+   * Applies a delta and stores the result on disk, or reports that the delta is stale or does not match the stored
+   * version.
+   */
+  receive(delta: RoutesDelta): Promise<ApplyResult> {
+    // queued, because a superseded session may still be writing and must not overwrite newer routes
+    return this.#queue.run(() => this.#receive(delta));
+  }
+
+  async #receive(delta: RoutesDelta): Promise<ApplyResult> {
+    const result = applyDelta(this.#position, this.#sections, delta);
+    if (result.kind !== "taken") return result;
+    const { position, sections, changed } = result;
+    const isSecret = (key: string): boolean => key.startsWith(SECRET_PREFIX);
+    // write the secrets first: after a crash between the two writes, they are simply received again
+    if (changed.some(isSecret)) await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecret)));
+    const stored: StoredRoutes = { position, sections: pick(sections, (key) => !isSecret(key)) };
+    await this.#disk.write(ROUTES_FILE, JSON.stringify(stored));
+    this.#position = position;
+    this.#sections = sections;
+    return { kind: "kept", changed };
+  }
+}
+
+function pick(sections: Sections, predicate: (key: string) => boolean): Sections {
+  return Object.fromEntries(Object.entries(sections).filter(([key]) => predicate(key)));
+}

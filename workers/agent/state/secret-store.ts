@@ -1,0 +1,132 @@
+// Stores the secrets of this node's tasks, encrypted on disk, so that containers can restart without the coordinator.
+// Containers mount decrypted files on tmpfs, one for each owner and mode. Operations run one at a time, so that nothing
+// is deleted while it is in use.
+
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { SecretMount } from "../../../src/core/model/mounts.ts";
+import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import { type SecretUse, secretValuesOf } from "../../../src/core/model/secret.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import type { AgentDisk } from "./disk.ts";
+
+/** A directory inside both the agent's state directory and its tmpfs directory. */
+export const SECRET_DIRECTORY = "secrets";
+
+/** Encrypts (`seal`) and decrypts (`unseal`) text with a key that only this node has. */
+export type Sealer = {
+  readonly seal: (text: string) => string;
+  /** Throws if the text was encrypted with another key or was altered. */
+  readonly unseal: (sealed: string) => string;
+};
+
+export class SecretStore {
+  readonly #disk: AgentDisk;
+  readonly #sealer: Sealer;
+  readonly #storedIds: Set<string>;
+  /** The names of the decrypted files on tmpfs. */
+  readonly #mountFiles: Set<string>;
+  readonly #queue = new SerialQueue();
+
+  private constructor(disk: AgentDisk, sealer: Sealer, storedIds: Iterable<string>, mountFiles: Iterable<string>) {
+    this.#disk = disk;
+    this.#sealer = sealer;
+    this.#storedIds = new Set(storedIds);
+    this.#mountFiles = new Set(mountFiles);
+  }
+
+  static async load(disk: AgentDisk, sealer: Sealer): Promise<SecretStore> {
+    const storedIds = await disk.list(SECRET_DIRECTORY);
+    return new SecretStore(disk, sealer, storedIds, await disk.listVolatile(SECRET_DIRECTORY));
+  }
+
+  /** The ids of the stored values. */
+  get storedIds(): ReadonlySet<string> {
+    return this.#storedIds;
+  }
+
+  /** Encrypts a value and stores it on disk. */
+  save(id: string, bytes: Uint8Array): Promise<void> {
+    return this.#queue.run(async () => {
+      await this.#disk.write(secretPath(id), this.#sealer.seal(Buffer.from(bytes).toString("base64")));
+      this.#storedIds.add(id);
+    });
+  }
+
+  /** Writes the file for a mount and returns its host path. Throws `not_found` if the value is not stored. */
+  prepareMount(mount: SecretMount): Promise<string> {
+    return this.#queue.run(async () => {
+      const { mode, uid = 0, gid = 0 } = mount;
+      const name = mountFileName(mount);
+      const bytes = await this.#read(mount);
+      // the file is replaced each time; a process that has it open keeps the old contents
+      const path = await this.#disk.writeVolatileMount(secretPath(name), bytes, { mode, uid, gid });
+      this.#mountFiles.add(name);
+      return path;
+    });
+  }
+
+  /** Recreates a container's secret files if a reboot has emptied tmpfs. Throws like `prepareMount`. */
+  async restore({ mounts }: Pick<TaskAssignment["container"], "mounts">): Promise<void> {
+    const secrets = mounts.filter((mount) => mount.kind === "secret");
+    if (secrets.length === 0) return;
+    const existing = await this.#disk.listVolatile(SECRET_DIRECTORY);
+    for (const mount of secrets) if (!existing.includes(mountFileName(mount))) await this.prepareMount(mount);
+  }
+
+  /**
+   * Returns the value for an environment variable. Trailing line breaks are removed, as a shell does when it reads a
+   * file.
+   */
+  readAsEnvValue(use: SecretUse): Promise<string> {
+    return this.#queue.run(async () =>
+      Buffer.from(await this.#read(use))
+        .toString("utf8")
+        .replace(/[\r\n]+$/, ""),
+    );
+  }
+
+  async #read({ secret, value = "" }: SecretUse): Promise<Uint8Array> {
+    const sealed = await this.#disk.read(secretPath(value));
+    try {
+      if (sealed !== undefined) return Buffer.from(this.#sealer.unseal(sealed), "base64");
+    } catch {
+      // the value is damaged, or was encrypted with a key that no longer exists
+    }
+    this.#storedIds.delete(value);
+    throw new DavitError("not_found", `secret ${secret} is gone from this host, or was damaged; it is fetched again`);
+  }
+
+  /**
+   * Deletes all secrets that no task with the desired state "running" uses. `tasks` is called when this operation
+   * leaves the queue.
+   */
+  retain(tasks: () => readonly TaskAssignment[]): Promise<void> {
+    return this.#queue.run(async () => {
+      if (this.#storedIds.size === 0 && this.#mountFiles.size === 0) return;
+      const running = tasks().filter(({ desired }) => desired === "running");
+      const neededIds = secretValuesOf(running.map(({ container }) => container));
+      for (const name of [...this.#mountFiles].filter((entry) => !neededIds.has(valueIdOf(entry)))) {
+        await this.#disk.removeVolatile(secretPath(name));
+        this.#mountFiles.delete(name);
+      }
+      for (const id of [...this.#storedIds].filter((entry) => !neededIds.has(entry))) {
+        await this.#disk.remove(secretPath(id));
+        this.#storedIds.delete(id);
+      }
+    });
+  }
+}
+
+function secretPath(name: string): string {
+  return `${SECRET_DIRECTORY}/${name}`;
+}
+
+/** Returns the name of a mount's file on tmpfs. */
+function mountFileName({ value = "", mode, uid = 0, gid = 0 }: SecretMount): string {
+  return `${value}.${mode.toString(8)}.${uid}.${gid}`;
+}
+
+/** Returns the id of the value in a mount file, from the file's name. */
+function valueIdOf(name: string): string {
+  return name.slice(0, name.indexOf("."));
+}

@@ -1,0 +1,47 @@
+// Applies a delta to a document that consists of sections, such as assignments or routes. A delta applies only in the
+// order of (epoch, generation), and only to the base version that it was made for. Pure.
+
+import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
+
+type Sections<Section> = Readonly<Record<string, Section>>;
+
+export type Delta<Section> = DocumentVersion & {
+  readonly base?: DocumentVersion;
+  readonly put: Sections<Section>;
+  readonly drop: readonly string[];
+};
+
+export type DeltaResult<Section> =
+  | {
+      readonly kind: "taken";
+      readonly position: DocumentVersion;
+      readonly sections: Sections<Section>;
+      /** The keys of sections that were added, removed or changed. */
+      readonly changed: readonly string[];
+    }
+  | { readonly kind: "stale" }
+  | { readonly kind: "resync" };
+
+/**
+ * Returns the document after the delta. Returns `stale` if the delta is older than the stored version, and `resync` if
+ * its base is another version.
+ */
+export function applyDelta<Section extends { readonly hash: string }>(
+  storedVersion: DocumentVersion | undefined,
+  storedSections: Sections<Section>,
+  delta: Delta<Section>,
+): DeltaResult<Section> {
+  if (storedVersion !== undefined && compareDocumentVersions(delta, storedVersion) < 0) return { kind: "stale" };
+  if (
+    delta.base !== undefined &&
+    (storedVersion === undefined || compareDocumentVersions(delta.base, storedVersion) !== 0)
+  )
+    return { kind: "resync" };
+  const sections: Record<string, Section> = delta.base === undefined ? {} : { ...storedSections };
+  for (const key of delta.drop) delete sections[key];
+  Object.assign(sections, delta.put);
+  const changed = [...new Set([...Object.keys(sections), ...Object.keys(storedSections)])].filter(
+    (key) => sections[key]?.hash !== storedSections[key]?.hash,
+  );
+  return { kind: "taken", position: { epoch: delta.epoch, generation: delta.generation }, sections, changed };
+}

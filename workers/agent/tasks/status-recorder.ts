@@ -1,0 +1,83 @@
+// Saves and reports task status. A final status is reported only after it is on disk, and a failed write is retried.
+
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { TaskId } from "../../../src/core/model/ids.ts";
+import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { RunStore } from "../state/run-store.ts";
+import type { TaskRun } from "../plan/types.ts";
+
+export const WRITE_RETRY_MS = 1_000;
+
+export type StatusRecorderContext = {
+  readonly runs: RunStore;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly serviceOf: (taskId: TaskId) => string | undefined;
+  readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
+};
+
+export class StatusRecorder {
+  readonly #context: StatusRecorderContext;
+  /** The tasks whose final status is not on disk yet. */
+  readonly #unsavedFinalStatuses = new Set<TaskId>();
+  #retryTimer: Timer | undefined;
+
+  constructor(context: StatusRecorderContext) {
+    this.#context = context;
+  }
+
+  record(changed: readonly TaskRun[], removed: readonly TaskId[]): void {
+    if (changed.length === 0 && removed.length === 0) return;
+    const { runs, onStatuses } = this.#context;
+    for (const run of changed) {
+      this.#logReason(run);
+      runs.put(run);
+      if (!runs.isFinalStatusSaved(run)) this.#unsavedFinalStatuses.add(run.status.id);
+    }
+    for (const taskId of removed) {
+      runs.forget(taskId);
+      this.#unsavedFinalStatuses.delete(taskId);
+    }
+    onStatuses(
+      changed.flatMap((run) => runs.reportableStatus(run) ?? []),
+      removed,
+    );
+    this.#write();
+  }
+
+  #logReason({ status }: TaskRun): void {
+    const { runs, log, serviceOf } = this.#context;
+    const { id: task, attempt, state, reason } = status;
+    if (reason === "" || reason === runs.all.get(task)?.status.reason) return;
+    log.info("task", { service: serviceOf(task), task, attempt, state, reason });
+  }
+
+  #write(): void {
+    const { runs, clock, log } = this.#context;
+    runs.flush().then(
+      () => this.#reportFinalStatuses(),
+      (error: unknown) => {
+        this.#reportFinalStatuses();
+        if (this.#retryTimer !== undefined) return;
+        log.error("cannot keep attempts", { reason: reasonOf(error) });
+        this.#retryTimer = clock.after(WRITE_RETRY_MS, () => {
+          this.#retryTimer = undefined;
+          this.#write();
+        });
+      },
+    );
+  }
+
+  #reportFinalStatuses(): void {
+    if (this.#unsavedFinalStatuses.size === 0) return;
+    const { runs, onStatuses } = this.#context;
+    const pendingRuns = [...this.#unsavedFinalStatuses].flatMap((taskId) => runs.all.get(taskId) ?? []);
+    for (const run of pendingRuns) if (runs.isFinalStatusSaved(run)) this.#unsavedFinalStatuses.delete(run.status.id);
+    onStatuses(
+      pendingRuns.flatMap((run) => runs.reportableStatus(run) ?? []),
+      [],
+    );
+  }
+}
