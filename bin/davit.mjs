@@ -14,8 +14,8 @@ const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 const platform = `${process.platform}-${process.arch}`;
 const binary = join(ROOT, "dist", `davit-${platform}`);
 
-function fail(message, wayOut) {
-  process.stderr.write(`davit: ${message}\n  hint: ${wayOut}\n`);
+function fail(message, hint) {
+  process.stderr.write(`davit: ${message}\n  hint: ${hint}\n`);
   process.exit(1);
 }
 

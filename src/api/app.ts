@@ -65,7 +65,7 @@ export function createApi(backend: Backend, options: ApiOptions): ApiApp {
   app.notFound((c) =>
     problemResponse(
       new DavitError("not_found", `there is no ${c.req.method} ${c.req.path}`, {
-        wayOut: "see all requests: GET /v1/openapi.json",
+        hint: "see all requests: GET /v1/openapi.json",
       }),
     ),
   );

@@ -166,7 +166,7 @@ function auditedForbiddenError(deps: ApiDependencies, actor: Actor, action: stri
     "forbidden",
     `permission denied: the token '${actor.name}' is not allowed to do this (${action})`,
     {
-      wayOut: "use a token with another role: `davit token create --role …`",
+      hint: "use a token with another role: `davit token create --role …`",
     },
   );
 }
@@ -213,13 +213,13 @@ function parseIfMatch({ req }: ApiContext, name: string, { ifMatch, method }: An
   if (header === undefined || method === "GET") return undefined;
   if (!ifMatch)
     throw new DavitError("invalid_input", `invalid If-Match: ${name} changes nothing that has an index`, {
-      wayOut: "leave out the header",
+      hint: "leave out the header",
     });
   if (header === "*") return "any";
   const match = /^(?:W\/)?"?(\d{1,15})"?$/.exec(header.trim());
   if (match === null)
     throw new DavitError("invalid_input", `invalid If-Match: '${header.slice(0, 80)}' is not an index`, {
-      wayOut: "send the ETag of the last answer",
+      hint: "send the ETag of the last answer",
     });
   return Number(match[1]);
 }

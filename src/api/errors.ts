@@ -3,7 +3,7 @@
 
 import { HTTPException } from "hono/http-exception";
 import type { Problem } from "../contract/problem.ts";
-import { DavitError, DiskFullError, type ErrorCode, withHint } from "../core/model/errors.ts";
+import { DavitError, DiskFullError, type ErrorCode, withLegacyHint } from "../core/model/errors.ts";
 import type { Log } from "../ports/log.ts";
 
 const HTTP_STATUS_BY_CODE: Readonly<Record<ErrorCode, number>> = {
@@ -46,8 +46,8 @@ export function problemOf(error: DavitError, status: number = statusOf(error)): 
     code: error.code,
     ...(error.kind === undefined ? {} : { kind: error.kind }),
     detail: error.message,
-    ...(error.wayOut === undefined ? {} : { hint: error.wayOut, wayOut: error.wayOut }),
-    ...(error.details.length === 0 ? {} : { errors: error.details.map(withHint) }),
+    ...(error.hint === undefined ? {} : withLegacyHint({ hint: error.hint })),
+    ...(error.details.length === 0 ? {} : { errors: error.details.map(withLegacyHint) }),
   };
 }
 
@@ -73,6 +73,6 @@ export function asDavitError(thrown: unknown, log: Log): DavitError {
     error: thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown),
   });
   return new DavitError("internal", "internal error of the coordinator", {
-    wayOut: "see the coordinator's log for details. You can restart the coordinator: containers keep running",
+    hint: "see the coordinator's log for details. You can restart the coordinator: containers keep running",
   });
 }

@@ -15,6 +15,6 @@ export function checkHost(header: string | undefined): void {
   const host = (header ?? "").toLowerCase().replace(/:\d+$/, "");
   if (isLoopback(host)) return;
   throw new DavitError("forbidden", "the name in the Host header is not one of this server", {
-    wayOut: "use 127.0.0.1",
+    hint: "use 127.0.0.1",
   });
 }

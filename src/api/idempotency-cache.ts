@@ -131,7 +131,7 @@ export class IdempotencyCache {
 function keyConflictResponse(): Response {
   return problemResponse(
     new DavitError("conflict", "the Idempotency-Key was already used with another body", {
-      wayOut: "use a new key for a new request",
+      hint: "use a new key for a new request",
     }),
   );
 }

@@ -61,7 +61,7 @@ async function* readUploadBody({ options }: ApiDependencies, { body, headers }: 
     yield* headers.has("content-encoding") ? decompressed(bytes) : bytes;
   } catch (cause) {
     throw new DavitError("unavailable", `the upload was cut off: ${reasonOf(cause)}`, {
-      wayOut: "push the image again: the upload continues where it stopped",
+      hint: "push the image again: the upload continues where it stopped",
       cause,
     });
   }

@@ -50,7 +50,7 @@ export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
       const run = requestedRun ?? runs.findLast(({ state }) => state !== "skipped")?.number;
       if (requestedRun !== undefined && !runs.some(({ number }) => number === requestedRun))
         throw new DavitError("not_found", `there are no logs of run ${requestedRun} of ${service.name}`, {
-          wayOut: `list the runs: davit job history ${service.name}`,
+          hint: `list the runs: davit job history ${service.name}`,
         });
       return logStream(deps, actor, logQuery, (task) => task.serviceId === service.id && task.run === run);
     },

@@ -78,7 +78,7 @@ export class RequestLimits {
 
 function tooManyRequestsError(subject: string): DavitError {
   return new DavitError("too_many", `too many requests: ${subject} already in progress`, {
-    wayOut: "try again later",
+    hint: "try again later",
   });
 }
 
@@ -106,6 +106,6 @@ export class NodeStreamLimits {
 
 function tooManyStreamsError(callerName: string, max: number): DavitError {
   return new DavitError("too_many", `too many logs and commands: ${callerName} already has ${max} open`, {
-    wayOut: "close some `logs --follow` or `exec`",
+    hint: "close some `logs --follow` or `exec`",
   });
 }

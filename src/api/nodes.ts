@@ -74,7 +74,7 @@ function nodeRecordHandlers(deps: ApiDependencies) {
       const [from, to] = [findNode(deps, params.ref), findNode(deps, query.peer)];
       if (from.id === to.id)
         throw new DavitError("invalid_input", `cannot check ${from.name}: it is the same node at both ends`, {
-          wayOut: "name two nodes",
+          hint: "name two nodes",
         });
       const measurement = await backend.measurePeer(from.id, to.id, query.throughput ?? false);
       return peerCheckView(from, to, measurement);
@@ -181,11 +181,13 @@ const NO_RESOURCES: ResourceAmounts = { cpus: 0, memoryBytes: 0, generic: {} };
 /** Builds the view of a connection check between two nodes: the measurements and their evaluation. */
 function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): PeerCheckView {
   const { small, full, bitsPerSecond } = measurement;
+  const evaluation = evaluatePeer(from.name, measurement);
   return {
     from: from.name,
     to: to.name,
     endpoint: measurement.endpoint,
-    ...evaluatePeer(from.name, measurement),
+    ...evaluation,
+    wayOut: evaluation.hint,
     loss: 1 - small.back / small.sent,
     mtu: full.bytes,
     carriesFullPackets: full.back > 0,

@@ -30,7 +30,7 @@ export class OpenStreams {
   readonly #limit = new PerCallerLimit(
     MAX_STREAMS,
     (name, max) =>
-      new DavitError("too_many", `too many streams: ${name} already has ${max} open`, { wayOut: "close some of them" }),
+      new DavitError("too_many", `too many streams: ${name} already has ${max} open`, { hint: "close some of them" }),
   );
   #isCheckScheduled = false;
 
@@ -68,7 +68,7 @@ export class OpenStreams {
     const reason = invalidationReason(record, scopes.join(" "), this.#backend.nowMs());
     if (reason === undefined) return undefined;
     return new DavitError("unauthenticated", `the token '${name}' ${reason}`, {
-      wayOut: "an admin creates a new one with `davit token create`",
+      hint: "an admin creates a new one with `davit token create`",
     });
   }
 

@@ -27,7 +27,7 @@ export class RequestBodyReader {
     MAX_BUFFERED_BODY_BYTES,
     (name, max) =>
       new DavitError("too_many", `too many large requests: '${name}' is already sending ${max / 1_048_576} MiB`, {
-        wayOut: "send fewer large requests at once",
+        hint: "send fewer large requests at once",
       }),
   );
 
@@ -100,7 +100,7 @@ function timeoutError(size: number): DavitError {
   return new DavitError(
     "timeout",
     `the request's body did not arrive in time: less than ${MIN_PROGRESS_BYTES / 1_024} KiB came in ${PROGRESS_INTERVAL_MS / 1_000} s, ${size} bytes in all`,
-    { wayOut: "send the request again" },
+    { hint: "send the request again" },
   );
 }
 

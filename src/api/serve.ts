@@ -79,7 +79,7 @@ function listen<Server>(address: string, start: () => Server): Server {
     return start();
   } catch (cause) {
     throw new DavitError("unavailable", `cannot listen on ${address}: ${reasonOf(cause)}`, {
-      wayOut: "see which program uses it (ss -lp), or choose another address with --listen",
+      hint: "see which program uses it (ss -lp), or choose another address with --listen",
       cause,
     });
   }

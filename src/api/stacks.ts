@@ -29,7 +29,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const services = serviceViews(world, name);
       if (services.length === 0)
         throw new DavitError("not_found", `there is no stack '${name}'`, {
-          wayOut: "list the stacks: davit stack ls",
+          hint: "list the stacks: davit stack ls",
         });
       const ids = new Set(services.map((service) => service.id));
       const tasks = [...world.state.task.values()].filter(

@@ -70,7 +70,7 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
           new DavitError(
             "out_of_sequence",
             `events after ${since} are not available: the log has ${page.oldestSeq} to ${page.newestSeq}`,
-            { wayOut: "read the current state, then follow new events" },
+            { hint: "read the current state, then follow new events" },
           ),
           410,
         );
@@ -89,7 +89,7 @@ type StartQuery = { readonly since?: number; readonly last?: number };
 function validateStart({ since, last }: StartQuery): void {
   if (since === undefined || last === undefined) return;
   throw new DavitError("invalid_input", "invalid request: since and last both say where to begin", {
-    wayOut: "leave out one of them",
+    hint: "leave out one of them",
   });
 }
 

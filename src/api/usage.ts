@@ -22,6 +22,6 @@ function historyKeyOf(state: State, service: string | undefined, node: string | 
   if (node === undefined) return service === undefined ? WHOLE_CLUSTER : resolveService(state, service).id;
   if (service === undefined) return findByNameOrId("node", state.node.values(), node).id;
   throw new DavitError("invalid_input", "invalid request: davit keeps no history of a service on one node", {
-    wayOut: "ask for the service or for the node",
+    hint: "ask for the service or for the node",
   });
 }

@@ -29,7 +29,7 @@ export function parseRecoveryKey(input: string): string {
   const letters = input.toUpperCase().replaceAll(/[\s-]/g, "").replaceAll("O", "0").replaceAll(/[IL]/g, "1");
   if (letters.length === KEY_LENGTH && KEY_PATTERN.test(letters)) return formatInGroups(letters);
   throw new DavitError("invalid_input", "this is not a recovery key: it has five groups of five letters and digits", {
-    wayOut: "it is the one that davit recovery-key printed",
+    hint: "it is the one that davit recovery-key printed",
   });
 }
 
@@ -58,11 +58,11 @@ export function decryptStateBackup(typedKey: string, file: Uint8Array): Uint8Arr
   const { format, davitVersion, keyId } = readHeader(headerLine);
   if (format !== 1)
     throw new DavitError("not_supported", `cannot read the copy: davit ${davitVersion} wrote it in a newer format`, {
-      wayOut: `use davit ${davitVersion} or newer`,
+      hint: `use davit ${davitVersion} or newer`,
     });
   if (keyId !== recoveryKeyId(key))
     throw new DavitError("invalid_input", "cannot open the copy: it was made with another recovery key", {
-      wayOut: "check the key. Each cluster has its own",
+      hint: "check the key. Each cluster has its own",
     });
   const [nonceEnd, tagEnd] = [headerLine.length + NONCE_BYTES, headerLine.length + NONCE_BYTES + TAG_BYTES];
   try {
@@ -96,7 +96,7 @@ function damagedBackupError(cause?: unknown): DavitError {
     "invalid_input",
     "cannot open the copy: it is damaged, or not a copy of a coordinator's state",
     {
-      wayOut: "use the copy of another node, or a file of davit backup",
+      hint: "use the copy of another node, or a file of davit backup",
       cause,
     },
   );

@@ -30,7 +30,7 @@ export function unseal(key: Uint8Array, sealed: string): string {
     return Buffer.concat([decipher.update(bytes.subarray(NONCE_BYTES + TAG_BYTES)), decipher.final()]).toString("utf8");
   } catch (cause) {
     throw new DavitError("storage_failed", "cannot open sealed text: it was sealed with another key, or altered", {
-      wayOut: "put the secret.key back that belongs to this database",
+      hint: "put the secret.key back that belongs to this database",
       cause,
     });
   }

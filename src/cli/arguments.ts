@@ -46,7 +46,7 @@ export function extractHost(argv: readonly string[]): {
   const host = isInline ? argv[index]?.slice("--host=".length) : argv[index + 1];
   if (host === undefined || host === "" || host.startsWith("--"))
     throw new DavitError("invalid_input", "--host needs a value", {
-      wayOut: "write --host ssh://user@host, --host https://host, or the path of a socket",
+      hint: "write --host ssh://user@host, --host https://host, or the path of a socket",
     });
   return { host, rest: [...argv.slice(0, index), ...argv.slice(index + (isInline ? 1 : 2))] };
 }

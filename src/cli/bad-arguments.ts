@@ -19,7 +19,7 @@ import { closestMatch } from "../core/model/closest-match.ts";
  */
 export function toArgumentError(error: unknown, args: readonly string[]): DavitError {
   if (error instanceof ArgumentParseError && error.exception instanceof DavitError) return error.exception;
-  return new DavitError("invalid_input", messageOf(error, args), { wayOut: hintFor(error, args) });
+  return new DavitError("invalid_input", messageOf(error, args), { hint: hintFor(error, args) });
 }
 
 function hintFor(error: unknown, args: readonly string[]): string {

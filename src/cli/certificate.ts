@@ -69,7 +69,7 @@ const certificateAdd = buildCommand<AddFlags, [string], CliContext>({
 function readPemFile(context: CliContext, path: string): string {
   const result = textOfFile(readDiskFile(resolve(context.cwd, path)));
   if ("text" in result) return result.text;
-  throw new DavitError("invalid_input", `cannot read ${path}: it ${result.fault}`, { wayOut: "name a PEM file" });
+  throw new DavitError("invalid_input", `cannot read ${path}: it ${result.fault}`, { hint: "name a PEM file" });
 }
 
 /** davit certificate renew NAME */

@@ -108,7 +108,7 @@ export async function readCompose(
     `${formatProblemCount(problems)} in ${files.length === 0 ? "the Compose file" : files.map((file) => (file === "-" ? "stdin" : file)).join(", ")}`,
     {
       details: problems.map(toErrorDetail),
-      wayOut: "davit's manual describes all keys (docs/compose.md). Nothing was changed",
+      hint: "davit's manual describes all keys (docs/compose.md). Nothing was changed",
     },
   );
 }
@@ -121,7 +121,7 @@ export async function loadCompose(
 ): Promise<LoadResult> {
   if (flags.name !== undefined && flags.name !== "" && !isStackName(flags.name))
     throw new DavitError("invalid_input", `'${flags.name}' of --name is not a valid stack name`, {
-      wayOut: `${STACK_NAME_RULE}, such as my-shop`,
+      hint: `${STACK_NAME_RULE}, such as my-shop`,
     });
   const shellVariables = readShellVariables(context);
   const initialEnv = withEnvFiles(context, shellVariables, flags.envFile, flags.projectDirectory ?? ".");
@@ -132,7 +132,7 @@ export async function loadCompose(
   );
   if (flags.projectDirectory !== undefined && readDiskFile(directory).kind !== "directory")
     throw new DavitError("invalid_input", `cannot use ${flags.projectDirectory}: it is not a directory`, {
-      wayOut: "--project-directory needs the base directory for relative paths",
+      hint: "--project-directory needs the base directory for relative paths",
     });
   const files: SourceFile[] = [];
   for (const name of fileNames) files.push(await readSource(context, name));
@@ -198,7 +198,7 @@ function findFiles(
       "invalid_input",
       `there is no Compose file in this directory (${DEFAULT_FILE_NAMES.join(", ")})`,
       {
-        wayOut: "use -f to name one",
+        hint: "use -f to name one",
       },
     );
   const override = OVERRIDE_FILE_NAMES.find((name) => existsSync(join(cwd, name)));
@@ -215,13 +215,13 @@ function readText(path: string, name: string): string {
   const content = readDiskFile(path);
   const result = textOfFile(content);
   if ("text" in result) return result.text;
-  const wayOut =
+  const hint =
     content.kind === "directory"
       ? `name a file in this directory, such as ${join(name, DEFAULT_FILE_NAMES[0] ?? "")}`
       : content.kind === "file"
         ? "save it as UTF-8"
         : "check the path and its permissions";
-  throw new DavitError("invalid_input", `cannot read ${name}: it ${result.fault}`, { wayOut });
+  throw new DavitError("invalid_input", `cannot read ${name}: it ${result.fault}`, { hint });
 }
 
 export function readShellVariables({ env }: CliContext): Variables {

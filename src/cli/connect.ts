@@ -36,7 +36,7 @@ export function parseHost(text: string | undefined, env: Environment): Coordinat
   const path = text.replace(/^unix:\/\//, "");
   if (!path.startsWith("/") && !path.startsWith("."))
     throw new DavitError("invalid_input", `'${text}' is not a valid host`, {
-      wayOut: "write ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of a socket",
+      hint: "write ssh://user@host, https://host with a token in DAVIT_TOKEN, or the path of a socket",
     });
   return { kind: "socket", path };
 }
@@ -63,7 +63,7 @@ async function targetOf(address: CoordinatorAddress, env: Environment): Promise<
       const token = env["DAVIT_TOKEN"];
       if (token === undefined || token === "")
         throw new DavitError("unauthenticated", `cannot connect to ${address.url}: DAVIT_TOKEN is not set`, {
-          wayOut: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",
+          hint: "set DAVIT_TOKEN to a token. An admin creates one with davit token create",
         });
       return { kind: "url", url: address.url, token };
     }
@@ -86,8 +86,7 @@ function accessDeniedError(path: string): DavitError {
     "forbidden",
     `cannot connect to the coordinator at ${path}: permission denied, only its owner may use this socket`,
     {
-      wayOut:
-        "use sudo. Or create a token with `sudo davit token create NAME --role admin`, then set DAVIT_TOKEN and DAVIT_HOST=http://127.0.0.1:7373",
+      hint: "use sudo. Or create a token with `sudo davit token create NAME --role admin`, then set DAVIT_TOKEN and DAVIT_HOST=http://127.0.0.1:7373",
     },
   );
 }
@@ -127,7 +126,7 @@ async function sshDialer(
 export function withSshHint(error: unknown, target: string): unknown {
   if (!(error instanceof DavitError) || error.kind !== "host_key_unknown") return error;
   return new DavitError(error.code, error.message, {
-    wayOut: `run \`ssh ${target}\` once: it shows the key, asks you, and adds it to ~/.ssh/known_hosts`,
+    hint: `run \`ssh ${target}\` once: it shows the key, asks you, and adds it to ~/.ssh/known_hosts`,
     cause: error,
   });
 }
@@ -142,7 +141,7 @@ async function findRemoteSocket(shell: {
       "unavailable",
       "there is no coordinator on that host: its socket is in none of the usual places",
       {
-        wayOut: "start it there (davit up), or give the path of its socket: ssh://user@host/path/davit.sock",
+        hint: "start it there (davit up), or give the path of its socket: ssh://user@host/path/davit.sock",
       },
     );
   return socketPath;

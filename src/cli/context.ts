@@ -101,9 +101,9 @@ export async function askYesNo(context: CliContext, question: string): Promise<b
 /**
  * Like `askYesNo`, for actions that require confirmation: without a terminal it throws an error with the given hint.
  */
-export async function askConfirmation(context: CliContext, question: string, wayOut: string): Promise<boolean> {
+export async function askConfirmation(context: CliContext, question: string, hint: string): Promise<boolean> {
   if (!context.canAsk)
-    throw new DavitError("invalid_input", "cannot ask for confirmation: there is no terminal", { wayOut });
+    throw new DavitError("invalid_input", "cannot ask for confirmation: there is no terminal", { hint });
   return await askYesNo(context, question);
 }
 

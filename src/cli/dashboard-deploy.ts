@@ -34,7 +34,7 @@ export async function deployUpload(context: CliContext, upload: Upload): Promise
     throw invalidUploadError(programSecrets.map(({ at, path }) => ({ at, path, message: NEEDS_PROGRAM_MESSAGE })));
   if (stack.services.length === 0)
     throw new DavitError("invalid_input", "no service is active: each has a profile", {
-      wayOut: "set COMPOSE_PROFILES under 'Variables'",
+      hint: "set COMPOSE_PROFILES under 'Variables'",
     });
   const body = secrets.length === 0 ? stack : { ...stack, secrets: await readSecrets(context, secrets) };
   const client = await context.client();
@@ -50,14 +50,14 @@ export async function deployUpload(context: CliContext, upload: Upload): Promise
     return { ...plan, warnings: [...renderWarnings(warnings), ...buildWarnings, ...plan.warnings] };
   if (upload.confirmed.index !== plan.index)
     throw new DavitError("out_of_sequence", `cannot deploy ${stack.name}: it has changed since the plan was made`, {
-      wayOut: "show the plan again",
+      hint: "show the plan again",
     });
   return await putStack(false, plan.index);
 }
 
 async function loadUpload(context: CliContext, { name, compose, variables, files }: Upload): Promise<LoadResult> {
   if (name !== "" && !isStackName(name))
-    throw new DavitError("invalid_input", `'${name}' is not a valid stack name`, { wayOut: STACK_NAME_RULE });
+    throw new DavitError("invalid_input", `'${name}' is not a valid stack name`, { hint: STACK_NAME_RULE });
   const { values, problems, warnings } = parseEnvFile(variables, {});
   if (problems.length > 0) throw invalidUploadError(problems.map(toVariablesProblem));
   const dotEnv = { name: ".env", data: Buffer.from(variables).toString("base64") };
@@ -77,7 +77,7 @@ async function loadUpload(context: CliContext, { name, compose, variables, files
     name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || written(get(loaded.merged, "name")) !== undefined;
   if (loaded.stack !== undefined && !isNamed)
     throw new DavitError("invalid_input", "the stack has no name", {
-      wayOut: "fill in 'Stack name', or add name: to the file",
+      hint: "fill in 'Stack name', or add name: to the file",
     });
   return { ...loaded, warnings: [...warnings.map(toVariablesProblem), ...loaded.warnings] };
 }

@@ -34,7 +34,7 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
 
 function missingCredentialError(host: string, field: string): DavitError {
   return new DavitError("invalid_input", `cannot log in to ${host}: there is no ${field}`, {
-    wayOut: "use --username NAME and --password-stdin, or run the command in a terminal, where it asks",
+    hint: "use --username NAME and --password-stdin, or run the command in a terminal, where it asks",
   });
 }
 

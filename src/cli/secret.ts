@@ -51,8 +51,8 @@ const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
 
 /** Reads the value from a prompt, standard input or a file. Throws `invalid_input`. */
 async function readValue(context: CliContext, name: string, file: string | undefined): Promise<Uint8Array> {
-  const invalidInput = (reason: string, wayOut: string): DavitError =>
-    new DavitError("invalid_input", `cannot create secret ${name}: ${reason}`, { wayOut });
+  const invalidInput = (reason: string, hint: string): DavitError =>
+    new DavitError("invalid_input", `cannot create secret ${name}: ${reason}`, { hint });
   if (file === undefined) {
     const value = await context.ask(`value of ${name}: `, { hidden: true });
     if (value !== undefined && value !== "") return new TextEncoder().encode(value);

@@ -24,7 +24,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     const view = await client("GET /v1/status").catch((cause: unknown) => {
       if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
       throw new DavitError("not_supported", "cannot show the status: the coordinator is too old to report it", {
-        wayOut: "run davit upgrade",
+        hint: "run davit upgrade",
         cause,
       });
     });

@@ -63,7 +63,7 @@ async function fetchUsage(client: DavitClient, onlyServiceId: string | undefined
   const usage = await client("GET /v1/usage").catch((cause: unknown) => {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", "cannot show the usage: the coordinator is too old to measure it", {
-      wayOut: "run davit upgrade",
+      hint: "run davit upgrade",
       cause,
     });
   });

@@ -55,7 +55,7 @@ export function unknownCommandError(root: CommandGroup, args: readonly string[],
     return new DavitError(
       "invalid_input",
       `there is no flag ${input}${closest === undefined ? " before a command" : `; did you mean ${closest}?`}`,
-      { wayOut: `write the command first, then its flags; ${helpCommand} lists the commands` },
+      { hint: `write the command first, then its flags; ${helpCommand} lists the commands` },
     );
   }
   const typedCommand = [...groupPath, input].join(" ");
@@ -63,7 +63,7 @@ export function unknownCommandError(root: CommandGroup, args: readonly string[],
   return new DavitError(
     "invalid_input",
     `there is no command '${typedCommand}'${suggestions.length === 0 ? "" : `; did you mean ${formatChoices(suggestions)}?`}`,
-    { wayOut: `${helpCommand} lists ${groupPath.length === 0 ? "all commands" : "its commands"}` },
+    { hint: `${helpCommand} lists ${groupPath.length === 0 ? "all commands" : "its commands"}` },
   );
 }
 

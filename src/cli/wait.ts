@@ -119,7 +119,7 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
     `timed out after ${formatDuration(timeoutMs)}: ${summary || "the coordinator reported no progress"}`,
     {
       details: waiting.flatMap(failureDetails),
-      wayOut:
+      hint:
         waiting.length > 0 && waiting.every(({ state }) => state === "unplaceable")
           ? UNSCHEDULABLE_HINT
           : "the change continues in the background: see davit service ps. Use --timeout to wait longer",
@@ -163,7 +163,7 @@ function notConvergedError(first: ProgressView, failed: readonly ProgressView[])
         ...failed.slice(1).map((service) => ({ where: service.service, message: service.message })),
         ...failed.flatMap(failureDetails),
       ],
-      wayOut: isUnschedulable
+      hint: isUnschedulable
         ? UNSCHEDULABLE_HINT
         : `see davit service logs ${name} and davit service ps --all ${name}. Correct the service and deploy again${rollbackHint}`,
     },

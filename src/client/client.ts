@@ -159,7 +159,7 @@ async function* progress(
   }
   if (signal?.aborted !== true)
     throw new DavitError("unavailable", "the coordinator closed the connection too early", {
-      wayOut: "changes that have started continue. See them with davit service ls",
+      hint: "changes that have started continue. See them with davit service ls",
     });
 }
 
@@ -221,6 +221,6 @@ async function runHostOperation(
     return result.node;
   }
   throw new DavitError("unavailable", "the coordinator closed the connection before the result", {
-    wayOut: "run the command again: it skips finished steps",
+    hint: "run the command again: it skips finished steps",
   });
 }

@@ -120,7 +120,7 @@ class ExecOutput {
   handleClose(reason: string): void {
     this.#rejectExit(
       new DavitError("unavailable", `the connection ended before the command${reason === "" ? "" : `: ${reason}`}`, {
-        wayOut: "the command may still run in the container",
+        hint: "the command may still run in the container",
       }),
     );
   }

@@ -64,7 +64,7 @@ export async function* readEvents(
     if (signal?.aborted === true) return;
     if (error instanceof DavitError) throw error;
     throw new DavitError("unavailable", `lost the connection to the coordinator: ${reasonOf(error)}`, {
-      wayOut: "changes that have started continue",
+      hint: "changes that have started continue",
       cause: error,
     });
   } finally {

@@ -6,7 +6,7 @@ import { type ClientRequest, type IncomingMessage, request as httpRequest, type 
 import { request as httpsRequest } from "node:https";
 import type { Duplex } from "node:stream";
 import type { Problem } from "../contract/problem.ts";
-import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
 
 /**
@@ -283,18 +283,18 @@ function addressOf(target: ClientTarget): string {
 }
 
 function unreachableError(target: ClientTarget, reason: string, code: "unavailable" | "timeout"): DavitError {
-  const [, explanation = reason, wayOut] = KNOWN_ERRORS.find(([text]) => reason.includes(text)) ?? [];
+  const [, explanation = reason, hint] = KNOWN_ERRORS.find(([text]) => reason.includes(text)) ?? [];
   const defaultHint =
     target.kind === "url"
       ? "check the address, and that the coordinator runs there (davit up --listen)"
       : "start the coordinator: davit up, or systemctl start davit where it is a service; if it runs on another machine, set DAVIT_HOST";
   return new DavitError(code, `the coordinator does not answer at ${addressOf(target)}: ${explanation}`, {
-    wayOut: wayOut ?? defaultHint,
+    hint: hint ?? defaultHint,
   });
 }
 
 /** Known system errors: the text to match, a plain explanation, and an optional specific hint. */
-const KNOWN_ERRORS: readonly (readonly [said: string, meaning: string, wayOut?: string])[] = [
+const KNOWN_ERRORS: readonly (readonly [said: string, meaning: string, hint?: string])[] = [
   ["ENOENT", "there is no socket"],
   ["ECONNREFUSED", "connection refused"],
   ["ENOTFOUND", "there is no host of this name"],
@@ -313,7 +313,7 @@ function errorOf(status: number, body: string): DavitError {
     // the response is not from davit, but from a proxy or another server on that port
   }
   return new DavitError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
-    wayOut: "check the address: another program answers there",
+    hint: "check the address: another program answers there",
   });
 }
 
@@ -321,9 +321,19 @@ function errorOf(status: number, body: string): DavitError {
 export function problemError(problem: Problem): DavitError {
   return new DavitError(problem.code, problem.detail, {
     kind: problem.kind,
-    ...(problem.wayOut === undefined ? {} : { wayOut: problem.wayOut }),
-    ...(problem.errors === undefined ? {} : { details: problem.errors }),
+    ...hintOf(problem),
+    ...(problem.errors === undefined ? {} : { details: problem.errors.map(detailOf) }),
   });
+}
+
+function detailOf({ wayOut, ...detail }: NonNullable<Problem["errors"]>[number]): ErrorDetail {
+  return { ...detail, ...hintOf({ ...detail, wayOut }) };
+}
+
+/** Version 0.1.0 sends the hint only as `wayOut`. */
+function hintOf(source: { readonly hint?: string; readonly wayOut?: string | undefined }): { readonly hint?: string } {
+  const hint = source.hint ?? source.wayOut;
+  return hint === undefined ? {} : { hint };
 }
 
 async function readText(message: IncomingMessage): Promise<string> {

@@ -88,8 +88,10 @@ const peerCheckSchema = z
     /** The address outside the mesh to which packets for the other node are sent. */
     endpoint: text,
     verdict: z.enum(["good", "poor", "bad"]),
-    /** The problem that was found; `wayOut` is the hint for it. Both are empty if there is no problem. */
+    /** The problem that was found. Empty if there is none. */
     problem: text,
+    /** What to do about the problem. Coordinators before 0.3.0 send only `wayOut`, which has the same text. */
+    hint: optional(text),
     wayOut: text,
     /** The median round-trip time. Absent if no reply arrived. */
     latencyMs: optional(z.number()),

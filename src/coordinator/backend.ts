@@ -174,7 +174,7 @@ function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; rea
   if (task === undefined) throw new DavitError("not_found", `there is no task ${id} any more`);
   if (task.nodeId === undefined) {
     throw new DavitError("unavailable", `cannot reach task ${id}: it has no node yet: ${task.waiting ?? "it waits"}`, {
-      wayOut: "see what it waits for: davit service ps",
+      hint: "see what it waits for: davit service ps",
     });
   }
   return { task, node: nodeOf(input, task.nodeId) };
@@ -287,7 +287,7 @@ async function waitForDrain(
         "timeout",
         `cannot remove ${node.name}: ${remaining.length} of its tasks are still there, and none has stopped for ${DRAIN_TIMEOUT_MS / 1_000} s`,
         {
-          wayOut: `see them with davit ps --node ${node.name}, or use --force to remove the node anyway`,
+          hint: `see them with davit ps --node ${node.name}, or use --force to remove the node anyway`,
         },
       );
     }

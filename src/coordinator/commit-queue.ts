@@ -100,7 +100,7 @@ export class CommitQueue {
     if (this.#pending.length >= MAX_PENDING) {
       return Promise.reject(
         new DavitError("unavailable", `cannot save the change: ${MAX_PENDING} others already wait for the disk`, {
-          wayOut: "the coordinator's disk is slow or does not respond: check its load, then try again",
+          hint: "the coordinator's disk is slow or does not respond: check its load, then try again",
         }),
       );
     }

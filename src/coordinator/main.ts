@@ -61,8 +61,8 @@ export async function runCoordinator(argv: readonly string[], restoreFrom: Resto
     const code = options.restoreFrom === undefined ? 0 : await restoreFrom(options.restoreFrom, options.dataDir);
     return code === 0 ? await serve(options) : code;
   } catch (error) {
-    const wayOut = error instanceof DavitError && error.wayOut !== undefined ? `\n  hint: ${error.wayOut}` : "";
-    process.stderr.write(`davit: ${reasonOf(error)}${wayOut}\n`);
+    const hint = error instanceof DavitError && error.hint !== undefined ? `\n  hint: ${error.hint}` : "";
+    process.stderr.write(`davit: ${reasonOf(error)}${hint}\n`);
     return error instanceof DavitError && error.code === "invalid_input" ? 2 : 1;
   }
 }
@@ -87,7 +87,7 @@ async function runOneShotAction(action: NonNullable<UpOptions["oneShotAction"]>,
   if (action === "check") {
     if (statSync(dataDir, { throwIfNoEntry: false })?.isDirectory() === false)
       throw new DavitError("invalid_input", `cannot use ${dataDir} as the data directory: it is a file`, {
-        wayOut: "choose another with --data-dir",
+        hint: "choose another with --data-dir",
       });
     process.stdout.write("the options are valid\n");
   }
@@ -145,7 +145,7 @@ function makeDataDir(dataDir: string): void {
     mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot create the data directory ${dataDir}: ${reasonOf(cause)}`, {
-      wayOut: "choose another with --data-dir",
+      hint: "choose another with --data-dir",
       cause,
     });
   }
@@ -221,7 +221,7 @@ function checkImmutableOptions(cluster: Cluster, options: UpOptions): void {
       "invalid_input",
       `cannot change the ${label} of this cluster from ${current} to ${requested}`,
       {
-        wayOut: `leave out ${flag}`,
+        hint: `leave out ${flag}`,
       },
     );
   }

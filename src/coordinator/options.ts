@@ -80,7 +80,7 @@ export function readUpOptions(
   const logLevel = LOG_LEVELS.find((level) => level === (values["log-level"] ?? env["DAVIT_LOG"] ?? "info"));
   if (logLevel === undefined)
     throw new DavitError("invalid_input", `'${values["log-level"] ?? env["DAVIT_LOG"]}' is not a log level`, {
-      wayOut: `use one of ${LOG_LEVELS.join(", ")}`,
+      hint: `use one of ${LOG_LEVELS.join(", ")}`,
     });
   const listen = readListen(values.listen ?? DEFAULT_LISTEN);
   return {
@@ -136,7 +136,7 @@ function parse(argv: readonly string[]) {
     // Keep only the first sentence, because Node appends advice about its own syntax.
     const reason = reasonOf(error).replace(/\. .*$/s, "");
     throw new DavitError("invalid_input", `cannot start the coordinator: ${reason}`, {
-      wayOut: "davit up --help shows its options. To start a Compose file, run davit deploy -f compose.yaml",
+      hint: "davit up --help shows its options. To start a Compose file, run davit deploy -f compose.yaml",
     });
   }
 }
@@ -148,7 +148,7 @@ function readOneShotAction(values: ReturnType<typeof parse>): Pick<UpOptions, "o
   if (version === undefined) return {};
   if (!/^[1-9]\d{0,5}$/.test(version))
     throw new DavitError("invalid_input", `'${version}' is not a schema version`, {
-      wayOut: "run davit up --print-formats with the older davit to see its version",
+      hint: "run davit up --print-formats with the older davit to see its version",
     });
   return { oneShotAction: { toSchema: Number(version) } };
 }
@@ -160,12 +160,12 @@ function readMesh(values: {
   const { encryption, "mesh-port": port } = values;
   if (encryption !== undefined && encryption !== "wireguard" && encryption !== "off")
     throw new DavitError("invalid_input", `'${encryption}' is not valid for --encryption`, {
-      wayOut: "use wireguard, or off if the nodes are on a trusted network",
+      hint: "use wireguard, or off if the nodes are on a trusted network",
     });
   const meshPort = port === undefined ? undefined : Number(port);
   if (meshPort !== undefined && !(Number.isSafeInteger(meshPort) && meshPort >= 1 && meshPort <= 65_535))
     throw new DavitError("invalid_input", `'${port}' is not a port`, {
-      wayOut: `write --mesh-port ${DEFAULT_MESH_PORT}`,
+      hint: `write --mesh-port ${DEFAULT_MESH_PORT}`,
     });
   return { ...(encryption === undefined ? {} : { encryption }), ...(meshPort === undefined ? {} : { meshPort }) };
 }
@@ -180,7 +180,7 @@ function readAcme(values: ReturnType<typeof parse>): UpOptions["acme"] {
   const directoryUrl = ACME_DIRECTORIES[directory] ?? directory;
   if (!URL.canParse(directoryUrl) || !directoryUrl.startsWith("https://"))
     throw new DavitError("invalid_input", `'${directory}' is not the URL of an ACME directory`, {
-      wayOut: `write --acme-directory https://…, or use ${Object.keys(ACME_DIRECTORIES).join(" or ")}`,
+      hint: `write --acme-directory https://…, or use ${Object.keys(ACME_DIRECTORIES).join(" or ")}`,
     });
   const email = values["acme-email"];
   if (email !== undefined && !/^[^@\s]+@[^@\s]+$/.test(email))
@@ -200,7 +200,7 @@ function readListen(text: string): UpOptions["listen"] {
   const port = Number(match?.[2]);
   if (match === null || port < 1 || port > 65_535)
     throw new DavitError("invalid_input", `'${text}' is not an address to listen on`, {
-      wayOut: `write --listen ${DEFAULT_LISTEN}, or --listen off`,
+      hint: `write --listen ${DEFAULT_LISTEN}, or --listen off`,
     });
   return { host: (match[1] ?? "").replace(/^\[|\]$/g, ""), port };
 }

@@ -82,7 +82,7 @@ export type PageMessage = { readonly id: number } & (Call | CallControl);
 export type Failure = {
   readonly code: ErrorCode;
   readonly message: string;
-  readonly wayOut?: string | undefined;
+  readonly hint?: string | undefined;
   readonly details?: readonly ErrorDetail[];
 };
 

@@ -59,7 +59,7 @@ export function serveDashboard(options: DashboardOptions): Dashboard {
     const reason =
       (error as NodeJS.ErrnoException).code === "EADDRINUSE" ? "another program uses this port" : reasonOf(error);
     throw new DavitError("unavailable", `cannot listen on 127.0.0.1:${options.port}: ${reason}`, {
-      wayOut: "choose another --port, or leave it out to get a free one",
+      hint: "choose another --port, or leave it out to get a free one",
       cause: error,
     });
   }

@@ -69,9 +69,9 @@ export class Tab {
       const value = await this.#run(call, openCall).finally(() => outbox.flush());
       this.#send({ id, kind: "done", value });
     } catch (error) {
-      const { code, message, wayOut, details } =
+      const { code, message, hint, details } =
         error instanceof DavitError ? error : new DavitError("internal", reasonOf(error));
-      this.#send({ id, kind: "failed", failure: { code, message, wayOut, details } });
+      this.#send({ id, kind: "failed", failure: { code, message, hint, details } });
     } finally {
       this.#calls.delete(id);
     }
@@ -81,7 +81,7 @@ export class Tab {
     const { client, deploy } = this.#upstream;
     if (this.#calls.size > MAX_OPEN_CALLS)
       throw new DavitError("too_many", `this tab already waits for ${MAX_OPEN_CALLS} answers`, {
-        wayOut: "reload the page",
+        hint: "reload the page",
       });
     if (call.kind === "deploy") return await deploy(call.upload);
     if (call.kind === "shell") return await this.#runShell(call, openCall);
@@ -89,7 +89,7 @@ export class Tab {
       return await client(call.route, call.input as never);
     if (call.kind !== "follow" || !STREAM_ROUTES.includes(call.route))
       throw new DavitError("forbidden", `the dashboard does not pass on ${call.route}`, {
-        wayOut: "use the command line",
+        hint: "use the command line",
       });
     for await (const event of client.follow(call.route, call.input as never, openCall.cancel.signal))
       openCall.outbox.push(event);

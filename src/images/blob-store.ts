@@ -42,7 +42,7 @@ export class BlobStore implements BlobSource {
     }
     if (hash.digest("hex") === hexOf(digest)) return;
     await rm(this.#path(digest), { force: true });
-    throw new DavitError("storage_failed", `${this.#path(digest)} was damaged`, { wayOut: "push the image again" });
+    throw new DavitError("storage_failed", `${this.#path(digest)} was damaged`, { hint: "push the image again" });
   }
 
   /** Returns the blobs that a push must upload. Touches the existing ones, so that `sweep` keeps them for this push. */
@@ -107,7 +107,7 @@ export class BlobStore implements BlobSource {
     if (size > sizeBytes || hash.digest("hex") !== hexOf(digest)) {
       await rm(path);
       throw new DavitError("invalid_input", `what arrived does not have the size and digest of ${digest}`, {
-        wayOut: "push the image again: this layer starts from its beginning",
+        hint: "push the image again: this layer starts from its beginning",
       });
     }
     await file.sync();
@@ -125,7 +125,7 @@ export class BlobStore implements BlobSource {
       "storage_failed",
       `the coordinator needs ${Math.ceil(shortfallBytes / 1024 ** 2)} MiB more free space in ${this.#folder}`,
       {
-        wayOut: "free space there, or remove images: davit image ls, davit image rm",
+        hint: "free space there, or remove images: davit image ls, davit image rm",
       },
     );
   }
@@ -151,5 +151,5 @@ function sizeOfFile(path: string): Promise<number | undefined> {
 }
 
 function conflictError(message: string): DavitError {
-  return new DavitError("conflict", message, { wayOut: "push the image again" });
+  return new DavitError("conflict", message, { hint: "push the image again" });
 }

@@ -40,8 +40,8 @@ export type ServiceContext = {
 export function createStackContext(stack: StackSpec, options: ExportOptions, notes: Note[]): StackContext {
   const noteOn =
     (subject: string): AddNote =>
-    (key, message, wayOut) =>
-      void notes.push({ at: subject === "" ? key : `${subject}: ${key}`, message, wayOut });
+    (key, message, hint) =>
+      void notes.push({ at: subject === "" ? key : `${subject}: ${key}`, message, hint });
   const partOf = { "app.kubernetes.io/part-of": dnsLabel(stack.name) };
   const managedBy = { "app.kubernetes.io/managed-by": "davit" };
   const serviceNames = new NameAllocator(MAX_WORKLOAD_NAME);

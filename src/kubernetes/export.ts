@@ -103,7 +103,7 @@ function checkSecretEnv({ services }: StackSpec, { secretEnv }: ExportOptions): 
       "invalid_input",
       `cannot put ${missing.join(", ")} into a Secret: no service has such a variable`,
       {
-        wayOut: "use the name of a variable in environment: or env_file:",
+        hint: "use the name of a variable in environment: or env_file:",
       },
     );
 }

@@ -99,6 +99,6 @@ function exportedRoutes(context: ServiceContext): readonly IngressRoute[] {
   return context.spec.template.container.networkMode === "none" ? [] : routesTo(context);
 }
 
-function routeError(host: string, reason: string, wayOut: string): DavitError {
-  return new DavitError("invalid_input", `cannot route ${host} to a service: ${reason}`, { wayOut });
+function routeError(host: string, reason: string, hint: string): DavitError {
+  return new DavitError("invalid_input", `cannot route ${host} to a service: ${reason}`, { hint });
 }

@@ -22,7 +22,7 @@ export type Note = {
   /** The affected setting: "web: sysctls", "volumes.data: driver". */
   readonly at: string;
   readonly message: string;
-  readonly wayOut: string;
+  readonly hint: string;
 };
 
 export type ExportedPort = { readonly port: number; readonly protocol: "tcp" | "udp" };
@@ -63,7 +63,7 @@ export type ExportOptions = {
 export type ExportResult = { readonly manifests: readonly Manifest[]; readonly notes: readonly Note[] };
 
 /** Adds a note about a Compose key of the object that is being exported. */
-export type AddNote = (key: string, message: string, wayOut: string) => void;
+export type AddNote = (key: string, message: string, hint: string) => void;
 
 /** Returns undefined for an empty list, so that the field is omitted. */
 export function nonEmpty<Item>(list: readonly Item[]): readonly Item[] | undefined {

@@ -53,6 +53,6 @@ export function printNotes(notes: readonly Note[]): readonly string[] {
 }
 
 /** Formats a note as one line of printable characters. */
-export function printNote({ at, message, wayOut }: Note): string {
-  return `${at}: ${message}; ${wayOut}`.replaceAll(/[\p{Cc}\p{Cs}\u2028\u2029\ufeff\ufffe\uffff]+/gu, " ");
+export function printNote({ at, message, hint }: Note): string {
+  return `${at}: ${message}; ${hint}`.replaceAll(/[\p{Cc}\p{Cs}\u2028\u2029\ufeff\ufffe\uffff]+/gu, " ");
 }

@@ -4,7 +4,7 @@ import type { ContainerSpec, RuntimeOptions } from "../core/model/service-spec.t
 import type { ServiceContext } from "./context.ts";
 import { formatValue } from "./manifest.ts";
 
-type NoteParts = readonly [key: string, message: string, wayOut: string];
+type NoteParts = readonly [key: string, message: string, hint: string];
 
 const KUBELET_HINT = "set it in the kubelets' configuration";
 const NODES_HINT = "set it on the nodes";

@@ -106,8 +106,8 @@ function securityOptionsOf({ spec, note }: ServiceContext, hasAdminRights: boole
   const { securityOpt = [] } = spec.template.container.runtime;
   const fields: Record<string, Value> = {};
   const selinux: Record<string, string> = {};
-  const noteOption = (option: string, reason: string, wayOut: string): void =>
-    note("security_opt", `'${option}': ${reason}`, wayOut);
+  const noteOption = (option: string, reason: string, hint: string): void =>
+    note("security_opt", `'${option}': ${reason}`, hint);
   for (const option of securityOpt) {
     const splitIndex = option.search(/[=:]/);
     const name = splitIndex === -1 ? option : option.slice(0, splitIndex);

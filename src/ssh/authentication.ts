@@ -60,7 +60,7 @@ function parseKey(text: string): ParsedKey {
     const reason = key?.message ?? "the file is empty";
     const isEncrypted = /passphrase|encrypted/i.test(reason);
     throw new DavitError("invalid_input", `cannot read the SSH key: ${reason}`, {
-      wayOut: isEncrypted
+      hint: isEncrypted
         ? "load the key into ssh-agent (ssh-add), and do not name its file"
         : "use a private key in PEM or OpenSSH format",
     });
@@ -149,8 +149,7 @@ function loginError(
       "ssh_failed",
       `cannot connect to ${formatTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${tried}`,
       {
-        wayOut:
-          "name the right key with --identity FILE, or set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config",
+        hint: "name the right key with --identity FILE, or set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config",
       },
     );
   }
@@ -160,7 +159,7 @@ function loginError(
     `cannot connect to ${formatTarget(target)}: the server took none of the ${offers.length} keys: ${tried} (${agentNote})`,
     {
       kind: "ssh_keys_refused",
-      wayOut: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key with --identity FILE`,
+      hint: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key with --identity FILE`,
     },
   );
 }
@@ -172,7 +171,7 @@ function noKeysError(target: SshTarget, credentials: Credentials, problem: strin
     problem === "" ? `there is no key to offer${identitiesOnlyNote}` : `there is no key to offer, ${problem}`;
   return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${reason}`, {
     kind: "no_ssh_key",
-    wayOut: "name a key with --identity FILE, or load one into ssh-agent (ssh-add)",
+    hint: "name a key with --identity FILE, or load one into ssh-agent (ssh-add)",
   });
 }
 

@@ -122,7 +122,7 @@ async function forward(from: Connection, target: SshTarget, timeoutMs: number): 
       "ssh_failed",
       `cannot connect to ${formatTarget(target)} through ${formatTarget(from.target)}: ${reasonOf(error)}`,
       {
-        wayOut: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that its sshd allows it (AllowTcpForwarding)`,
+        hint: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that its sshd allows it (AllowTcpForwarding)`,
         cause: error,
       },
     );
@@ -227,20 +227,20 @@ function unreachableError(target: SshTarget, error: Error, timeoutMs: number): D
       "ssh_failed",
       `${prefix}: connection refused: the host responds, but has no SSH server on port ${target.port}`,
       {
-        wayOut: "start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
+        hint: "start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
         cause: error,
       },
     );
   }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
     return new DavitError("ssh_failed", `${prefix}: the name ${target.host} cannot be resolved`, {
-      wayOut: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
+      hint: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
       cause: error,
     });
   }
   const reason = error.message === "timed out" ? `no answer within ${timeoutMs / 1000} s` : error.message;
   return new DavitError("ssh_failed", `${prefix}: the host cannot be reached: ${reason}`, {
-    wayOut: "check that the host is running, that the address is right, and that no firewall blocks SSH",
+    hint: "check that the host is running, that the address is right, and that no firewall blocks SSH",
     cause: error,
   });
 }
@@ -251,15 +251,13 @@ function handshakeError(target: SshTarget, error: Error): DavitError {
       "ssh_failed",
       `cannot connect to ${formatTarget(target)}: the host no longer has a host key of the known type`,
       {
-        wayOut:
-          "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
+        hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
         cause: error,
       },
     );
   }
   return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${describeSshError(error.message)}`, {
-    wayOut:
-      "see the log of the SSH server on the host (journalctl -u ssh). If it limits parallel logins (MaxStartups), try again",
+    hint: "see the log of the SSH server on the host (journalctl -u ssh). If it limits parallel logins (MaxStartups), try again",
     cause: error,
   });
 }

@@ -56,8 +56,7 @@ async function dialByCommand(connection: Connection, path: string, name: string)
       "too_many",
       `cannot reach ${path} on ${formatTarget(connection.target)}: ${MAX_DIAL_SESSIONS} streams are already open`,
       {
-        wayOut:
-          "close some logs or exec sessions of this node, or allow forwarding in its sshd (AllowStreamLocalForwarding)",
+        hint: "close some logs or exec sessions of this node, or allow forwarding in its sshd (AllowStreamLocalForwarding)",
       },
     );
   }
@@ -93,6 +92,6 @@ function execDial(connection: Connection, name: string): Promise<ClientChannel> 
 
 function socketUnreachableError(connection: Connection, path: string, reason: string): DavitError {
   return new DavitError("ssh_failed", `cannot reach ${path} on ${formatTarget(connection.target)}: ${reason}`, {
-    wayOut: "check that the agent is running there (systemctl status davit-agent)",
+    hint: "check that the agent is running there (systemctl status davit-agent)",
   });
 }

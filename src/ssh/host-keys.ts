@@ -50,7 +50,7 @@ export function hostKeyError(rule: HostKeyRule, target: SshTarget, blob: Uint8Ar
         "ssh_failed",
         `cannot connect to ${formatTarget(target)}: its host key ${fingerprint(blob)} is marked @revoked in known_hosts`,
         {
-          wayOut: "do not use this host until its owner has given it a new host key",
+          hint: "do not use this host until its owner has given it a new host key",
         },
       );
     case "changed":
@@ -72,8 +72,7 @@ function changedKeyError(target: SshTarget, expected: readonly string[], present
     `cannot connect to ${formatTarget(target)}: the host key changed: expected ${expected.join(" or ")}, got ${presented}`,
     {
       kind: "host_key_changed",
-      wayOut:
-        "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R) or the node (davit node rm --force), then add it again",
+      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R) or the node (davit node rm --force), then add it again",
     },
   );
 }
@@ -86,8 +85,7 @@ function unknownKeyError(target: SshTarget, blob: Uint8Array): DavitError {
     `cannot connect to ${formatTarget(target)}: its host key is not known: ${type} ${fingerprint(blob)}`,
     {
       kind: "host_key_unknown",
-      wayOut:
-        "compare the key with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, then accept it with --accept-host-key",
+      hint: "compare the key with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, then accept it with --accept-host-key",
       details: [{ where: "known_hosts", message: knownHostsLine(target, hostKey) }],
     },
   );

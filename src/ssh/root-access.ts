@@ -36,7 +36,7 @@ export async function findRootAccess(
   if (probeOutput === "none") {
     return {
       problem: new DavitError("preflight_failed", `sudo is not installed, and ${user} is not root`, {
-        wayOut: "join as root, or install sudo and allow this user to use it",
+        hint: "join as root, or install sudo and allow this user to use it",
       }),
     };
   }
@@ -48,7 +48,7 @@ export async function findRootAccess(
         needsPassword ? `sudo asks ${user} for a password` : `sudo refuses ${user}: ${lastLine(probeResult.stderr)}`,
         {
           kind: needsPassword ? "sudo_password_needed" : undefined,
-          wayOut: needsPassword
+          hint: needsPassword
             ? "use --sudo-password-stdin, or join as root"
             : "allow this user to use sudo, or join as root",
         },
@@ -67,7 +67,7 @@ export async function findRootAccess(
         : `sudo refuses ${user}: ${lastLine(sudoResult.stderr)}`,
       {
         kind: isWrongPassword ? "sudo_password_wrong" : undefined,
-        wayOut: isWrongPassword
+        hint: isWrongPassword
           ? "use the right password with --sudo-password-stdin"
           : "allow this user to use sudo, or join as root",
       },

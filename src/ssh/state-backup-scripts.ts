@@ -56,6 +56,6 @@ export async function readStateBackup(shell: HostCommands): Promise<Uint8Array> 
   if (exitCode !== 3)
     throw new DavitError("unavailable", `cannot read the copy on ${shell.target}: ${lastLine(stderr)}`);
   throw new DavitError("not_found", `there is no copy of a coordinator's state on ${shell.target}`, {
-    wayOut: "try another node, or use a file of davit backup: davit restore FILE",
+    hint: "try another node, or use a file of davit backup: davit restore FILE",
   });
 }

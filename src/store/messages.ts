@@ -32,7 +32,7 @@ export type StoreReply =
       readonly ok: false;
       readonly code: ErrorCode;
       readonly message: string;
-      readonly wayOut?: string;
+      readonly hint?: string;
       /** The disk is full, and nothing was written. */
       readonly isDiskFull: boolean;
     };

@@ -50,7 +50,7 @@ export async function openStore(input: {
     mkdirSync(input.dataDir, { recursive: true, mode: 0o700 });
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot create the data directory ${input.dataDir}: ${reasonOf(cause)}`, {
-      wayOut: "choose another with --data-dir",
+      hint: "choose another with --data-dir",
       cause,
     });
   }
@@ -162,7 +162,7 @@ class StoreWorker {
     if (pending === undefined) return;
     if (reply.ok) pending.resolve(reply.value as never);
     else {
-      const options = reply.wayOut === undefined ? {} : { wayOut: reply.wayOut };
+      const options = reply.hint === undefined ? {} : { hint: reply.hint };
       const { code, message, isDiskFull } = reply;
       pending.reject(isDiskFull ? new DiskFullError(message, options) : new DavitError(code, message, options));
     }
@@ -176,7 +176,7 @@ class StoreWorker {
           "storage_failed",
           `the database is not available: ${reason}. It is unknown whether the last change was saved`,
           {
-            wayOut: "start the coordinator again: it reads the state from the disk",
+            hint: "start the coordinator again: it reads the state from the disk",
           },
         ),
       );

@@ -13,7 +13,7 @@ test.each(["work.json", "attempts.json", "epoch.json", "issuers.json"])(
     await expect(world.start()).rejects.toMatchObject({
       code: "storage_failed",
       message: `cannot read ${name}: the file is damaged`,
-      wayOut: expect.stringContaining("move it and work.json") as string,
+      hint: expect.stringContaining("move it and work.json") as string,
     });
     expect(world.engine.running).toHaveLength(1);
     world.disk.durable.delete(name);

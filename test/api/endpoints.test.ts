@@ -80,7 +80,7 @@ describe("stacks and services", () => {
     expect((await client("GET /v1/services/{ref}", { ref: id.slice(0, 8) })).name).toBe("shop_web");
     expect(await refusal(client("GET /v1/services/{ref}", { ref: "shop_we" }))).toMatchObject({
       code: "not_found",
-      wayOut: "list the services: davit service ls",
+      hint: "list the services: davit service ls",
     });
   });
 
@@ -148,7 +148,7 @@ describe("stacks and services", () => {
       await refusal(client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: { to: 9 } })),
     ).toMatchObject({
       code: "not_found",
-      wayOut: "available versions: 1, 2",
+      hint: "available versions: 1, 2",
     });
     expect(
       (await client("GET /v1/services/{ref}", { ref: "shop_web" })).versions.map((version) => version.version),
@@ -212,12 +212,12 @@ describe("nodes", () => {
     const node = await client.join(request, (progress) => told.push(progress.message));
     expect([told, node.name]).toEqual([["Debian 12"], "n7"]);
     backend.joinFails = new DavitError("preflight_failed", "join n8: systemd is missing", {
-      wayOut: "use a host with systemd",
+      hint: "use a host with systemd",
       details: [{ message: "no systemd" }],
     });
     expect(await refusal(client.join({ ...request, host: "n8" }, () => undefined))).toMatchObject({
       code: "preflight_failed",
-      wayOut: "use a host with systemd",
+      hint: "use a host with systemd",
       details: [{ message: "no systemd" }],
     });
     await client.removeNode("n7", {}, (progress) => told.push(progress.step));

@@ -139,7 +139,7 @@ describe("a job", () => {
     expect(new Set(await lines(1))).toEqual(new Set(["run 1"]));
     expect(await refusal(lines(7))).toMatchObject({
       code: "not_found",
-      wayOut: expect.stringContaining("job history"),
+      hint: expect.stringContaining("job history"),
     });
   });
 

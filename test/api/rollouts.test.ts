@@ -140,7 +140,7 @@ describe("refused rollout requests", () => {
     ] as const) {
       const error = await refusal(client(`POST /v1/rollouts/{ref}/${verb}`, { ref: "shop_web" }));
       expect(error).toMatchObject({ code: "conflict", message: `cannot ${verb} the rollout of shop_web: ${message}` });
-      expect(error.wayOut).toBeDefined();
+      expect(error.hint).toBeDefined();
     }
     expect(await refusal(client("POST /v1/rollouts/{ref}/pause", { ref: "nothing" }))).toMatchObject({
       code: "not_found",
@@ -164,7 +164,7 @@ describe("refused rollout requests", () => {
       expect((await refusal(client(path, { ref: "shop_web" }))).message).toContain("it is the first deployment");
     expect(await refusal(client("POST /v1/rollouts/{ref}/abort", { ref: "shop_web" }))).toMatchObject({
       message: expect.stringContaining("there is no earlier version"),
-      wayOut: "remove it: davit service rm shop_web",
+      hint: "remove it: davit service rm shop_web",
     });
   });
 

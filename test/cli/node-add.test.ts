@@ -66,7 +66,7 @@ function unknownHostKeyError({ knownHosts, host: target }: JoinRequest, host = t
     `cannot connect to root@${host}: its host key is not known: ssh-ed25519 SHA256:${host}`,
     {
       kind: "host_key_unknown",
-      wayOut: "compare it",
+      hint: "compare it",
       details: [{ where: "known_hosts", message }],
     },
   );
@@ -112,7 +112,7 @@ describe("davit node add", () => {
       host === "bad"
         ? new DavitError("preflight_failed", "join bad: 2 problems", {
             details: [{ message: "no systemd" }, { message: "disk is full" }],
-            wayOut: "mend them",
+            hint: "mend them",
           })
         : undefined,
     );

@@ -161,8 +161,8 @@ describe("progress", () => {
 
 describe("errors", () => {
   const error = new DavitError("unplaceable", "web: no node takes it", {
-    details: [{ where: "web.1", message: "last output:\n  boom", wayOut: "mend it" }],
-    wayOut: "give it a node",
+    details: [{ where: "web.1", message: "last output:\n  boom", hint: "mend it" }],
+    hint: "give it a node",
   });
 
   test("an error shows the failure and its cause on the first line, and the hint on the last", () => {

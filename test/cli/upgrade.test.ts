@@ -83,7 +83,7 @@ describe("davit upgrade", () => {
 
   test("davit upgrade stops at the first node that fails and explains how to continue", async () => {
     const { run, backend, upgraded, cli } = await createUpgradeFixture(new CoordinatorMachine());
-    backend.joinFails = new DavitError("timeout", "upgrade n1: not ready after 60 s", { wayOut: "see its log" });
+    backend.joinFails = new DavitError("timeout", "upgrade n1: not ready after 60 s", { hint: "see its log" });
     expect(await run("--yes")).toBe(5);
     expect(upgraded()).toEqual(["n1"]);
     expect(cli.stderr).toMatch(/not ready after 60 s[^]*see its log; then run the same command again to continue/);

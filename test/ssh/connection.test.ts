@@ -68,7 +68,7 @@ test("an SSH login with an unauthorised key fails with the list of tried keys an
   const failure = await failureOf(open([hopTo(host)]));
   expect(failure.code).toBe("ssh_failed");
   expect(failure.message).toMatch(/the server took none of the 1 keys: key file ssh-ed25519 SHA256:/);
-  expect(failure.wayOut).toContain("authorized_keys");
+  expect(failure.hint).toContain("authorized_keys");
   expect(permanentLoginFailure(failure)).toBe("no-access");
 });
 
@@ -142,7 +142,7 @@ test("the error for a jump host that forbids forwarding names that host and Allo
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const failure = await failureOf(open([hopTo(jump), hopTo(host)]));
   expect(failure.message).toContain(`through root@127.0.0.1:${jump.target.port}`);
-  expect(failure.wayOut).toContain("AllowTcpForwarding");
+  expect(failure.hint).toContain("AllowTcpForwarding");
 });
 
 test("missed keep-alives close the SSH connection to a host that stops responding", async () => {
@@ -237,5 +237,5 @@ test("dialling a remote socket without a listener fails with a hint", async () =
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const failure = await failureOf(dialSocket(await open([hopTo(host)]), "/nowhere/at/all.sock"));
   expect(failure.message).toContain("reach /nowhere/at/all.sock on root@127.0.0.1");
-  expect(failure.wayOut).toContain("davit-agent");
+  expect(failure.hint).toContain("davit-agent");
 });

@@ -78,7 +78,7 @@ describe("network preflight checks", () => {
   test("an active host firewall is reported with the ports that davit will open", () => {
     const [finding] = checkPreflight(factsOf({ firewalls: "ufw" }), context);
     expect(finding).toMatchObject({ where: "firewall", stops: false, message: "ufw is active on the host" });
-    expect(finding?.wayOut).toContain("51820/udp");
+    expect(finding?.hint).toContain("51820/udp");
   });
 });
 

@@ -88,7 +88,7 @@ describe("preflight checks", () => {
     ]);
     for (const finding of findings) {
       expect(finding.stops).toBe(true);
-      expect(finding.wayOut).not.toBe("");
+      expect(finding.hint).not.toBe("");
     }
   });
 
@@ -127,7 +127,7 @@ describe("preflight checks", () => {
     const left = factsOf({ node, containers: "c1\nc2" });
     const [finding] = checkPreflight(left, context);
     expect(finding?.message).toContain("has 2 containers of it; no coordinator is connected to it now");
-    expect(finding?.wayOut).toContain("--take-over");
+    expect(finding?.hint).toContain("--take-over");
     expect(finding?.kind).toBe("abandoned_node");
     expect(hasLeftovers(left, context)).toBe(false);
     expect(hasLeftovers(left, { ...context, takesOver: true })).toBe(true);

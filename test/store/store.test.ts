@@ -136,7 +136,7 @@ describe("the SQLite store", () => {
     writeFileSync(join(dir, "file"), "");
     await expect(open(join(dir, "file", "data"))).rejects.toMatchObject({
       code: "storage_failed",
-      wayOut: expect.stringContaining("--data-dir"),
+      hint: expect.stringContaining("--data-dir"),
     });
   });
 
@@ -197,7 +197,7 @@ describe("a database without its write-ahead log", () => {
       await expect(open(snapshot)).rejects.toMatchObject({
         code: "storage_failed",
         message: expect.stringContaining("davit.db-wal is missing"),
-        wayOut: expect.stringContaining("--accept-lost-changes"),
+        hint: expect.stringContaining("--accept-lost-changes"),
       });
   });
 

@@ -59,7 +59,7 @@ function readJson(path: string): unknown {
 
 function notJoinedError(reason: string, cause?: unknown): DavitError {
   return new DavitError("invalid_input", `cannot start the agent: ${reason}`, {
-    wayOut: "add this host with `davit node add`",
+    hint: "add this host with `davit node add`",
     ...(cause === undefined ? {} : { cause }),
   });
 }

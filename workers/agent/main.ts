@@ -86,11 +86,11 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
         return await removeNetwork(createNetworkControllers(paths, new DockerEngine(paths.engineSocket)).controllers);
     }
     throw new DavitError("invalid_input", `unknown arguments for davit agent: "${argv.join(" ")}"`, {
-      wayOut: "davit agent | davit agent keygen | davit agent dial control|http | davit agent network-remove",
+      hint: "davit agent | davit agent keygen | davit agent dial control|http | davit agent network-remove",
     });
   } catch (error) {
-    const wayOut = error instanceof DavitError && error.wayOut !== undefined ? `\n  hint: ${error.wayOut}` : "";
-    process.stderr.write(`davit: ${reasonOf(error)}${wayOut}\n`);
+    const hint = error instanceof DavitError && error.hint !== undefined ? `\n  hint: ${error.hint}` : "";
+    process.stderr.write(`davit: ${reasonOf(error)}${hint}\n`);
     return 1;
   }
 }

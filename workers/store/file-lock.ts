@@ -22,7 +22,7 @@ export function lockFile(path: string): () => void {
       "conflict",
       `cannot open the data directory: another coordinator (pid ${holder || "unknown"}) uses it`,
       {
-        wayOut: "stop that one first, or use another --data-dir",
+        hint: "stop that one first, or use another --data-dir",
       },
     );
   }

@@ -21,9 +21,9 @@ function handleRequest(request: StoreRequest): StoreReply {
     return { id: request.id, ok: true, value: run(request) };
   } catch (thrown) {
     const error = storageError(thrown, path);
-    const { code, message, wayOut } = error;
+    const { code, message, hint } = error;
     const isDiskFull = error instanceof DiskFullError;
-    return { id: request.id, ok: false, code, message, isDiskFull, ...(wayOut === undefined ? {} : { wayOut }) };
+    return { id: request.id, ok: false, code, message, isDiskFull, ...(hint === undefined ? {} : { hint }) };
   }
 }
 

@@ -58,7 +58,7 @@ export function migrateBack(
   const currentSchema = schemaOf(database);
   if ([...targetSchema].some(([name, { sql }]) => currentSchema.get(name)?.sql !== sql)) {
     throw new DavitError("not_supported", `cannot convert the database to schema ${toVersion}`, {
-      wayOut: `start the older davit on the copy from before the upgrade: stop the coordinator, remove davit.db-wal, and put davit.db.schema-${toVersion} in the place of davit.db`,
+      hint: `start the older davit on the copy from before the upgrade: stop the coordinator, remove davit.db-wal, and put davit.db.schema-${toVersion} in the place of davit.db`,
     });
   }
   backup(reverted.at(-1) ?? 0);
@@ -89,8 +89,7 @@ function appliedVersions(database: Database, migrations: readonly Migration[]): 
         "storage_failed",
         `cannot open the database: it was written by a newer davit (schema ${version}, this one supports ${migrations.at(-1)?.version ?? 0})`,
         {
-          wayOut:
-            "install the newer davit again. Or convert the database with it: davit upgrade --back, or davit up --to-schema",
+          hint: "install the newer davit again. Or convert the database with it: davit upgrade --back, or davit up --to-schema",
         },
       );
     }
@@ -98,7 +97,7 @@ function appliedVersions(database: Database, migrations: readonly Migration[]): 
       throw new DavitError(
         "storage_failed",
         `cannot open the database: version ${version} of its schema differs from that of this davit`,
-        { wayOut: "use the davit that created this database" },
+        { hint: "use the davit that created this database" },
       );
     }
   }

@@ -39,14 +39,13 @@ export function storageError(thrown: unknown, path: string): DavitError {
   const text = `${typeof code === "string" ? code : ""} ${reasonOf(thrown)}`;
   if (DISK_FULL.test(text))
     return new DiskFullError(`cannot write to ${path}: the disk is full (${reasonOf(thrown)})`, {
-      wayOut:
-        "free some space on the file system of the data directory, then try again. Nothing that was saved is lost",
+      hint: "free some space on the file system of the data directory, then try again. Nothing that was saved is lost",
       cause: thrown,
     });
   const known = KNOWN_ERRORS.find(([pattern]) => pattern.test(text));
   const description = known === undefined ? "the database reports an error" : known[1];
   return new DavitError("storage_failed", `cannot use ${path}: ${description} (${reasonOf(thrown)})`, {
-    wayOut: known?.[2] ?? "start the coordinator again. If this does not help, check the disk",
+    hint: known?.[2] ?? "start the coordinator again. If this does not help, check the disk",
     cause: thrown,
   });
 }

@@ -210,7 +210,7 @@ export class StoreDatabase {
       "out_of_sequence",
       `cannot change ${precondition.kind} ${precondition.id}: its index is ${index}, not ${precondition.index}`,
       {
-        wayOut: "somebody changed it in the meantime: read it again, then repeat the change",
+        hint: "somebody changed it in the meantime: read it again, then repeat the change",
       },
     );
   }
@@ -262,7 +262,7 @@ function staleCoordinatorError(ownEpoch: number, newest: number): DavitError {
     "forked_history",
     `cannot save the change: another coordinator uses this database (its epoch is ${newest}, that of this one ${ownEpoch})`,
     {
-      wayOut: "another coordinator was started with this database: stop this one",
+      hint: "another coordinator was started with this database: stop this one",
     },
   );
 }
@@ -283,7 +283,7 @@ function openDatabase(path: string, acceptsLoss: boolean): Database {
       "storage_failed",
       `cannot open ${path}: the file system does not support safe writes (journal ${pragmas.journalMode}, synchronous ${pragmas.synchronous})`,
       {
-        wayOut: "put --data-dir on a local disk, not on a network or special file system",
+        hint: "put --data-dir on a local disk, not on a network or special file system",
       },
     );
   }
@@ -294,7 +294,7 @@ function openDatabase(path: string, acceptsLoss: boolean): Database {
         "storage_failed",
         `cannot open ${path}: the file is damaged: ${checkResult ?? "unreadable"}`,
         {
-          wayOut: DAMAGED_FILE_HINT,
+          hint: DAMAGED_FILE_HINT,
         },
       );
   }

@@ -49,8 +49,7 @@ export function throwIfLogIsNeeded(database: Database, path: string): void {
     "storage_failed",
     `cannot open ${path}: ${path}-wal is missing, which has the newest changes. Was ${path} copied while davit was running?`,
     {
-      wayOut:
-        "restore davit.db-wal next to it, or start from a backup (davit backup). If it is lost for good, start once with --accept-lost-changes: davit continues with the older state",
+      hint: "restore davit.db-wal next to it, or start from a backup (davit backup). If it is lost for good, start once with --accept-lost-changes: davit continues with the older state",
     },
   );
 }

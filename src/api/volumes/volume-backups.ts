@@ -65,7 +65,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
           : findByNameOrId("node", state.node.values(), query.node);
       if (node === undefined)
         throw new DavitError("unavailable", `list the backups of ${volume.name}: no node answers`, {
-          wayOut: "see davit node ls",
+          hint: "see davit node ls",
         });
       return (await backend.volumeSnapshots(volume, node.id)).map(({ atMs, ...rest }) => ({ ...rest, at: iso(atMs) }));
     },

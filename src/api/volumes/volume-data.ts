@@ -194,8 +194,7 @@ async function unpack(
     contents = archiveContents;
     if (archiveContents.files > 0 || allowEmpty) return;
     throw new DavitError("invalid_input", `${errorPrefix}: the archive has no files, so nothing was changed`, {
-      wayOut:
-        "check the path or volume name in the command that writes the archive. To empty the volume, add --allow-empty (API: allowEmpty=1)",
+      hint: "check the path or volume name in the command that writes the archive. To empty the volume, add --allow-empty (API: allowEmpty=1)",
     });
   });
   const replacedFiles = await backend.receiveVolume(nodeId, volume, validatedArchive);
@@ -213,7 +212,7 @@ async function* readChunks(
       "invalid_input",
       `${errorPrefix}: the connection ended before the archive did: ${reasonOf(cause)}`,
       {
-        wayOut: "run the command again: nothing was changed",
+        hint: "run the command again: nothing was changed",
         cause,
       },
     );

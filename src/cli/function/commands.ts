@@ -63,12 +63,12 @@ async function checkSafeToDeploy(context: CliContext, name: string, flags: Funct
       "conflict",
       `cannot deploy ${name}: that would replace the stack ${stack} with its service ${unrelatedService.name}`,
       {
-        wayOut: "choose another name with --name",
+        hint: "choose another name with --name",
       },
     );
   if ((flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
   throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
-    wayOut: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,
+    hint: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,
   });
 }
 

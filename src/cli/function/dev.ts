@@ -61,7 +61,7 @@ function freePort(requestedPort: number): number {
     return port;
   } catch (cause) {
     throw new DavitError("conflict", `cannot listen on port ${requestedPort}: it is in use, or needs root`, {
-      wayOut: "choose another one with --port",
+      hint: "choose another one with --port",
       cause,
     });
   }

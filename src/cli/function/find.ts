@@ -46,7 +46,7 @@ export async function requireFunctionSupport(client: DavitClient, { name, servic
   const { protocol } = await client("GET /v1/version");
   if (protocol >= FIRST_PROTOCOL_WITH_FUNCTIONS) return;
   throw new DavitError("not_supported", `cannot deploy ${name}: the coordinator is too old for functions`, {
-    wayOut: "run davit upgrade",
+    hint: "run davit upgrade",
   });
 }
 
@@ -55,7 +55,7 @@ export function findFunction(functions: readonly FunctionView[], ref: string): F
   const found = functions.find(({ name, service }) => name === ref || service.name === ref);
   if (found !== undefined) return found;
   throw new DavitError("not_found", `there is no function '${ref}'`, {
-    wayOut: "list the functions: davit function ls",
+    hint: "list the functions: davit function ls",
   });
 }
 

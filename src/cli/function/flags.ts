@@ -90,7 +90,7 @@ export function resolveFunctionName(path: string, explicitName: string | undefin
   const name = explicitName ?? defaultName.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
   if (NAME_PATTERN.test(name)) return name;
   throw new DavitError("invalid_input", `'${name}' is not a valid name of a function`, {
-    wayOut: "set one with --name: at most 24 lower-case letters, digits and -, not starting with - or x-",
+    hint: "set one with --name: at most 24 lower-case letters, digits and -, not starting with - or x-",
   });
 }
 
@@ -130,7 +130,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
 function parseRoute(text: string): object {
   if (/^[./]|:\/\//.test(text))
     throw new DavitError("invalid_input", `'${text}' of --host is not a host name, such as hello.example.org`, {
-      wayOut: "to choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy …",
+      hint: "to choose the coordinator, set DAVIT_HOST or write davit --host ADDRESS function deploy …",
     });
   const [host, ...path] = text.split("/");
   return { host, path: `/${path.join("/")}` };
@@ -140,7 +140,7 @@ function parseSecretFlag(text: string): readonly [variable: string, secret: stri
   const [, variable, secret] = /^([^=]+)=(.+)$/.exec(text) ?? [];
   if (variable !== undefined && secret !== undefined) return [variable, secret];
   throw new DavitError("invalid_input", "--secret needs a variable and the name of a secret", {
-    wayOut: "write --secret API_KEY=stripe-key",
+    hint: "write --secret API_KEY=stripe-key",
   });
 }
 

@@ -32,7 +32,7 @@ export async function pushImages(
   if (source === "-") {
     if (context.pipeIn !== undefined) return await pushArchive(context, "standard input", context.pipeIn(), options);
     throw new DavitError("invalid_input", "cannot read an image: standard input is a terminal", {
-      wayOut: "pipe an archive in: docker save NAME | davit image push -",
+      hint: "pipe an archive in: docker save NAME | davit image push -",
     });
   }
   if (!ARCHIVE_PATH_PATTERN.test(source)) return await pushLocalImage(context, source, options);
@@ -46,7 +46,7 @@ export async function pushLocalImage(
 ): Promise<readonly PushedImage[]> {
   if (!isImageName(image))
     throw new DavitError("invalid_input", `'${image}' is not the name of an image`, {
-      wayOut: `docker image ls lists the names. For a file, write ./${image}`,
+      hint: `docker image ls lists the names. For a file, write ./${image}`,
     });
   if (IMAGE_ID_PATTERN.test(image) || image.includes("@"))
     return await pushArchive(context, image, streamDockerSave(context, image), options);
@@ -68,7 +68,7 @@ export async function clusterPlatforms(context: CliContext): Promise<ReadonlyMap
   await client("GET /v1/images").catch((cause: unknown) => {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", "the coordinator is too old to store images", {
-      wayOut: "run davit upgrade",
+      hint: "run davit upgrade",
     });
   });
   return await nodePlatforms(context);
@@ -118,7 +118,7 @@ function chooseImages(
 ): ReadonlyMap<string, ArchivedImage> {
   if (explicitName === undefined && images.some(({ names }) => names.length === 0))
     throw new DavitError("invalid_input", `cannot push ${sourceName}: an image in it has no name`, {
-      wayOut: "give it one: --name app:1.2",
+      hint: "give it one: --name app:1.2",
     });
   const countDistinct = (keyOf: (image: ArchivedImage) => string): number => new Set(images.map(keyOf)).size;
   if (
@@ -126,7 +126,7 @@ function chooseImages(
     countDistinct(({ config }) => config.digest) > countDistinct(({ platform }) => platform)
   )
     throw new DavitError("invalid_input", `cannot push ${sourceName} as ${explicitName}: it contains several images`, {
-      wayOut: "leave out --name, or save one image at a time",
+      hint: "leave out --name, or save one image at a time",
     });
   const nodeCountFor = ({ platform }: ArchivedImage): number => platforms.get(platform)?.length ?? 0;
   return new Map(
@@ -148,7 +148,7 @@ async function readImageArchive(context: CliContext, sourceName: string, input: 
         ? "set TMPDIR to a folder with room for the uncompressed image"
         : "write the archive with docker save -o FILE.tar NAME; docker export and PowerShell's > write something else";
     throw new DavitError(cause.code, `cannot read ${sourceName}: ${cause.message}`, {
-      wayOut: cause.wayOut ?? defaultHint,
+      hint: cause.hint ?? defaultHint,
       cause,
     });
   }
@@ -161,7 +161,7 @@ async function* streamFile(path: string): AsyncGenerator<Uint8Array> {
   } catch (cause) {
     const reason = (cause as NodeJS.ErrnoException).code === "ENOENT" ? "there is no such file" : reasonOf(cause);
     throw new DavitError("invalid_input", reason, {
-      wayOut: "name an archive of docker save, or a local image",
+      hint: "name an archive of docker save, or a local image",
       cause,
     });
   }
@@ -182,7 +182,7 @@ async function* streamDockerSave({ cwd, env }: CliContext, image: string): Async
     const reason = await failure;
     if (reason !== undefined)
       throw new DavitError("engine_failed", reason, {
-        wayOut: "check the name with docker image ls, or push an archive: davit image push FILE.tar",
+        hint: "check the name with docker image ls, or push an archive: davit image push FILE.tar",
       });
   } finally {
     child.kill();

@@ -265,7 +265,7 @@ function toDisplayError(error: unknown, skippedKeys: readonly string[]): unknown
     kind: error.kind,
     details: [...details, ...skippedKeys.map((message) => ({ message }))],
     cause: error,
-    ...(error.wayOut === undefined ? {} : { wayOut: error.wayOut }),
+    ...(error.hint === undefined ? {} : { hint: error.hint }),
   });
 }
 
@@ -286,7 +286,7 @@ function combineFailures(failures: readonly Failure[], total: number): unknown {
     `${failures.length} of ${total} hosts could not be added`,
     {
       details: failures.flatMap(detailsOf),
-      wayOut: "repair it, then run the same command again: it continues with these hosts",
+      hint: "repair it, then run the same command again: it continues with these hosts",
     },
   );
 }
@@ -297,7 +297,7 @@ function detailsOf({ target, error }: Failure): readonly ErrorDetail[] {
     where: target,
     ...(error.kind === undefined ? {} : { kind: error.kind }),
     message: error.message,
-    ...(error.wayOut === undefined ? {} : { wayOut: error.wayOut }),
+    ...(error.hint === undefined ? {} : { hint: error.hint }),
   };
   const nestedDetails = error.details.map((detail) => ({
     ...detail,

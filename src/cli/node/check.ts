@@ -62,11 +62,11 @@ export function selectPairs(
 ): readonly Pair[] {
   if (namedNodes.length === 0 && !isAll)
     throw new DavitError("invalid_input", "no node is given", {
-      wayOut: "run davit node check --all, or name the nodes to check",
+      hint: "run davit node check --all, or name the nodes to check",
     });
   if (allNodes.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there are no nodes", {
-      wayOut: "add some with davit node add user@host",
+      hint: "add some with davit node add user@host",
     });
   const singleNode = namedNodes.length === 1 ? namedNodes[0] : undefined;
   const candidates = isAll || singleNode !== undefined ? allNodes : namedNodes;
@@ -78,7 +78,7 @@ export function selectPairs(
   );
   if (selectedPairs.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there is only one node", {
-      wayOut: "add another one with davit node add user@host",
+      hint: "add another one with davit node add user@host",
     });
   return selectedPairs;
 }
@@ -100,7 +100,7 @@ async function checkPair(
       endpoint: to.meshEndpoint,
       verdict: "bad",
       problem: `${from.name} could not be asked: ${error.message}`,
-      wayOut: error.wayOut ?? `see davit node ls, and \`journalctl -u davit-agent\` on ${from.name}`,
+      wayOut: error.hint ?? `see davit node ls, and \`journalctl -u davit-agent\` on ${from.name}`,
       loss: 1,
       mtu: 0,
       carriesFullPackets: false,
@@ -120,6 +120,6 @@ export function renderChecks(checks: readonly PeerCheckView[], paint: Paint = pl
   ]);
   const table = renderTable(["FROM", "TO", "VERDICT", "ROUND TRIP", "LOSS", "MTU", "THROUGHPUT"], rows);
   const failedChecks = checks.filter(({ problem }) => problem !== "");
-  const explanations = failedChecks.map(({ problem, wayOut }) => `${problem}\n  hint: ${wayOut}`);
+  const explanations = failedChecks.map(({ problem, wayOut: hint }) => `${problem}\n  hint: ${hint}`);
   return [table, ...explanations].join("\n");
 }

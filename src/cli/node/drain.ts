@@ -85,7 +85,7 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
   const unmovedVolumes = (await findBoundVolumes(context, node)).map(({ volume }) => volume.name);
   if (unmovedVolumes.length === 0 || yes || context.canAsk) return true;
   throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${unmovedVolumes.join(", ")} did not move`, {
-    wayOut: "run the command again with --yes to stop these services",
+    hint: "run the command again with --yes to stop these services",
   });
 }
 
@@ -133,7 +133,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
       details: remaining
         .filter((task) => task.reason !== "")
         .map((task) => ({ where: task.name, message: task.reason })),
-      wayOut: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it`,
+      hint: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it`,
     });
   reportUnschedulableTasks(
     context,

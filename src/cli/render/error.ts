@@ -1,6 +1,6 @@
 // Formats errors as text or JSON. The text has the message, one line for each detail, and a hint. Pure.
 
-import { DavitError, type ErrorDetail, reasonOf, withHint } from "../../core/model/errors.ts";
+import { DavitError, type ErrorDetail, reasonOf, withLegacyHint } from "../../core/model/errors.ts";
 import { sanitize, toSafeJson } from "./sanitize.ts";
 
 /** Returns the text for standard error, without a trailing line break. */
@@ -8,7 +8,7 @@ export function renderError(error: unknown, withStack: boolean): string {
   const lines = [`davit: ${sanitize(reasonOf(error))}`];
   if (error instanceof DavitError) {
     if (!hasRedundantDetail(error)) lines.push(...error.details.map(renderDetail));
-    if (error.wayOut !== undefined) lines.push(`  hint: ${error.wayOut}`);
+    if (error.hint !== undefined) lines.push(`  hint: ${error.hint}`);
   } else if (!withStack) {
     lines.push("  hint: this is a bug in davit; set DAVIT_DEBUG=1 to see where it happened");
   }
@@ -17,16 +17,16 @@ export function renderError(error: unknown, withStack: boolean): string {
 }
 
 /** Returns true if the error has a single detail that only repeats its message and hint. */
-function hasRedundantDetail({ message, wayOut, details }: DavitError): boolean {
+function hasRedundantDetail({ message, hint, details }: DavitError): boolean {
   const [detail, ...otherDetails] = details;
   if (detail === undefined || otherDetails.length > 0 || detail.at !== undefined) return false;
-  return message.endsWith(detail.message) && (detail.wayOut === undefined || detail.wayOut === wayOut);
+  return message.endsWith(detail.message) && (detail.hint === undefined || detail.hint === hint);
 }
 
-function renderDetail({ at, where, message, wayOut }: ErrorDetail): string {
+function renderDetail({ at, where, message, hint }: ErrorDetail): string {
   const position = at === undefined ? "" : `${at.file}:${at.line}:${at.column} `;
   const location = `${position}${where === undefined ? "" : `${where}: `}`;
-  const text = `${location}${sanitize(message)}${wayOut === undefined ? "" : `; ${wayOut}`}`;
+  const text = `${location}${sanitize(message)}${hint === undefined ? "" : `; ${hint}`}`;
   return `  - ${text.replaceAll("\n", "\n    ")}`;
 }
 
@@ -34,12 +34,12 @@ function renderDetail({ at, where, message, wayOut }: ErrorDetail): string {
 export function renderErrorAsJson(error: unknown): string {
   const data =
     error instanceof DavitError
-      ? withHint({
+      ? withLegacyHint({
           code: error.code,
           kind: error.kind,
           message: error.message,
-          wayOut: error.wayOut,
-          details: error.details.map(withHint),
+          hint: error.hint,
+          details: error.details.map(withLegacyHint),
         })
       : { code: "internal", message: reasonOf(error), details: [] };
   return toSafeJson({ error: data }, 2);

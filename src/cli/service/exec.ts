@@ -42,7 +42,7 @@ async function exec(this: CliContext, flags: Flags, ref = "", ...argv: string[])
       "invalid_input",
       `cannot run the command in ${ref}: --tty needs a terminal on standard input and output`,
       {
-        wayOut: "leave out -t",
+        hint: "leave out -t",
       },
     );
   }
@@ -100,6 +100,6 @@ async function findRunningTask(client: DavitClient, ref: string): Promise<TaskVi
   const running = tasks.find((task) => task.state === "running" && task.unseenSince === undefined);
   if (running !== undefined) return running;
   throw new DavitError("unavailable", `cannot run the command in ${ref}: none of its tasks is running`, {
-    wayOut: `davit service ps ${ref} shows why`,
+    hint: `davit service ps ${ref} shows why`,
   });
 }

@@ -97,7 +97,7 @@ function useExistingImage(
   if (isStored) printInfo(context, `${service}: uses the image that was sent last; use --build to build it again`);
   else if (isClusterImage(image))
     throw new DavitError("invalid_input", `cannot deploy ${service}: its image has not been built yet`, {
-      wayOut: "run the same command with --build",
+      hint: "run the same command with --build",
     });
   else if (currentDigest !== undefined && isRegistryImage(image) && splitDigest(image).digest === undefined)
     printInfo(
@@ -126,7 +126,7 @@ async function build(
       "conflict",
       `cannot build ${service}: the cluster stores ${image}, and would use that instead of the registry's`,
       {
-        wayOut: `run davit image rm ${image}, then try again`,
+        hint: `run davit image rm ${image}, then try again`,
       },
     );
   if (dryRun) {
@@ -211,10 +211,8 @@ function runDocker(
   input?: string,
 ): Promise<string> {
   return new Promise((resolve, reject) => {
-    const fail = (reason: string, wayOut: string): void =>
-      reject(
-        new DavitError("engine_failed", `cannot ${action} ${service}: ${reason}; nothing was deployed`, { wayOut }),
-      );
+    const fail = (reason: string, hint: string): void =>
+      reject(new DavitError("engine_failed", `cannot ${action} ${service}: ${reason}; nothing was deployed`, { hint }));
     const child = spawn("docker", [...argv], {
       cwd: context.cwd,
       env: { ...REPRODUCIBLE_BUILD_ENV, ...context.env },

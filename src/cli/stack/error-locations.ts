@@ -10,7 +10,7 @@ import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
  */
 export function withSourceLocations(error: unknown, stack: string, merged: MapNode): unknown {
   if (!(error instanceof DavitError)) return error;
-  const { code, kind, wayOut } = error;
+  const { code, kind, hint } = error;
   const details = error.details.map((detail) => withLocation(detail, stack, merged));
   if (details.every(({ at }) => at === undefined)) return error;
   const [firstDetail, ...otherDetails] = details;
@@ -20,12 +20,12 @@ export function withSourceLocations(error: unknown, stack: string, merged: MapNo
   return new DavitError(code, message, {
     kind,
     details: shownDetails,
-    ...(wayOut === undefined ? {} : { wayOut }),
+    ...(hint === undefined ? {} : { hint }),
     cause: error,
   });
 }
 
-function withoutHint({ wayOut: _wayOut, ...detail }: ErrorDetail): ErrorDetail {
+function withoutHint({ hint: _hint, ...detail }: ErrorDetail): ErrorDetail {
   return detail;
 }
 

@@ -93,9 +93,9 @@ function runProgram(context: CliContext, source: SecretSource, { argv, directory
   });
 }
 
-function secretReadError({ at, path }: SecretSource, reason: string, wayOut: string): DavitError {
+function secretReadError({ at, path }: SecretSource, reason: string, hint: string): DavitError {
   return new DavitError("invalid_input", `cannot read the value of ${path}: ${reason}; nothing was changed`, {
     details: [{ at, where: path, message: reason }],
-    wayOut,
+    hint,
   });
 }

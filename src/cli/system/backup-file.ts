@@ -43,7 +43,7 @@ export async function unpackBackup(bytes: Uint8Array): Promise<UnpackedBackup> {
 export function throwIfExists(path: string): void {
   if (existsSync(path))
     throw new DavitError("already_exists", `cannot write ${path}: the file exists`, {
-      wayOut: "choose another name, or replace it with --force",
+      hint: "choose another name, or replace it with --force",
     });
 }
 
@@ -63,7 +63,7 @@ export function saveFile(path: string, bytes: Uint8Array, force: boolean): void 
   } catch (cause) {
     if (cause instanceof DavitError) throw cause;
     throw new DavitError("storage_failed", `cannot write ${path}: ${reasonOf(cause)}`, {
-      wayOut: "choose a directory that you can write to and that has free space",
+      hint: "choose a directory that you can write to and that has free space",
       cause,
     });
   } finally {

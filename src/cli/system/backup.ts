@@ -46,7 +46,7 @@ async function runBackup(this: CliContext, { force, json }: Flags, file: string)
 async function writeBackupToStdout(context: CliContext): Promise<void> {
   if (context.pipeOut === undefined)
     throw new DavitError("invalid_input", "cannot write the backup to a terminal", {
-      wayOut: "name a file, or redirect the output",
+      hint: "name a file, or redirect the output",
     });
   const bytes = await (await context.client()).backup();
   const manifest = await readBackup(bytes);

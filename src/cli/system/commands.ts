@@ -20,7 +20,7 @@ export const up = buildCommand<Record<never, never>, [], CliContext>({
   parameters: {},
   func() {
     throw new DavitError("invalid_input", "up must be the first argument", {
-      wayOut: "write davit up, then its options",
+      hint: "write davit up, then its options",
     });
   },
 });

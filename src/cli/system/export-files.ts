@@ -37,7 +37,7 @@ export function writeManifests(
   } catch (error) {
     if (error instanceof DavitError) throw error;
     throw new DavitError("storage_failed", `cannot write ${outputDir}: ${reasonOf(error)}`, {
-      wayOut: "choose a directory that you can write to",
+      hint: "choose a directory that you can write to",
       cause: error,
     });
   }
@@ -57,7 +57,7 @@ function conflictingFilesError(outputDir: string, files: readonly string[]): Dav
     "already_exists",
     `cannot write ${outputDir}: ${files.join(", ")} ${files.length === 1 ? "exists and does" : "exist and do"} not come from an export`,
     {
-      wayOut: "choose another directory, or move these files. Nothing was written",
+      hint: "choose another directory, or move these files. Nothing was written",
     },
   );
 }

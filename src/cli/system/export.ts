@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { parsePortRange } from "../../compose/spec/values.ts";
 import { type ComposeNode, get, type MapNode } from "../../compose/tree/node.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, withLegacyHint } from "../../core/model/errors.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import type {
   ExportResult,
@@ -111,7 +111,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
   async func(flags) {
     if (!flags.kubernetes)
       throw new DavitError("invalid_input", "the format of the export is missing", {
-        wayOut: "run davit export --kubernetes",
+        hint: "run davit export --kubernetes",
       });
     const { stack, merged } = await readCompose(this, flags);
     const { exportStack: convertStack } = await import("../../kubernetes/export.ts");
@@ -123,7 +123,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
 
 async function outputManifests(context: CliContext, flags: Flags, { manifests, notes }: ExportResult): Promise<void> {
   const { printManifests, printNote } = await import("../../kubernetes/print.ts");
-  if (flags.json) return printJson(context, { manifests, notes });
+  if (flags.json) return printJson(context, { manifests, notes: notes.map(withLegacyHint) });
   for (const conversionNote of notes) printInfo(context, `not converted: ${printNote(conversionNote)}`);
   if (flags.output === undefined) context.process.stdout.write(printManifests(manifests, notes));
   else {
@@ -142,8 +142,8 @@ function throwIfIncomplete(stack: StackSpec, { notes }: ExportResult): void {
   if (notes.length === 0) return;
   const count = `${notes.length} ${notes.length === 1 ? "setting" : "settings"}`;
   throw new DavitError("not_supported", `cannot export ${stack.name} completely: ${count} cannot be converted`, {
-    details: notes.map(({ at, message, wayOut }) => ({ where: at, message, wayOut })),
-    wayOut: "leave out --strict to get the manifests anyway",
+    details: notes.map(({ at, message, hint }) => ({ where: at, message, hint })),
+    hint: "leave out --strict to get the manifests anyway",
   });
 }
 
@@ -202,7 +202,7 @@ function parseRoute(value: string): IngressRoute {
   const port = Number(match?.[3] ?? 1);
   if (match === null || port < 1 || port > 65_535)
     throw new DavitError("invalid_input", `'${value}' is not valid for --ingress-host`, {
-      wayOut: "write HOST=SERVICE or HOST=SERVICE:PORT, such as shop.example.org=web:8080",
+      hint: "write HOST=SERVICE or HOST=SERVICE:PORT, such as shop.example.org=web:8080",
     });
   return { host: match[1] ?? "", service: match[2] ?? "", ...(match[3] === undefined ? {} : { port }) };
 }
@@ -210,13 +210,13 @@ function parseRoute(value: string): IngressRoute {
 function parseKubernetesName(value: string): string {
   if (value.length <= 63 && /^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$/.test(value)) return value;
   throw new DavitError("invalid_input", `'${value}' is not a valid name in Kubernetes`, {
-    wayOut: "use lower-case letters, digits and -, at most 63 characters",
+    hint: "use lower-case letters, digits and -, at most 63 characters",
   });
 }
 
 function parseSize(value: string): string {
   if (/^[1-9]\d*(\.\d+)?([KMGTPE]i?|k)?$/.test(value) && value !== "") return value;
   throw new DavitError("invalid_input", `'${value}' is not valid for --volume-size`, {
-    wayOut: "write 1Gi, 500Mi or a number of bytes",
+    hint: "write 1Gi, 500Mi or a number of bytes",
   });
 }

@@ -32,8 +32,7 @@ export function installBinary(context: CliContext): string {
       "in_use",
       "cannot install this binary: the coordinator on this machine belongs to the Debian package davit",
       {
-        wayOut:
-          "install the package of this version with apt. Or remove the package first (apt remove davit): the data stays",
+        hint: "install the package of this version with apt. Or remove the package first (apt remove davit): the data stays",
       },
     );
   const path =

@@ -145,23 +145,23 @@ function checkFlags(flags: UpFlags): void {
   const result = spawnSync(process.execPath, ["up", ...flagsToArgs(flags), "--check"], { encoding: "utf8" });
   if (result.status === 0) return;
   const [message = "", hint] = result.stderr.trim().split("\n  hint: ");
-  const options = hint === undefined ? {} : { wayOut: hint };
+  const options = hint === undefined ? {} : { hint };
   throw new DavitError("invalid_input", message.replace(/^davit: /, ""), options);
 }
 
 function checkPrerequisites(): void {
   if (process.getuid?.() !== 0)
-    throw new DavitError("forbidden", "davit install needs root", { wayOut: "run sudo davit install" });
+    throw new DavitError("forbidden", "davit install needs root", { hint: "run sudo davit install" });
   if (!existsSync("/run/systemd/system"))
     throw new DavitError(
       "not_supported",
       "cannot install the coordinator as a service: this machine does not run systemd",
       {
-        wayOut: "let your own service manager run: davit up --data-dir DIR",
+        hint: "let your own service manager run: davit up --data-dir DIR",
       },
     );
   if (!import.meta.url.startsWith("file:///$bunfs/"))
     throw new DavitError("not_supported", "cannot install davit: this is not a built binary", {
-      wayOut: "build it (npm run build), then run dist/davit-linux-… install",
+      hint: "build it (npm run build), then run dist/davit-linux-… install",
     });
 }

@@ -189,7 +189,7 @@ async function readBackupFromNode(context: CliContext, node: string): Promise<Ui
     const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.ask("Recovery key: "));
     if (key === undefined)
       throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
-        wayOut: "set DAVIT_RECOVERY_KEY",
+        hint: "set DAVIT_RECOVERY_KEY",
       });
     return (await context.restorer()).decryptStateBackup(encryptedBackup, key);
   } finally {
@@ -202,7 +202,7 @@ async function readInput(context: CliContext, file: string | undefined): Promise
   if (file === "-") {
     if (context.pipeIn === undefined)
       throw new DavitError("invalid_input", "cannot read the backup: standard input is a terminal", {
-        wayOut: "name a file, or redirect the input",
+        hint: "name a file, or redirect the input",
       });
     return Buffer.concat(await Array.fromAsync(context.pipeIn()));
   }
@@ -228,7 +228,7 @@ async function throwIfNodesConnected({ env }: CliContext, { dataDir }: Installed
   // A coordinator that its nodes reject has no ready nodes.
   if (!nodes.some(({ presence }) => presence === "ready")) return;
   throw new DavitError("conflict", "cannot restore: the coordinator on this machine is running, with connected nodes", {
-    wayOut: "to replace its state, use --force: davit keeps the old files beside the new ones",
+    hint: "to replace its state, use --force: davit keeps the old files beside the new ones",
   });
 }
 

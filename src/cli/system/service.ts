@@ -56,7 +56,7 @@ export function systemctl(...args: string[]): void {
     execFileSync("systemctl", args, { stdio: ["ignore", "pipe", "pipe"] });
   } catch (error) {
     throw new DavitError("internal", `systemctl ${args.join(" ")}: ${reasonOf(error)}`, {
-      wayOut: "see its log: journalctl -u davit",
+      hint: "see its log: journalctl -u davit",
       cause: error,
     });
   }
@@ -75,7 +75,7 @@ export async function waitUntilReady(context: CliContext, dataDir: string): Prom
   });
   if (failure !== undefined)
     throw new DavitError("timeout", `the coordinator was started, but does not answer: ${reasonOf(failure.error)}`, {
-      wayOut: "see its log: journalctl -u davit",
+      hint: "see its log: journalctl -u davit",
       cause: failure.error,
     });
 }

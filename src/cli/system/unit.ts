@@ -47,7 +47,7 @@ export function renderOptions(flags: UpFlags): string {
   const unsafeArg = args.find((arg) => /[\s\p{Cc}"'`\\$]/u.test(arg));
   if (unsafeArg !== undefined)
     throw new DavitError("invalid_input", `${JSON.stringify(unsafeArg)} cannot be written to ${OPTIONS_FILE}`, {
-      wayOut: "use a value without spaces, quotes, backslashes and dollar signs",
+      hint: "use a value without spaces, quotes, backslashes and dollar signs",
     });
   return `# Options of the coordinator, as in davit up --help. After a change: systemctl restart davit
 ${OPTIONS_VARIABLE}="${args.join(" ")}"

@@ -120,7 +120,7 @@ async function upgradeCluster(
   const target = targets.get(coordinatorArch);
   if (target === undefined)
     throw new DavitError("invalid_input", `cannot upgrade: there is no davit for ${facts.machine} on this machine`, {
-      wayOut: `put davit-linux-${coordinatorArch ?? facts.machine} next to this program, or name it with --binary`,
+      hint: `put davit-linux-${coordinatorArch ?? facts.machine} next to this program, or name it with --binary`,
     });
   const step = planCoordinator(facts, target, await readSupportedFormats(target.path));
   const problems = [...findNodeProblems(steps, targets), ...(await upgrader.findLoginProblems(steps))];
@@ -182,7 +182,7 @@ async function downgradeCluster(
     if (facts.unit !== "" && (await hasDifferentBinary(context, flags, facts)))
       return printResult(context, "nothing to do: the coordinator does not run this version of davit");
     throw new DavitError("not_found", "cannot return to the previous version: it is not on the coordinator's machine", {
-      wayOut:
+      hint:
         facts.unit === ""
           ? "the coordinator is not a systemd service: stop it and start the older davit. It works with the agents of this version"
           : `davit upgrade and davit install keep it as ${facts.binary}.previous`,
@@ -239,7 +239,7 @@ async function checkServicesSupported(
       const unsupportedFeature = unknownToAgent(protocol, spec.template);
       if (unsupportedFeature === undefined) return [];
       const message = `the previous version does not know ${unsupportedFeature}`;
-      return [{ where: name, message, wayOut: "change or remove the service first" }];
+      return [{ where: name, message, hint: "change or remove the service first" }];
     }),
   );
 }
@@ -256,7 +256,7 @@ async function upgradeNodes(
     } catch (error) {
       if (!(error instanceof DavitError)) throw error;
       throw new DavitError(error.code, error.message, {
-        wayOut: error.wayOut === undefined ? RESUME_HINT : `${error.wayOut}; ${RESUME_HINT}`,
+        hint: error.hint === undefined ? RESUME_HINT : `${error.hint}; ${RESUME_HINT}`,
         details: error.details,
         cause: error,
       });
@@ -283,7 +283,7 @@ async function requireSameVersion(context: CliContext): Promise<void> {
     "not_supported",
     `cannot upgrade: the coordinator runs davit ${version}, and cannot be replaced over HTTP`,
     {
-      wayOut: "run the command on the coordinator's machine, or with DAVIT_HOST=ssh://user@host",
+      hint: "run the command on the coordinator's machine, or with DAVIT_HOST=ssh://user@host",
     },
   );
 }
@@ -351,7 +351,7 @@ async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeV
     typeof missing === "string"
       ? `the coordinator does not answer after the upgrade: ${missing}`
       : `nodes that are not ready after the upgrade: ${missing.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
-    { wayOut: `see journalctl -u davit on the coordinator's machine; ${RESUME_HINT}` },
+    { hint: `see journalctl -u davit on the coordinator's machine; ${RESUME_HINT}` },
   );
 }
 

@@ -35,7 +35,7 @@ export async function openCoordinatorHost(
     case "socket":
       if (process.getuid?.() !== 0)
         throw new DavitError("forbidden", "davit upgrade needs root on the coordinator's machine", {
-          wayOut: "run sudo davit upgrade",
+          hint: "run sudo davit upgrade",
         });
       return { shell: { target: "this machine", exec: execLocally }, socketPath: address.path };
   }
@@ -211,7 +211,7 @@ async function execOrThrow(
     "internal",
     `cannot ${action} on ${shell.target}: ${result.stderr.trim() || `exit code ${result.exitCode}`}`,
     {
-      wayOut: "see the coordinator's log on that machine (journalctl -u davit), then run the same command again",
+      hint: "see the coordinator's log on that machine (journalctl -u davit), then run the same command again",
     },
   );
 }

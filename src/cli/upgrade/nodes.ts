@@ -43,7 +43,7 @@ export class NodeUpgrader {
       problems.push({
         where: node.name,
         message: `its agent is upgraded over SSH, but there is no key to log in as ${request.user}`,
-        wayOut: "name a key with --identity FILE. With sudo, davit does not find the keys of your own user",
+        hint: "name a key with --identity FILE. With sudo, davit does not find the keys of your own user",
       });
     }
     return problems;

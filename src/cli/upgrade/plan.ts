@@ -31,7 +31,7 @@ export function planCoordinator(
     return {
       where: "coordinator",
       message: `it is not a systemd service, but was started with \`${facts.command}\``,
-      wayOut: `stop it, and start the new davit with the same options (${target.path} up …). Then run davit upgrade again for the nodes. \`davit install\` makes the coordinator a service`,
+      hint: `stop it, and start the new davit with the same options (${target.path} up …). Then run davit upgrade again for the nodes. \`davit install\` makes the coordinator a service`,
     };
   if (facts.installedHash === target.sha256) return "restart";
   const { schema, protocol } = facts.installedFormats;
@@ -39,13 +39,13 @@ export function planCoordinator(
     return {
       where: "coordinator",
       message: `${target.path} is older than the installed davit`,
-      wayOut: "run the command with the newest davit. To return to the previous version, run davit upgrade --back",
+      hint: "run the command with the newest davit. To return to the previous version, run davit upgrade --back",
     };
   if (facts.package !== "")
     return {
       where: "coordinator",
       message: `${facts.binary} belongs to the Debian package ${facts.package}`,
-      wayOut: "install the package of the new version with apt. Then run davit upgrade again for the nodes",
+      hint: "install the package of the new version with apt. Then run davit upgrade again for the nodes",
     };
   if (facts.freeBytes < target.bytes + RESERVED_DISK_BYTES)
     return { where: "coordinator", ...diskSpaceProblem(facts.binary, facts.freeBytes, target.bytes) };
@@ -80,7 +80,7 @@ export function findNodeProblems(
         {
           where: node.name,
           message: `its architecture is ${node.platform.arch}, and there is no davit for that on this machine`,
-          wayOut: `put davit-linux-${architecture ?? node.platform.arch} of the same version next to the new davit`,
+          hint: `put davit-linux-${architecture ?? node.platform.arch} of the same version next to the new davit`,
         },
       ];
     const freeBytes = node.measured?.diskFreeBytes ?? Infinity;
@@ -94,7 +94,7 @@ function diskSpaceProblem(location: string, freeBytes: number, neededBytes: numb
   const mib = (bytes: number): string => `${Math.ceil(bytes / 1024 / 1024)} MiB`;
   return {
     message: `${location} has ${mib(freeBytes)} free, and the upgrade needs ${mib(neededBytes + RESERVED_DISK_BYTES)}`,
-    wayOut: "free some space",
+    hint: "free some space",
   };
 }
 
@@ -106,7 +106,7 @@ export function throwIfProblems(problems: readonly ErrorDetail[]): void {
     "preflight_failed",
     `cannot upgrade, nothing was changed: ${problems.length === 1 ? `${first.where}: ${first.message}` : `${problems.length} problems`}`,
     problems.length === 1
-      ? { wayOut: first.wayOut ?? "" }
-      : { wayOut: "solve these problems, then run the same command again", details: problems },
+      ? { hint: first.hint ?? "" }
+      : { hint: "solve these problems, then run the same command again", details: problems },
   );
 }

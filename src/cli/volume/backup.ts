@@ -172,7 +172,7 @@ async function waitForRun(
   if (backup === undefined) return false;
   if (!hasRunEnded(backup))
     throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it is not over yet`, {
-      wayOut: `it continues in the background: davit volume inspect ${ref}`,
+      hint: `it continues in the background: davit volume inspect ${ref}`,
     });
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
   if (failure !== undefined) throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`);

@@ -33,7 +33,7 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     const { pipeOut } = this;
     if (pipeOut === undefined)
       throw new DavitError("invalid_input", `cannot export ${ref}: standard output is a terminal`, {
-        wayOut: `write to a file: davit volume export ${ref} > data.tar`,
+        hint: `write to a file: davit volume export ${ref} > data.tar`,
       });
     const client = await this.client();
     const startedMs = this.nowMs();
@@ -59,7 +59,7 @@ async function findExportFailure(context: CliContext, ref: string, sinceMs: numb
     if (event.subject.id === id && Date.parse(event.at) >= sinceMs) message = event.message;
   if (message === undefined) return undefined;
   return new DavitError("unavailable", message, {
-    wayOut: "do not use the archive: it is incomplete. Remove the cause, then export again",
+    hint: "do not use the archive: it is incomplete. Remove the cause, then export again",
   });
 }
 
@@ -96,7 +96,7 @@ export const volumeImport = buildCommand<
     const { pipeIn } = this;
     if (pipeIn === undefined)
       throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
-        wayOut: `read from a file: davit volume import ${ref} < data.tar`,
+        hint: `read from a file: davit volume import ${ref} < data.tar`,
       });
     const client = await this.client();
     const { decompressed } = await import("../../images/streams.ts");
@@ -195,6 +195,6 @@ export async function printOutcome(context: CliContext, id: string): Promise<voi
   for await (const event of client.events({ past: true, type: "volume." }))
     if (event.subject.id === id && event.type !== "volume.export_failed") lastEvent = event;
   if (lastEvent?.type === "volume.transfer_ended")
-    throw new DavitError("conflict", lastEvent.message, { wayOut: "its services continue with the previous data" });
+    throw new DavitError("conflict", lastEvent.message, { hint: "its services continue with the previous data" });
   printResult(context, lastEvent?.message ?? "done");
 }

@@ -128,8 +128,8 @@ function readDependsOn(
     const { service: name, required } = dependency;
     if (active.has(name)) continue;
     const reason = all.has(name) ? `'${name}' is not in an active profile` : `there is no service '${name}'`;
-    const wayOut = all.has(name) ? ": activate one with --profile" : reader.near(name, all);
-    if (required) reader.problem(at, path, `${reason}${wayOut}`);
+    const hint = all.has(name) ? ": activate one with --profile" : reader.near(name, all);
+    if (required) reader.problem(at, path, `${reason}${hint}`);
     else reader.warning(at, path, `${reason}: davit does not wait for it`);
   }
   return entries.map(({ dependency }) => dependency);

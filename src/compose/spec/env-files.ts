@@ -73,11 +73,11 @@ function readValuesFile(
   if (content.kind === "missing" && !isRequired) return {};
   const decoded = textOfFile(content);
   if ("fault" in decoded) {
-    const wayOut =
+    const hint =
       content.kind === "missing" && keyPath.includes(".env_file[")
         ? `: make it, or write {path: ${file}, required: false}`
         : "";
-    reader.problem(item.at, keyPath, `'${file}' ${decoded.fault}${wayOut}`);
+    reader.problem(item.at, keyPath, `'${file}' ${decoded.fault}${hint}`);
     return {};
   }
   envChars.left -= decoded.text.length;

@@ -128,6 +128,6 @@ function checkScheduleFires(
       reader.problem(at, path, `'${schedule.cron}' never fires: there is no such date`);
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;
-    reader.problem(at, path, `${error.message}${error.wayOut === undefined ? "" : `; ${error.wayOut}`}`);
+    reader.problem(at, path, `${error.message}${error.hint === undefined ? "" : `; ${error.hint}`}`);
   }
 }

@@ -61,7 +61,7 @@ async function open(client: AgentClient, node: Node, argv: readonly string[], ac
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", `${action}: its agent is too old to copy data`, {
-      wayOut: "run davit upgrade, then try again",
+      hint: "run davit upgrade, then try again",
       cause,
     });
   }

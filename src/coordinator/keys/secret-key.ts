@@ -63,7 +63,7 @@ export function finalizeSecretKey(dataDir: string): void {
 
 function missingFileError(files: string, reason: string): DavitError {
   return new DavitError("storage_failed", `cannot start: ${reason}`, {
-    wayOut: `put ${files} back, or start from a backup (davit backup). To start a new cluster, choose an empty --data-dir`,
+    hint: `put ${files} back, or start from a backup (davit backup). To start a new cluster, choose an empty --data-dir`,
   });
 }
 
@@ -72,7 +72,7 @@ function readKey(path: string): Uint8Array {
   const key = new Uint8Array(readFileSync(path));
   if (key.length === SEAL_KEY_BYTES) return key;
   throw new DavitError("storage_failed", `cannot start: ${path} has ${key.length} bytes instead of ${SEAL_KEY_BYTES}`, {
-    wayOut: "restore the right file, for example from a backup",
+    hint: "restore the right file, for example from a backup",
   });
 }
 

@@ -88,7 +88,7 @@ export function createTrust(input: TrustInput): Trust {
         "unauthenticated",
         `cannot connect to ${node.name}: the agent's answer belongs to another connection`,
         {
-          wayOut: `if the host was installed again, run davit node rm --force ${node.name}, then add it again`,
+          hint: `if the host was installed again, run davit node rm --force ${node.name}, then add it again`,
         },
       );
     },

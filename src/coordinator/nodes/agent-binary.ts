@@ -107,7 +107,7 @@ async function pack(source: string, sha256: string, path: string): Promise<void>
     // Delete the partial file, because the database needs the disk space.
     await rm(tempPath, { force: true });
     throw new DavitError("storage_failed", `cannot prepare the agent in ${dataDir}: ${reasonOf(cause)}`, {
-      wayOut: "make sure that the directory is writable and has 70 MB free, then run the same command again",
+      hint: "make sure that the directory is writable and has 70 MB free, then run the same command again",
       cause,
     });
   }
@@ -116,7 +116,7 @@ async function pack(source: string, sha256: string, path: string): Promise<void>
     "bootstrap_failed",
     `cannot prepare the agent: ${source} was replaced while the coordinator is running`,
     {
-      wayOut: "restart the coordinator (systemctl restart davit), then run the same command again",
+      hint: "restart the coordinator (systemctl restart davit), then run the same command again",
     },
   );
 }
@@ -131,10 +131,9 @@ function binaryPathOf(architecture: Architecture, previous: boolean): string {
   if (existsSync(path)) return path;
   if (previous)
     throw new DavitError("not_found", `cannot return to the previous version: ${path} does not exist`, {
-      wayOut:
-        "agents of this version also work with an older coordinator, so only the coordinator must return to its previous version",
+      hint: "agents of this version also work with an older coordinator, so only the coordinator must return to its previous version",
     });
   throw new DavitError("bootstrap_failed", `cannot find the agent for linux-${architecture}: ${path} does not exist`, {
-    wayOut: `put ${name} of the same release beside the coordinator's binary (npm run build creates it in dist/), then run the same command again`,
+    hint: `put ${name} of the same release beside the coordinator's binary (npm run build creates it in dist/), then run the same command again`,
   });
 }

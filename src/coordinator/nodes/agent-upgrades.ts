@@ -46,14 +46,14 @@ export class AgentUpgrades {
   ): Promise<void> {
     if (this.#inProgress.has(node.id))
       throw new DavitError("conflict", `cannot upgrade ${node.name}: another upgrade of it is in progress`, {
-        wayOut: "wait until it ends",
+        hint: "wait until it ends",
       });
     this.#inProgress.add(node.id);
     try {
       await this.#upgrade(node, request, (progress) => {
         if (signal.aborted)
           throw new DavitError("unavailable", `the upgrade of ${node.name} was cancelled`, {
-            wayOut: "run the same command again to continue",
+            hint: "run the same command again to continue",
           });
         report(progress);
       });
@@ -115,7 +115,7 @@ export class AgentUpgrades {
           "timeout",
           `${name} is not ready ${READY_TIMEOUT_MS / 1_000} s after its upgrade: ${reason}`,
           {
-            wayOut: `see davit node ls, and on the host: journalctl -u ${UNIT}`,
+            hint: `see davit node ls, and on the host: journalctl -u ${UNIT}`,
           },
         );
       }
@@ -139,6 +139,6 @@ async function checkVersion(shell: HostCommands, sha256: string): Promise<void> 
   throw new DavitError(
     "bootstrap_failed",
     `cannot upgrade ${shell.target}: the new agent did not start, so the previous one is running again`,
-    { wayOut: `see journalctl -u ${UNIT} on the host, then run the same command again` },
+    { hint: `see journalctl -u ${UNIT} on the host, then run the same command again` },
   );
 }

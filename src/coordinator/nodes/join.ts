@@ -73,7 +73,7 @@ export class NodeJoiner {
     const host = `${request.host}:${request.port}`;
     if (this.#active.has(host))
       throw new DavitError("conflict", `cannot join ${host}: another command is adding this host right now`, {
-        wayOut: "wait until it is done",
+        hint: "wait until it is done",
       });
     if (request.name !== undefined) this.#checkName(request.name);
     const trackProgress = this.#active.begin(host, {
@@ -134,7 +134,7 @@ export class NodeJoiner {
       report: (progress) => {
         if (signal.aborted)
           throw new DavitError("unavailable", `joining ${request.host} was stopped on request`, {
-            wayOut: "run the same command again: it continues where it stopped",
+            hint: "run the same command again: it continues where it stopped",
           });
         report(progress);
       },
@@ -185,7 +185,7 @@ export class NodeJoiner {
       );
       if (existing !== undefined)
         throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${existing.name}`, {
-          wayOut: `davit node inspect ${existing.name}`,
+          hint: `davit node inspect ${existing.name}`,
         });
       const removed = formerNode(state, { ...outcome, address: node.address });
       const recovered = removed === undefined ? NO_RECOVERED_DATA : recoverData(state, removed, id, outcome.volumes);
@@ -215,7 +215,7 @@ export class NodeJoiner {
           "timeout",
           `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${contact.messageOf(id) || "no heartbeat arrived"}`,
           {
-            wayOut: `davit node ls shows when it is ready; on the host: journalctl -u davit-agent`,
+            hint: `davit node ls shows when it is ready; on the host: journalctl -u davit-agent`,
           },
         );
       }
@@ -226,11 +226,11 @@ export class NodeJoiner {
   #checkName(name: string): void {
     if (!NODE_NAME_PATTERN.test(name))
       throw new DavitError("invalid_input", `cannot join the host: '${name}' is not a valid name for a node`, {
-        wayOut: "use 1–63 characters of [a-z0-9.-], starting with a letter or digit",
+        hint: "use 1–63 characters of [a-z0-9.-], starting with a letter or digit",
       });
     if (this.#isTaken(name))
       throw new DavitError("already_exists", `cannot join the host: there is already a node '${name}'`, {
-        wayOut: "choose another with --name",
+        hint: "choose another with --name",
       });
   }
 
@@ -264,7 +264,7 @@ export class NodeJoiner {
     const subnet = nextSubnet(parseCidr(pool), taken);
     if (subnet === undefined)
       throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
-        wayOut: "remove nodes that no longer exist: davit node rm --force",
+        hint: "remove nodes that no longer exist: davit node rm --force",
       });
     this.#reservedSubnets.add(subnet);
     return subnet;

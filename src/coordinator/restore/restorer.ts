@@ -105,7 +105,7 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
 
 function noDataError(dataDir: string): DavitError {
   return new DavitError("not_found", `cannot restore: ${dataDir} has no data of a coordinator`, {
-    wayOut: "name a backup: davit restore FILE",
+    hint: "name a backup: davit restore FILE",
   });
 }
 
@@ -145,7 +145,7 @@ async function loadExistingState(
       "storage_failed",
       `cannot compare the backup with the data in ${dataDir}: ${reasonOf(cause)}`,
       {
-        wayOut: "replace it with --force: davit keeps the old files beside the new ones",
+        hint: "replace it with --force: davit keeps the old files beside the new ones",
         cause,
       },
     );
@@ -160,7 +160,7 @@ function checkReplaceable(
 ): void {
   if (existing.settings.get(RESTORED_FROM_SETTING) === backupIdOf(manifest))
     throw new DavitError("already_exists", `${dataDir} was restored from this backup already`, {
-      wayOut: "start the coordinator. To go back to the backup once more, use --force",
+      hint: "start the coordinator. To go back to the backup once more, use --force",
     });
   const refusal = overwriteError(dataDir, existing, loaded);
   if (refusal !== undefined) throw refusal;
@@ -179,7 +179,7 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
       writePrivate(join(directory, name), files.get(name) ?? new Uint8Array());
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot unpack the backup in ${dataDir}: ${reasonOf(cause)}`, {
-      wayOut: "choose a directory that you can write to and that has free space",
+      hint: "choose a directory that you can write to and that has free space",
       cause,
     });
   }
@@ -211,7 +211,7 @@ async function queryAllNodes(
       if (connected === undefined || force) return results;
       if (clock.bootMs() - startedMs > LEASE_WAIT_MS)
         throw new DavitError("conflict", `cannot restore: a coordinator is connected to ${connected.node.name}`, {
-          wayOut: "stop that coordinator first. If you cannot, use --force: the nodes then leave it",
+          hint: "stop that coordinator first. If you cannot, use --force: the nodes then leave it",
         });
       await clock.sleep(QUERY_RETRY_MS);
     }

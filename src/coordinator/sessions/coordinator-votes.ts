@@ -105,8 +105,7 @@ function refusedByMajorityError({ refusing, counted }: Acceptance): DavitError {
     "forked_history",
     `the cluster refuses this coordinator, because its data is old: ${refusing.length} of ${counted} nodes (${refusing.join(", ")}) have followed another one`,
     {
-      wayOut:
-        "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this data",
+      hint: "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this data",
     },
   );
 }

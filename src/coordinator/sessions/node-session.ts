@@ -131,7 +131,7 @@ export class NodeSession {
         "unauthenticated",
         `cannot connect to ${this.node.name}: the agent at its address is node ${challenge.nodeId}`,
         {
-          wayOut: `run davit node rm --force ${this.node.name}, then add the host again`,
+          hint: `run davit node rm --force ${this.node.name}, then add the host again`,
         },
       );
     }

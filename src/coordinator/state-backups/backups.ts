@@ -33,7 +33,7 @@ export function createBackups(input: BackupInput): (isStateBackup?: boolean) => 
     if (isStateBackup) return await serialQueue.run(() => createBackup(input));
     if (isUserBackupPending)
       throw new DavitError("too_many", "cannot start the backup: another one is in progress", {
-        wayOut: "try again in a moment",
+        hint: "try again in a moment",
       });
     isUserBackupPending = true;
     try {

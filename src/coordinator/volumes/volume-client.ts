@@ -83,7 +83,7 @@ export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeCli
     receive: async (node, volume, archive) => {
       if (importsInProgress.has(volume.id))
         throw new DavitError("conflict", `cannot import ${volume.name}: somebody else is doing that`, {
-          wayOut: "wait for its end",
+          hint: "wait for its end",
         });
       importsInProgress.add(volume.id);
       try {

@@ -23,7 +23,7 @@ export function putCertificate(name: string, sealed: SealedCertificate): Command
   return (state) => {
     if (!CERTIFICATE_NAME_PATTERN.test(name) && hostProblem(name) !== undefined)
       throw new DavitError("invalid_input", `cannot add certificate: '${name.slice(0, 80)}' is not a valid name`, {
-        wayOut: "use a host name, or up to 63 characters of [a-z0-9._-]",
+        hint: "use a host name, or up to 63 characters of [a-z0-9._-]",
       });
     const existing = state.certificate.get(name);
     const uncoveredRoutes = routesUsing(state, name).filter(
@@ -35,7 +35,7 @@ export function putCertificate(name: string, sealed: SealedCertificate): Command
         "conflict",
         `cannot add certificate ${name}: it does not cover ${first.host}, for which ${first.service} uses it`,
         {
-          wayOut: `add a certificate for that host name; this one is for ${sealed.hosts.join(", ")}`,
+          hint: `add a certificate for that host name; this one is for ${sealed.hosts.join(", ")}`,
         },
       );
     const record = { id: name, source: "own" as const, ...sealed };
@@ -55,11 +55,11 @@ export function removeCertificate(name: string): Command<Certificate> {
     const [use] = routesUsing(state, name);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
-        wayOut: "davit removes it with the last of these routes. To replace it now: davit certificate renew",
+        hint: "davit removes it with the last of these routes. To replace it now: davit certificate renew",
       });
     if (use !== undefined && use.isExplicit)
       throw new DavitError("in_use", `cannot remove certificate ${name}: ${use.service} uses it for ${use.host}`, {
-        wayOut: "change the route's tls first",
+        hint: "change the route's tls first",
       });
     const changeSet = new ChangeSet();
     changeSet.remove("certificate", record);
@@ -75,7 +75,7 @@ export function renewCertificate(name: string): Command<Certificate> {
     const record = findCertificate(state, "renew", name);
     if (record.source === "own")
       throw new DavitError("conflict", `cannot renew certificate ${name}: you added it yourself`, {
-        wayOut: "add the new one under the same name: davit certificate add",
+        hint: "add the new one under the same name: davit certificate add",
       });
     const changeSet = new ChangeSet();
     changeSet.replace("certificate", record, { ...record, isAsked: true });
@@ -94,7 +94,7 @@ export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): 
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
     if (input.isOn && (spec?.ingress ?? []).length === 0)
       throw new DavitError("conflict", `cannot show a maintenance page for ${service.name}: it has no ingress route`, {
-        wayOut: "add x-davit.ingress to the service, or scale it to 0",
+        hint: "add x-davit.ingress to the service, or scale it to 0",
       });
     const { maintenance: _maintenance, ...rest } = service;
     const changeSet = new ChangeSet();
@@ -143,6 +143,6 @@ function findCertificate(state: State, verb: string, name: string): Certificate 
   if (record !== undefined) return record;
   const suggestion = closestMatch(name, state.certificate.keys());
   throw new DavitError("not_found", `there is no certificate '${name.slice(0, 80)}' to ${verb}`, {
-    wayOut: suggestion === undefined ? "list the certificates: davit certificate ls" : `did you mean ${suggestion}?`,
+    hint: suggestion === undefined ? "list the certificates: davit certificate ls" : `did you mean ${suggestion}?`,
   });
 }

@@ -71,6 +71,6 @@ export function checkIndex(
       ? "it does not exist, and If-Match requires that it does"
       : `its index is ${record.index}, not ${ifMatch}: somebody changed it in the meantime`;
   throw new DavitError("out_of_sequence", `cannot change ${subject}: ${reason}`, {
-    wayOut: "read it again, then repeat the change with the new index",
+    hint: "read it again, then repeat the change with the new index",
   });
 }

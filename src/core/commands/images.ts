@@ -35,7 +35,7 @@ type ImageSelector = { readonly name: string; readonly stack?: string | undefine
 export function parseImageName(text: string): string {
   if (isImageName(text) && !text.includes("@") && text.length <= MAX_NAME_CHARS) return normalizeImageName(text);
   throw new DavitError("invalid_input", `cannot call an image '${text.slice(0, MAX_NAME_CHARS)}'`, {
-    wayOut: `use a name such as app:1.2, in lower case, without a digest, with at most ${MAX_NAME_CHARS} characters`,
+    hint: `use a name such as app:1.2, in lower case, without a digest, with at most ${MAX_NAME_CHARS} characters`,
   });
 }
 
@@ -74,7 +74,7 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
     const images = imagesNamed(state, selector);
     if (images.length === 0)
       throw new DavitError("not_found", `there is no image '${selector.name}' in the cluster`, {
-        wayOut: "list the images: davit image ls",
+        hint: "list the images: davit image ls",
       });
     const users = imageUsers(state);
     const changeSet = new ChangeSet();
@@ -144,7 +144,7 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !keptReferences(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
-    throwIfInvalid(action, [{ ...error, wayOut: "build and send it: davit deploy --build" }]);
+    throwIfInvalid(action, [{ ...error, hint: "build and send it: davit deploy --build" }]);
   }
   return spec;
 }

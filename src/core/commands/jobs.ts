@@ -16,7 +16,7 @@ export function resolveJob(state: State, ref: string): Service {
   const service = resolveService(state, ref, "job");
   if (isJobMode(service.mode)) return service;
   throw new DavitError("conflict", `${service.name} is not a job: its mode is ${service.mode.kind}`, {
-    wayOut: "list the jobs: davit job ls",
+    hint: "list the jobs: davit job ls",
   });
 }
 
@@ -31,7 +31,7 @@ export function runJob(input: ServiceRef): Command<Service> {
         "conflict",
         `cannot run ${service.name}: run ${active.number} is still active, and x-davit.job.overlap is forbid`,
         {
-          wayOut: `wait until it ends (davit job history ${service.name}), or set overlap to allow or replace`,
+          hint: `wait until it ends (davit job history ${service.name}), or set overlap to allow or replace`,
         },
       );
     const job = service.job ?? { suspended: false, requested: 0 };

@@ -13,7 +13,7 @@ import type { State } from "../model/world.ts";
 import { bindingOf } from "../place/node-usage.ts";
 
 /** A port that is in use. `by` describes its owner, and `node` is the host on which a program listens on it. */
-type UsedPort = HostPortBinding & { readonly by: string; readonly node?: string; readonly wayOut?: string };
+type UsedPort = HostPortBinding & { readonly by: string; readonly node?: string; readonly hint?: string };
 
 /**
  * Returns the assigned ports, keyed by full service name. Throws `conflict` if another service or a program uses a
@@ -87,7 +87,7 @@ function hostListenerPorts({ cluster: clusters, node, nodeStatus }: State): read
     published: cluster?.meshPort ?? DEFAULT_MESH_PORT,
     protocol: "udp",
     by: "used by the network between the nodes",
-    wayOut: "publish another port",
+    hint: "publish another port",
   };
   const nodePorts = [...node.values()].flatMap(({ id, name, confirmedDeadAtMs }) => {
     const listeners = confirmedDeadAtMs === undefined ? (nodeStatus.get(id)?.listeners ?? []) : [];
@@ -116,14 +116,13 @@ function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPo
   const [first] = owners;
   const hosts = [...new Set(owners.flatMap(({ node }) => node ?? []))];
   const hostList = hosts.length > 3 ? `${hosts.length} hosts` : hosts.join(" and ");
-  const wayOut =
+  const hint =
     first?.node === undefined
-      ? (first?.wayOut ??
-        "publish another port. A published port answers on every node, so only one service can have it")
+      ? (first?.hint ?? "publish another port. A published port answers on every node, so only one service can have it")
       : `stop that program on ${hostList}, or publish another port. A published port answers on every node, so davit would take the program's connections`;
   const message = `${subject} ${first?.by ?? "taken"}`;
   return new DavitError("conflict", `cannot publish the ports of ${name}: ${message}`, {
-    wayOut,
+    hint,
     details: [{ where: name, message }],
   });
 }

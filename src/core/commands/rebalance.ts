@@ -74,7 +74,7 @@ function selectConfirmed(
     const view = views.find((move) => move.taskId === taskId && move.nodeId === nodeId);
     if (view === undefined)
       throw new DavitError("out_of_sequence", "cannot rebalance: the plan has changed since it was shown", {
-        wayOut: "look at the plan again: davit rebalance --dry-run",
+        hint: "look at the plan again: davit rebalance --dry-run",
       });
     return view;
   });

@@ -18,7 +18,7 @@ export function parseRegistryHost(text: string): string {
   const host = text.replace(/^https?:\/\//, "").split("/")[0] ?? "";
   if (!HOST_PATTERN.test(host))
     throw new DavitError("invalid_input", `'${text}' is not a registry host`, {
-      wayOut: "write it as in image names: registry.example.com:5000",
+      hint: "write it as in image names: registry.example.com:5000",
     });
   return registryKey(host);
 }
@@ -52,7 +52,7 @@ export function removeRegistryLogin(host: string): Command<RegistryLogin> {
     const existing = state.registryLogin.get(id);
     if (existing === undefined)
       throw new DavitError("not_found", `cannot log out: there is no login to ${id}`, {
-        wayOut: "list the logins: davit registry ls",
+        hint: "list the logins: davit registry ls",
       });
     const changeSet = new ChangeSet();
     changeSet.remove("registryLogin", existing);

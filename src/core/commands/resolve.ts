@@ -39,7 +39,7 @@ export function findByNameOrId<Found extends Named>(noun: string, records: Itera
     const suggestions = suggestNames(ref, names);
     const question = suggestions.length === 0 ? "" : `; did you mean ${suggestions.join(" or ")}?`;
     throw new DavitError("not_found", `there is no ${noun} '${ref}'${question}`, {
-      wayOut: `list the ${noun}s: ${listCommandFor(noun)}`,
+      hint: `list the ${noun}s: ${listCommandFor(noun)}`,
     });
   }
   if (candidates.length > 1) throw ambiguousError(noun, ref, candidates);
@@ -70,7 +70,7 @@ function ambiguousError(noun: string, ref: string, candidates: readonly Named[])
     "ambiguous",
     `'${ref}' matches ${candidates.length} ${noun}s${omittedCount > 0 ? `; ${listed.length} are shown` : ""}`,
     {
-      wayOut: "use more characters of the ID",
+      hint: "use more characters of the ID",
       details: listed,
     },
   );

@@ -61,11 +61,11 @@ export function abortRollout(input: ServiceRef): Command<Service> {
         rollout.fromVersion === undefined
           ? "it is the first deployment, so there is no earlier version"
           : `it only replaces the tasks of version ${rollout.toVersion}, so there is no earlier version`;
-      const wayOut =
+      const hint =
         rollout.fromVersion === undefined
           ? `remove it: davit service rm ${service.name}`
           : `pause it: davit rollout pause ${service.name}`;
-      throw rolloutConflictError("abort", service, reason, wayOut);
+      throw rolloutConflictError("abort", service, reason, hint);
     }
     return revertToVersion(state, service, target.version, context, true);
   };
@@ -150,13 +150,13 @@ function nothingToDoError(verb: string, service: Service, rollout: Rollout): Dav
     rollout.fromVersion === undefined && isInProgress(rollout)
       ? "it is the first deployment, which has started all tasks already"
       : `there is nothing to ${verb}: it is ${formatState(rollout)}`;
-  const wayOut =
+  const hint =
     verb === "abort" ? `to return to an earlier version: davit service rollback ${service.name}` : historyHint(service);
-  return rolloutConflictError(verb, service, reason, wayOut);
+  return rolloutConflictError(verb, service, reason, hint);
 }
 
-function rolloutConflictError(verb: string, { name }: Service, reason: string, wayOut: string): DavitError {
-  return new DavitError("conflict", `cannot ${verb} the rollout of ${name}: ${reason}`, { wayOut });
+function rolloutConflictError(verb: string, { name }: Service, reason: string, hint: string): DavitError {
+  return new DavitError("conflict", `cannot ${verb} the rollout of ${name}: ${reason}`, { hint });
 }
 
 function historyHint({ name }: Service): string {

@@ -24,18 +24,18 @@ export function putSecret(incoming: IncomingSecret, replace: boolean): Command<S
     const existing = secretNamed(state, name);
     if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
-        wayOut: "change it where its Compose file says, and deploy the stack; or choose another name",
+        hint: "change it where its Compose file says, and deploy the stack; or choose another name",
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
-        wayOut: `to change its value, and update the services that have it: davit secret create --replace ${name}`,
+        hint: `to change its value, and update the services that have it: davit secret create --replace ${name}`,
       });
     const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, name));
     if (existing !== undefined && existing.value !== incoming.value.id && encryptedVolumes.length > 0)
       throw new DavitError(
         "in_use",
         `cannot change secret ${name}: backups of ${encryptedVolumes.map((volume) => volume.name).join(", ")} can be read with its present value only`,
-        { wayOut: "create another secret, and name it as x-davit.backup.password with a new repository" },
+        { hint: "create another secret, and name it as x-davit.backup.password with a new repository" },
       );
     const changeSet = new ChangeSet();
     const step = storeSecret(state, incoming, undefined, context, changeSet);
@@ -75,7 +75,7 @@ export function removeSecret(ref: string): Command<Secret> {
       throw new DavitError(
         "in_use",
         `cannot remove secret ${secret.name}: ${users.join(", ")} ${users.length === 1 ? "uses" : "use"} it`,
-        { wayOut: "deploy without it first, or remove what uses it" },
+        { hint: "deploy without it first, or remove what uses it" },
       );
     const changeSet = new ChangeSet();
     changeSet.remove("secret", secret);

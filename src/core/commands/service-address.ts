@@ -34,7 +34,7 @@ export function createAddressAllocator(state: State): () => string {
     const address = nextServiceAddress(parseCidr(pool), taken, last);
     if (address === undefined)
       throw new DavitError("conflict", `cannot create a service: the address pool ${pool} has no free address`, {
-        wayOut: "remove services that are not needed",
+        hint: "remove services that are not needed",
       });
     taken.add(address);
     last = address;

@@ -33,7 +33,7 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
         "conflict",
         `cannot scale ${service.name}: it is a job, and its Compose file sets the number of completions`,
         {
-          wayOut: "change deploy.replicas in the Compose file, and deploy it",
+          hint: "change deploy.replicas in the Compose file, and deploy it",
         },
       );
     }
@@ -42,7 +42,7 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
         "conflict",
         `cannot scale ${service.name}: it is ${service.mode.kind}, so it runs one task on each node`,
         {
-          wayOut: "use a placement constraint to choose the nodes, or deploy it as replicated",
+          hint: "use a placement constraint to choose the nodes, or deploy it as replicated",
         },
       );
     }
@@ -107,7 +107,7 @@ export function restartService(input: ServiceRef): Command<Service> {
     const service = findServiceForUpdate(state, "restart", input);
     if (isJobMode(service.mode))
       throw new DavitError("conflict", `cannot restart ${service.name}: it is a job`, {
-        wayOut: `to run it now: davit job run ${service.name}`,
+        hint: `to run it now: davit job run ${service.name}`,
       });
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, {
@@ -133,23 +133,23 @@ export function rollbackService(input: ServiceRef & { readonly to?: number | und
       throw new DavitError(
         "conflict",
         `cannot roll back ${service.name}: it has already returned to version ${service.version}, because the update to version ${service.previousVersion} ${outcome}`,
-        { wayOut: `available versions: ${storedVersions.join(", ")}. Choose one with --to` },
+        { hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to` },
       );
     }
     const to = input.to ?? service.previousVersion;
     if (to === undefined) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it has no previous version`, {
-        wayOut: "change the Compose file and run davit deploy",
+        hint: "change the Compose file and run davit deploy",
       });
     }
     if (!storedVersions.includes(to)) {
       throw new DavitError("not_found", `cannot roll back ${service.name}: there is no version ${to}`, {
-        wayOut: `available versions: ${storedVersions.join(", ")}`,
+        hint: `available versions: ${storedVersions.join(", ")}`,
       });
     }
     if (to === service.version) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it already has version ${to}`, {
-        wayOut: `available versions: ${storedVersions.join(", ")}. Choose one with --to`,
+        hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to`,
       });
     }
     return revertToVersion(state, service, to, context);
@@ -289,7 +289,7 @@ export function checkPorts(spec: ServiceSpec, others: readonly ServiceSpec[]): v
     const conflict = definitePortConflict(spec, other);
     if (conflict !== undefined)
       throw new DavitError("conflict", `cannot publish the ports of ${spec.name}: ${conflict}`, {
-        wayOut: "publish another port, or a range",
+        hint: "publish another port, or a range",
         details: [{ where: spec.name, message: conflict }],
       });
   }
@@ -308,7 +308,7 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
       "conflict",
       `cannot update ${spec.name}: it is a function, so it has no image and no command`,
       {
-        wayOut: "change its source file, and run davit function deploy or davit deploy again",
+        hint: "change its source file, and run davit function deploy or davit deploy again",
       },
     );
   const patchedContainer = {

@@ -30,7 +30,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       throw new DavitError("invalid_input", `${prefix}: it must expire within ten years`);
     if (request.stack !== undefined && request.role !== "deployer") {
       throw new DavitError("invalid_input", `${prefix}: only a deployer can be bound to a stack`, {
-        wayOut: "use the role deployer, or leave out the stack",
+        hint: "use the role deployer, or leave out the stack",
       });
     }
     const changeSet = new ChangeSet();
@@ -42,12 +42,12 @@ export function createToken(request: TokenRequest): Command<UserToken> {
     }
     if (active.some((token) => token.name === request.name)) {
       throw new DavitError("already_exists", `${prefix}: a token with this name exists`, {
-        wayOut: `revoke it first (davit token revoke '${request.name}'), or choose another name`,
+        hint: `revoke it first (davit token revoke '${request.name}'), or choose another name`,
       });
     }
     if (active.length >= MAX_TOKENS)
       throw new DavitError("too_many", `${prefix}: there are ${active.length} tokens already`, {
-        wayOut: "revoke tokens that are not used: davit token ls",
+        hint: "revoke tokens that are not used: davit token ls",
       });
     const { name, role, stack } = request;
     const record = {

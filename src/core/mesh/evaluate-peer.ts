@@ -25,10 +25,10 @@ export type PeerEvaluation = {
   readonly verdict: "good" | "poor" | "bad";
   /** Empty if the connection is good. */
   readonly problem: string;
-  readonly wayOut: string;
+  readonly hint: string;
 };
 
-const GOOD: PeerEvaluation = { verdict: "good", problem: "", wayOut: "" };
+const GOOD: PeerEvaluation = { verdict: "good", problem: "", hint: "" };
 /** Loss of small packets is reported only above this fraction. */
 const MAX_TOLERATED_LOSS = 0.1;
 
@@ -40,14 +40,14 @@ export function evaluatePeer(from: string, measurement: PeerMeasurement): PeerEv
     return {
       verdict: "bad",
       problem: `large packets (${full.bytes} bytes) from ${from} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
-      wayOut: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400, on both, and in their network configuration); the mesh follows within a minute`,
+      hint: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400, on both, and in their network configuration); the mesh follows within a minute`,
     };
   const lossRate = 1 - small.back / small.sent;
   if (lossRate > MAX_TOLERATED_LOSS)
     return {
       verdict: "poor",
       problem: `${Math.round(lossRate * 100)} % of the packets from ${from} to ${name} are lost`,
-      wayOut: `check the connection between them: ping -f ${measurement.endpoint.replace(/:\d+$/, "")} on ${from}`,
+      hint: `check the connection between them: ping -f ${measurement.endpoint.replace(/:\d+$/, "")} on ${from}`,
     };
   return GOOD;
 }
@@ -61,23 +61,23 @@ function diagnoseUnreachablePeer(
     return {
       verdict: "bad",
       problem: `${name} has not sent its WireGuard key yet`,
-      wayOut: `see why: davit node ls, and \`journalctl -u davit-agent\` on ${name}`,
+      hint: `see why: davit node ls, and \`journalctl -u davit-agent\` on ${name}`,
     };
   if (hostAnswers === false)
     return {
       verdict: "bad",
       problem: `${name} does not answer ${from} at ${host}, neither through the mesh nor outside of it`,
-      wayOut: `check that ${name} is running, and that other nodes can reach it at ${host} (davit node inspect ${name})`,
+      hint: `check that ${name} is running, and that other nodes can reach it at ${host} (davit node inspect ${name})`,
     };
   if (encryption === "wireguard" && handshakeAgoS === undefined)
     return {
       verdict: "bad",
       problem: `there was never a WireGuard handshake between ${from} and ${name}: packets to UDP ${endpoint} are lost, or the answers`,
-      wayOut: `open UDP port ${endpoint.split(":").at(-1) ?? ""} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
+      hint: `open UDP port ${endpoint.split(":").at(-1) ?? ""} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
     };
   return {
     verdict: "bad",
     problem: `${from} gets no answer from ${name} through the mesh${handshakeAgoS === undefined ? "" : `, although there was a handshake ${Math.round(handshakeAgoS)} s ago`}`,
-    wayOut: `check on ${name} that davit-agent is running, and that no other firewall drops packets from davit-wg (nft list ruleset)`,
+    hint: `check on ${name} that davit-agent is running, and that no other firewall drops packets from davit-wg (nft list ruleset)`,
   };
 }

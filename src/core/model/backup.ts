@@ -41,7 +41,7 @@ export function checkBackup(
       "not_supported",
       `cannot read the backup: davit ${manifest.davitVersion} wrote it in a newer format`,
       {
-        wayOut: `use davit ${manifest.davitVersion} or newer`,
+        hint: `use davit ${manifest.davitVersion} or newer`,
       },
     );
   const missing = [...new Set([...REQUIRED_FILES, ...Object.keys(manifest.files)])].filter(
@@ -65,5 +65,5 @@ function parseManifest(text: string): BackupManifest {
 }
 
 function invalidBackupError(reason: string): DavitError {
-  return new DavitError("invalid_input", `cannot read the backup: ${reason}`, { wayOut: "use another backup" });
+  return new DavitError("invalid_input", `cannot read the backup: ${reason}`, { hint: "use another backup" });
 }

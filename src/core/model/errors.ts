@@ -17,7 +17,7 @@ export type ErrorDetail = {
   /** The node's name, if `kind` is `already_node`. */
   readonly node?: string;
   readonly message: string;
-  readonly wayOut?: string;
+  readonly hint?: string;
 };
 
 /** An error that a user can act on. `message` has the form "verb object: reason", and the hint says what to do. */
@@ -25,7 +25,7 @@ export class DavitError extends Error {
   override readonly name = "DavitError";
   readonly code: ErrorCode;
   readonly kind: ErrorKind | undefined;
-  readonly wayOut: string | undefined;
+  readonly hint: string | undefined;
   readonly details: readonly ErrorDetail[];
 
   constructor(
@@ -33,7 +33,7 @@ export class DavitError extends Error {
     message: string,
     options: {
       readonly kind?: ErrorKind | undefined;
-      readonly wayOut?: string;
+      readonly hint?: string;
       readonly details?: readonly ErrorDetail[];
       readonly cause?: unknown;
     } = {},
@@ -41,26 +41,23 @@ export class DavitError extends Error {
     super(message, options.cause === undefined ? {} : { cause: options.cause });
     this.code = code;
     this.kind = options.kind;
-    this.wayOut = options.wayOut;
+    this.hint = options.hint;
     this.details = options.details ?? [];
   }
 }
 
 /** Thrown when the disk is full. No part of the change was written, and the process keeps running. */
 export class DiskFullError extends DavitError {
-  constructor(message: string, options: { readonly wayOut?: string; readonly cause?: unknown } = {}) {
+  constructor(message: string, options: { readonly hint?: string; readonly cause?: unknown } = {}) {
     super("storage_failed", message, options);
   }
 }
 
-/**
- * Adds the field `hint` to a JSON response. The same text stays under its old name `wayOut`, because programs may still
- * read that.
- */
-export function withHint<Fields extends { readonly wayOut?: string | undefined }>(
+/** Repeats `hint` under the name `wayOut`, which is part of the released JSON formats. */
+export function withLegacyHint<Fields extends { readonly hint?: string | undefined }>(
   fields: Fields,
-): Fields & { readonly hint?: string } {
-  return fields.wayOut === undefined ? fields : { ...fields, hint: fields.wayOut };
+): Fields & { readonly wayOut?: string } {
+  return fields.hint === undefined ? fields : { ...fields, wayOut: fields.hint };
 }
 
 /** Returns the message of any thrown value, for error messages and logs. */

@@ -14,7 +14,7 @@ export function parseMeshEndpoint(text: string): MeshEndpoint {
   const problem = match === null ? `'${text}' is not an IPv4 address or a name` : meshEndpointProblem(endpoint);
   if (problem === undefined) return endpoint;
   throw new DavitError("invalid_input", `invalid endpoint: ${problem}`, {
-    wayOut: "write HOST or HOST:PORT, an IPv4 address or a name; nodes talk to each other over IPv4",
+    hint: "write HOST or HOST:PORT, an IPv4 address or a name; nodes talk to each other over IPv4",
   });
 }
 

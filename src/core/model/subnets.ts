@@ -11,7 +11,7 @@ export function parseCidr(text: string): Cidr {
   const [a = 256, b = 256, c = 256, d = 256, bits = 33] = numbers;
   if ([a, b, c, d].some((part) => part > 255) || bits > 32) {
     throw new DavitError("invalid_input", `'${text}' is not an IPv4 network`, {
-      wayOut: "write it like 10.210.0.0/16",
+      hint: "write it like 10.210.0.0/16",
     });
   }
   const address = ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
@@ -57,7 +57,7 @@ export function checkPool(text: string): Cidr {
   const maxBits = NODE_SUBNET_BITS - SERVICE_SHARE_BITS;
   if (pool.bits > maxBits || pool.bits < 8) {
     throw new DavitError("invalid_input", `address pool ${text}: must be between /8 and /${maxBits}`, {
-      wayOut: `each node takes a /${NODE_SUBNET_BITS} of it, services the last eighth: a /16 has room for ${lastNodeNumber({ base: 0, bits: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, bits: maxBits })}`,
+      hint: `each node takes a /${NODE_SUBNET_BITS} of it, services the last eighth: a /16 has room for ${lastNodeNumber({ base: 0, bits: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, bits: maxBits })}`,
     });
   }
   return pool;

@@ -15,11 +15,11 @@ const METADATA_TYPES = "xXgLKV";
 /** Offsets of the flag "another block of the sparse map follows" in the GNU format. */
 const SPARSE_FLAG = { inHeader: 482, inMap: 504 };
 
-const OTHER_FORMATS: readonly { readonly start: string; readonly name: string; readonly wayOut: string }[] = [
-  { start: "PK", name: "a zip file", wayOut: "unpack it, then send the output of: tar -c -C FOLDER ." },
-  { start: "\u00FD7zXZ", name: "compressed with xz", wayOut: "send the output of: xz -dc FILE" },
-  { start: "BZh", name: "compressed with bzip2", wayOut: "send the output of: bzip2 -dc FILE" },
-  { start: "\u001F\u008B", name: "compressed with gzip", wayOut: "send the output of: gzip -dc FILE" },
+const OTHER_FORMATS: readonly { readonly start: string; readonly name: string; readonly hint: string }[] = [
+  { start: "PK", name: "a zip file", hint: "unpack it, then send the output of: tar -c -C FOLDER ." },
+  { start: "\u00FD7zXZ", name: "compressed with xz", hint: "send the output of: xz -dc FILE" },
+  { start: "BZh", name: "compressed with bzip2", hint: "send the output of: bzip2 -dc FILE" },
+  { start: "\u001F\u008B", name: "compressed with gzip", hint: "send the output of: gzip -dc FILE" },
 ];
 
 export type ArchiveContents = {
@@ -61,7 +61,7 @@ export async function* validateTarStream(
   if (isFirstBlock && readBytes > 0) throw notTarError(action, Buffer.concat(buffered));
   const reason = isFirstBlock ? "the input is empty" : "the tar archive is cut off: its end is missing";
   throw new DavitError("invalid_input", `${action}: ${reason}`, {
-    wayOut: "see why the program that writes the archive ended, then run the command again",
+    hint: "see why the program that writes the archive ended, then run the command again",
   });
 }
 
@@ -165,15 +165,15 @@ function notTarError(action: string, start: Buffer): DavitError {
   const format = OTHER_FORMATS.find((other) => start.toString("latin1").startsWith(other.start));
   const reason = `the input is not a tar archive${format === undefined ? "" : `: it is ${format.name}`}`;
   return new DavitError("invalid_input", `${action}: ${reason}`, {
-    wayOut:
-      format?.wayOut ??
+    hint:
+      format?.hint ??
       "for the files of a folder, send the output of: tar -c -C FOLDER . Load a database dump with davit service exec",
   });
 }
 
 function corruptArchiveError(action: string): DavitError {
   return new DavitError("invalid_input", `${action}: the tar archive is damaged: a header in it is invalid`, {
-    wayOut: "make the archive again, then run the command again",
+    hint: "make the archive again, then run the command again",
   });
 }
 

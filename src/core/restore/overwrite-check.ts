@@ -21,14 +21,14 @@ export function overwriteError(dataDir: string, existing: ClusterData, backup: C
       "conflict",
       `cannot restore: ${dataDir} has the data of another cluster, with ${formatNodeCount(existing)}`,
       {
-        wayOut: `choose an empty --data-dir, or ${FORCE_HINT}`,
+        hint: `choose an empty --data-dir, or ${FORCE_HINT}`,
       },
     );
   const isNewer =
     (existing.chain.at(-1)?.epoch ?? 0) > (backup.chain.at(-1)?.epoch ?? 0) || existing.revision > backup.revision;
   if (!isNewer) return undefined;
   return new DavitError("out_of_sequence", `cannot restore: the data in ${dataDir} is newer than the backup`, {
-    wayOut: `start the coordinator with it, or ${FORCE_HINT}`,
+    hint: `start the coordinator with it, or ${FORCE_HINT}`,
   });
 }
 

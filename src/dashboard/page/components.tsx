@@ -141,15 +141,15 @@ export function FailureNotice({
       <p>
         <b>{failure.message}</b>
       </p>
-      {failure.details?.map(({ at, where, message, wayOut }) => (
+      {failure.details?.map(({ at, where, message, hint }) => (
         <p>
           {at && `${at.file}, line ${at.line}: `}
           {where && <code>{where}: </code>}
           {message}
-          {wayOut && ` (${wayOut})`}
+          {hint && ` (${hint})`}
         </p>
       ))}
-      {failure.wayOut && <p>What to do: {failure.wayOut}</p>}
+      {failure.hint && <p>What to do: {failure.hint}</p>}
       {children}
     </div>
   );
@@ -219,7 +219,7 @@ export function lazy<Props extends object>(
     useEffect(() => {
       load().then(
         (component) => setState({ Loaded: component }),
-        () => setState({ failure: { code: "unavailable", message: `cannot load ${what}`, wayOut: "reload the page" } }),
+        () => setState({ failure: { code: "unavailable", message: `cannot load ${what}`, hint: "reload the page" } }),
       );
     }, []);
     return Loaded === undefined ? <LoadingOrFailure failure={failure} what={what} /> : <Loaded {...props} />;

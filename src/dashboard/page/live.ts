@@ -20,7 +20,7 @@ const CONNECTION_CLOSED: Failure = { code: "unavailable", message: "the coordina
 const COORDINATOR_TOO_OLD: Failure = {
   code: "not_supported",
   message: "the coordinator is too old for the dashboard",
-  wayOut: "run davit upgrade",
+  hint: "run davit upgrade",
 };
 
 export const clusterStore = new Store<Cluster | undefined>(undefined);

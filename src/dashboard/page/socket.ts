@@ -7,12 +7,12 @@ const SESSION_KEY_NAME = "davit-key";
 const CONNECTION_LOST: Failure = {
   code: "unavailable",
   message: "lost the connection to davit dashboard",
-  wayOut: "if the command has ended, run it again and open its link",
+  hint: "if the command has ended, run it again and open its link",
 };
 const LOGGED_OUT: Failure = {
   code: "unauthenticated",
   message: "this browser is not logged in",
-  wayOut: "open the newest link that davit dashboard has printed. Each link works once",
+  hint: "open the newest link that davit dashboard has printed. Each link works once",
 };
 
 const pendingCalls = new Map<number, (message: ServerMessage) => void>();

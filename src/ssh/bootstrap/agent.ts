@@ -154,7 +154,7 @@ export async function ensureFiles(shell: HostCommands, config: AgentConfig): Pro
       "bootstrap_failed",
       `cannot write the agent's files on ${shell.target}: ${lastLine(result.stderr || result.stdout)}`,
       {
-        wayOut: `try again; \`${AGENT_BINARY} agent keygen\` on the host shows more`,
+        hint: `try again; \`${AGENT_BINARY} agent keygen\` on the host shows more`,
       },
     );
   }
@@ -243,7 +243,7 @@ export async function ensureRunning(
     root: true,
   });
   throw new DavitError("bootstrap_failed", `cannot start the agent on ${shell.target}: ${lastLine(result.stderr)}`, {
-    wayOut: `see \`journalctl -u ${UNIT}\` on the host, then run the same command again`,
+    hint: `see \`journalctl -u ${UNIT}\` on the host, then run the same command again`,
     details: journal.stdout
       .trim()
       .split("\n")

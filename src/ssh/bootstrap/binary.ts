@@ -96,6 +96,6 @@ export async function uploadBinary(
   if (result.exitCode === 0) return;
   const directory = path.slice(0, path.lastIndexOf("/"));
   throw new DavitError("bootstrap_failed", `cannot copy davit to ${shell.target}: ${lastLine(result.stderr)}`, {
-    wayOut: `check the free space for ${directory} (df -h ${directory}), then try again`,
+    hint: `check the free space for ${directory} (df -h ${directory}), then try again`,
   });
 }

@@ -34,8 +34,7 @@ function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly
       where: "addresses",
       stops: true,
       message: `the cluster's address pool ${context.addressPool} overlaps with networks of the host: ${[...descriptions].join(", ")}`,
-      wayOut:
-        "change the networks of the host, or create a cluster with another pool (davit up --address-pool). The pool cannot be changed later",
+      hint: "change the networks of the host, or create a cluster with another pool (davit up --address-pool). The pool cannot be changed later",
     },
   ];
 }
@@ -49,7 +48,7 @@ function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly F
       where: "mesh",
       stops: true,
       message: `a program on the host uses UDP port ${mesh.port}, which the nodes need for their connections`,
-      wayOut: `find it with ss -lnup 'sport = :${mesh.port}' and use another port for it: davit's port is the same on all nodes`,
+      hint: `find it with ss -lnup 'sport = :${mesh.port}' and use another port for it: davit's port is the same on all nodes`,
     },
   ];
 }
@@ -69,7 +68,7 @@ function checkPublishedPorts(facts: HostFacts, { published }: PreflightContext):
         where: "ports",
         stops: true,
         message: `a program on the host uses port ${port}/${protocol}, which ${service} publishes on every node`,
-        wayOut: `see what it is (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, who calls the port reaches ${service}`,
+        hint: `see what it is (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, who calls the port reaches ${service}`,
       },
     ];
   });
@@ -82,7 +81,7 @@ function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
       where: "mesh",
       stops: true,
       message: `${host} is an IPv6 address, but nodes connect to each other with IPv4`,
-      wayOut: "use the host's IPv4 address or a name that has one, or set one with --endpoint",
+      hint: "use the host's IPv4 address or a name that has one, or set one with --endpoint",
     },
   ];
 }
@@ -90,7 +89,7 @@ function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
 function checkTools(facts: HostFacts): readonly Finding[] {
   const plan = planTools(facts);
   if (plan.kind !== "impossible") return [];
-  return [{ where: "packages", stops: true, message: plan.message, wayOut: plan.wayOut }];
+  return [{ where: "packages", stops: true, message: plan.message, hint: plan.hint }];
 }
 
 function checkFirewall(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
@@ -101,7 +100,7 @@ function checkFirewall(facts: HostFacts, { mesh }: PreflightContext): readonly F
       where: "firewall",
       stops: false,
       message: `${plan.firewall} is active on the host`,
-      wayOut: `nothing to do: the join opens ${plan.description}, as ${plan.firewall}'s own rules (${plan.firewall === "ufw" ? "ufw status" : "firewall-cmd --list-all"})`,
+      hint: `nothing to do: the join opens ${plan.description}, as ${plan.firewall}'s own rules (${plan.firewall === "ufw" ? "ufw status" : "firewall-cmd --list-all"})`,
     },
   ];
 }

@@ -52,14 +52,14 @@ const CHECKS: readonly Check[] = [
 function blocker(
   where: string,
   message: string,
-  wayOut: string,
+  hint: string,
   extraFields: Pick<Finding, "kind" | "node"> = {},
 ): readonly Finding[] {
-  return [{ where, stops: true, ...extraFields, message, wayOut }];
+  return [{ where, stops: true, ...extraFields, message, hint }];
 }
 
-function warning(where: string, message: string, wayOut: string): readonly Finding[] {
-  return [{ where, stops: false, message, wayOut }];
+function warning(where: string, message: string, hint: string): readonly Finding[] {
+  return [{ where, stops: false, message, hint }];
 }
 
 function checkSystem(facts: HostFacts): readonly Finding[] {
@@ -103,20 +103,20 @@ const REQUIRED_KERNEL_FEATURES: Readonly<Record<string, string>> = {
 };
 
 function checkFeatures(facts: HostFacts): readonly Finding[] {
-  const wayOut = "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
+  const hint = "use a kernel of the distribution, or load the module (modprobe) and add it to /etc/modules-load.d";
   const missing = Object.entries(REQUIRED_KERNEL_FEATURES).filter(([name]) => facts.features[name] === "no");
   return missing.flatMap(([name, purpose]) =>
-    blocker("kernel", `the kernel ${facts.kernel} has no ${name}: required for ${purpose}`, wayOut),
+    blocker("kernel", `the kernel ${facts.kernel} has no ${name}: required for ${purpose}`, hint),
   );
 }
 
 function checkCgroups(facts: HostFacts): readonly Finding[] {
   const missing = ["cpu", "memory", "pids"].filter((name) => !facts.cgroupControllers.includes(name));
   if (missing.length === 0) return [];
-  const wayOut = missing.includes("memory")
+  const hint = missing.includes("memory")
     ? "add cgroup_enable=memory to the kernel's command line (on a Raspberry Pi: /boot/firmware/cmdline.txt) and reboot"
     : "use a kernel of the distribution";
-  return blocker("cgroups", `the kernel has no cgroup controller for ${missing.join(", ")}`, wayOut);
+  return blocker("cgroups", `the kernel has no cgroup controller for ${missing.join(", ")}`, hint);
 }
 
 function checkDisk(facts: HostFacts): readonly Finding[] {
@@ -156,8 +156,8 @@ function checkClock(facts: HostFacts, context: PreflightContext): readonly Findi
   const minSkewMs = Math.abs(skewMs) - context.wallErrorMs;
   if (!(minSkewMs > WARN_SKEW_MS)) return [];
   const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;
-  const wayOut = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
-  return minSkewMs > MAX_SKEW_MS ? blocker("clock", message, wayOut) : warning("clock", message, wayOut);
+  const hint = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
+  return minSkewMs > MAX_SKEW_MS ? blocker("clock", message, hint) : warning("clock", message, hint);
 }
 
 function checkMembership(facts: HostFacts, context: PreflightContext): readonly Finding[] {
@@ -180,14 +180,14 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
  */
 function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
   const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;
-  const wayOut = `first remove it from that cluster: davit node rm ${nodeName}`;
+  const hint = `first remove it from that cluster: davit node rm ${nodeName}`;
   if (installed.isCoordinatorConnected)
-    return blocker("membership", `${message}, whose coordinator is connected to it`, wayOut);
+    return blocker("membership", `${message}, whose coordinator is connected to it`, hint);
   const count = installed.containers === 1 ? "1 container" : `${installed.containers} containers`;
   return blocker(
     "membership",
     `${message}, and has ${count} of it; no coordinator is connected to it now`,
-    `${wayOut}. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
+    `${hint}. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
     { kind: "abandoned_node" },
   );
 }
@@ -203,7 +203,7 @@ function checkEngine(facts: HostFacts): readonly Finding[] {
     );
   }
   const plan = planEngine(facts);
-  return plan.kind === "impossible" ? blocker("engine", plan.message, plan.wayOut) : [];
+  return plan.kind === "impossible" ? blocker("engine", plan.message, plan.hint) : [];
 }
 
 function isAtLeast(version: string, minimum: string): boolean {

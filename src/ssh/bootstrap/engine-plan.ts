@@ -15,7 +15,7 @@ export type EnginePlan =
       readonly packages: readonly string[];
       /** True if the package lists are missing and must be refreshed first. */ readonly refresh: boolean;
     }
-  | { readonly kind: "impossible"; readonly message: string; readonly wayOut: string };
+  | { readonly kind: "impossible"; readonly message: string; readonly hint: string };
 
 /** Decides how to get a running Docker on a host with these facts. */
 export function planEngine(facts: HostFacts): EnginePlan {
@@ -33,7 +33,7 @@ export function planEngine(facts: HostFacts): EnginePlan {
   return {
     kind: "impossible",
     message: "Docker is not installed, and the host has neither apt nor dnf to install it with",
-    wayOut: "install Docker 20.10 or later yourself, then run the same command again",
+    hint: "install Docker 20.10 or later yourself, then run the same command again",
   };
 }
 
@@ -63,8 +63,7 @@ function planDnf(facts: HostFacts): EnginePlan {
   return {
     kind: "impossible",
     message: `no repository of ${facts.os.name} offers Docker`,
-    wayOut:
-      "add Docker's repository (dnf config-manager --add-repo), or install Docker 20.10 or later yourself, then run the same command again",
+    hint: "add Docker's repository (dnf config-manager --add-repo), or install Docker 20.10 or later yourself, then run the same command again",
   };
 }
 

@@ -27,7 +27,7 @@ export async function ensureEngine(
 ): Promise<StepOutcome<void>> {
   const plan = planEngine(facts);
   const tools = planTools(facts);
-  if (tools.kind === "impossible") throw new DavitError("preflight_failed", tools.message, { wayOut: tools.wayOut });
+  if (tools.kind === "impossible") throw new DavitError("preflight_failed", tools.message, { hint: tools.hint });
   const toolPackages = tools.kind === "install" ? tools.packages : [];
   switch (plan.kind) {
     case "present":
@@ -51,7 +51,7 @@ export async function ensureEngine(
       return { value: undefined, message: `installed ${fullPlan.packages.join(", ")} with ${plan.with}` };
     }
     case "impossible":
-      throw new DavitError("preflight_failed", plan.message, { wayOut: plan.wayOut });
+      throw new DavitError("preflight_failed", plan.message, { hint: plan.hint });
     default:
       return assertNever(plan);
   }
@@ -64,7 +64,7 @@ async function startEngine(shell: HostCommands): Promise<void> {
   });
   if (result.exitCode === 0) return;
   throw new DavitError("bootstrap_failed", `cannot start Docker on ${shell.target}: ${lastLine(result.stderr)}`, {
-    wayOut: "see `journalctl -u docker` on the host, solve the problem, then run the same command again",
+    hint: "see `journalctl -u docker` on the host, solve the problem, then run the same command again",
   });
 }
 
@@ -91,7 +91,7 @@ async function install(
     result.stdout.split("\n").findLast((line) => /^(E:|dpkg: error|Error:|davit:)/.test(line)) ??
     lastLine(result.stdout.trim() === "" ? result.stderr : result.stdout);
   throw new DavitError("bootstrap_failed", `cannot install ${plan.packages.join(", ")} on ${shell.target}: ${reason}`, {
-    wayOut: `run this on the host to see more: ${quoteArgv(installArgv(plan))}. Solve the problem, then run the same command again`,
+    hint: `run this on the host to see more: ${quoteArgv(installArgv(plan))}. Solve the problem, then run the same command again`,
   });
 }
 

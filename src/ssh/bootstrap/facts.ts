@@ -77,7 +77,7 @@ export function parseFacts(output: string): HostFacts {
   const sections = splitSections(output);
   if (!sections.has("end"))
     throw new DavitError("ssh_failed", "check host: its answer was cut short", {
-      wayOut: "try again",
+      hint: "try again",
     });
   const lines = (name: string): readonly string[] =>
     (sections.get(name) ?? "").split("\n").filter((line) => line.trim() !== "");

@@ -9,7 +9,7 @@ export type Finding = Pick<ErrorDetail, "kind" | "node"> & {
   readonly where: string;
   readonly stops: boolean;
   readonly message: string;
-  readonly wayOut: string;
+  readonly hint: string;
 };
 
 export type PreflightContext = Membership & {

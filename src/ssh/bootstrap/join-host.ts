@@ -168,7 +168,7 @@ function preflightStep(
           removeLeftovers(root.shell, found, clusterId),
         ),
     });
-    for (const finding of warnings) note(`${finding.message}; ${finding.wayOut}`);
+    for (const finding of warnings) note(`${finding.message}; ${finding.hint}`);
     const message = `${facts.os.name}, ${facts.machine}, kernel ${facts.kernel}: the host can join`;
     return { value: { root, facts, formerId }, message };
   });
@@ -219,7 +219,7 @@ async function verifyAgentConnection(
       throw new DavitError(
         "bootstrap_failed",
         `the agent on ${connection.target.host} belongs to another node: ${frame.nodeId}`,
-        { wayOut: "run the same command again" },
+        { hint: "run the same command again" },
       );
     }
     return {
@@ -241,7 +241,7 @@ async function readFirstFrame(connection: Connection): Promise<AgentFrame> {
       const fail = (reason: string): void =>
         reject(
           new DavitError("bootstrap_failed", `cannot connect to the agent on ${connection.target.host}: ${reason}`, {
-            wayOut: "see `journalctl -u davit-agent` on the host",
+            hint: "see `journalctl -u davit-agent` on the host",
           }),
         );
       timer = setTimeout(() => fail(`no answer within ${CHALLENGE_TIMEOUT_MS / 1000} s`), CHALLENGE_TIMEOUT_MS);

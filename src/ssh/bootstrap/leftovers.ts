@@ -66,7 +66,7 @@ export async function removeLeftovers(
     "bootstrap_failed",
     `cannot remove the rest of an earlier installation on ${shell.target}: ${outputLines.at(-1) ?? "there is no error message"}`,
     {
-      wayOut: "solve the problem on the host, then run the same command again",
+      hint: "solve the problem on the host, then run the same command again",
       details: outputLines.map((message) => ({ message })),
     },
   );

@@ -22,7 +22,7 @@ export const TOOL_PROGRAMS: readonly string[] = [...TOOLS, WIREGUARD_GO].map(({ 
 export type ToolPlan =
   | { readonly kind: "present" }
   | { readonly kind: "install"; readonly with: "apt" | "dnf"; readonly packages: readonly string[] }
-  | { readonly kind: "impossible"; readonly message: string; readonly wayOut: string };
+  | { readonly kind: "impossible"; readonly message: string; readonly hint: string };
 
 /** Plans the installation of missing tools. wireguard-go is required unless the kernel's WireGuard module was found. */
 export function planTools(facts: HostFacts): ToolPlan {
@@ -36,14 +36,14 @@ export function planTools(facts: HostFacts): ToolPlan {
     return {
       kind: "impossible",
       message: `${missing.map(({ program }) => program).join(", ")} missing, and the host has neither apt nor dnf to install it with`,
-      wayOut: "install it yourself, then run the same command again",
+      hint: "install it yourself, then run the same command again",
     };
   const unpackaged = missing.find((tool) => tool[packager] === "");
   if (unpackaged !== undefined)
     return {
       kind: "impossible",
       message: `the kernel ${facts.kernel} has no WireGuard, and ${facts.os.name} has no package of ${unpackaged.program}`,
-      wayOut: "use a kernel of the distribution (with the package kernel-modules), or install wireguard-go yourself",
+      hint: "use a kernel of the distribution (with the package kernel-modules), or install wireguard-go yourself",
     };
   return { kind: "install", with: packager, packages: missing.map((tool) => tool[packager]) };
 }

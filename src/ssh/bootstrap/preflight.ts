@@ -46,7 +46,7 @@ export async function preflight(input: PreflightInput): Promise<PreflightResult>
   const findings = checkPreflight(facts, { ...context, ...clock });
   const blockers = findings.filter((finding) => finding.stops);
   const details = [
-    ...rootErrors.map(({ kind, message, wayOut = "" }) => ({ where: "root", message, wayOut, ...(kind && { kind }) })),
+    ...rootErrors.map(({ kind, message, hint = "" }) => ({ where: "root", message, hint, ...(kind && { kind }) })),
     ...blockers.map(({ stops: _stops, ...detail }) => detail),
   ];
   if (details.length === 0) return { facts, warnings: findings, formerId };
@@ -55,8 +55,7 @@ export async function preflight(input: PreflightInput): Promise<PreflightResult>
     "preflight_failed",
     `${shell.target} cannot join: ${count}${details.map(({ message }) => message).join("; ")}`,
     {
-      wayOut:
-        details.length === 1 ? (details[0]?.wayOut ?? "") : "solve these problems, then run the same command again",
+      hint: details.length === 1 ? (details[0]?.hint ?? "") : "solve these problems, then run the same command again",
       details,
     },
   );

@@ -52,8 +52,7 @@ export async function removeHost(input: RemoveInput): Promise<readonly string[]>
         "bootstrap_failed",
         `cannot uninstall davit from ${shell.target}: ${reasons.at(-1) ?? "there is no error message"}`,
         {
-          wayOut:
-            "solve the problem and run the same command again. With --force, davit removes the node and leaves the host as it is",
+          hint: "solve the problem and run the same command again. With --force, davit removes the node and leaves the host as it is",
           details: reasons.map((message) => ({ message })),
         },
       );

@@ -41,7 +41,7 @@ export async function updateAgent(
   const facts = await gatherFacts(shell, true);
   if (facts.installed.node === "") {
     throw new DavitError("bootstrap_failed", `cannot update the agent on ${shell.target}: the host is not a node`, {
-      wayOut: "add it first: davit node add",
+      hint: "add it first: davit node add",
     });
   }
   const binary = await input.binaryFor(architectureOfHost(facts));

@@ -222,11 +222,11 @@ const SUPPORTED_KEYWORDS = new Set([
   "globalknownhostsfile",
 ]);
 
-function configError(line: ConfigLine | undefined, message: string, wayOut?: string): DavitError {
+function configError(line: ConfigLine | undefined, message: string, hint?: string): DavitError {
   const location = line === undefined ? "" : `${line.file}:${line.line}: `;
   return new DavitError(
-    wayOut === undefined ? "invalid_input" : "not_supported",
+    hint === undefined ? "invalid_input" : "not_supported",
     `cannot read the SSH configuration: ${location}${message}`,
-    wayOut === undefined ? {} : { wayOut },
+    hint === undefined ? {} : { hint },
   );
 }

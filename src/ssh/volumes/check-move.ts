@@ -23,8 +23,8 @@ export type MoveCheck = {
 /** Rejects with `conflict` if the move cannot succeed, and with another code if a host cannot be checked. */
 export async function checkMove(check: MoveCheck): Promise<void> {
   const { from, to, volume, labels, replaces } = check;
-  const conflictError = (reason: string, wayOut: string): DavitError =>
-    new DavitError("conflict", `cannot move volume ${volume} to ${to.name}: ${reason}`, { wayOut });
+  const conflictError = (reason: string, hint: string): DavitError =>
+    new DavitError("conflict", `cannot move volume ${volume} to ${to.name}: ${reason}`, { hint });
   for (const host of [from, to]) {
     const containers = await unmanagedContainers(host, volume);
     if (containers.length > 0)
@@ -73,6 +73,6 @@ async function runAsRoot({ name, shell }: Host, argv: readonly string[]): Promis
   const { exitCode, stdout, stderr } = await shell.exec(argv, { root: true });
   if (exitCode === 0) return stdout;
   throw new DavitError("unavailable", `cannot check the volumes of ${name}: ${lastLine(stderr)}`, {
-    wayOut: `check Docker on ${name}: systemctl status docker`,
+    hint: `check Docker on ${name}: systemctl status docker`,
   });
 }

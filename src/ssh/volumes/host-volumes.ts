@@ -14,7 +14,7 @@ export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<stri
   const result = await shell.exec(argv, { root: true });
   if (result.exitCode !== 0)
     throw new DavitError("unavailable", `cannot list the volumes of ${shell.target}: ${lastLine(result.stderr)}`, {
-      wayOut: "check Docker on the host: systemctl status docker",
+      hint: "check Docker on the host: systemctl status docker",
     });
   const lines = result.stdout.split("\n").filter((line) => line !== "");
   return new Map(
@@ -75,6 +75,6 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   const containers = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
   const names = containers.stdout.split("\n").filter((name) => name !== "");
   if (names.length > 0)
-    throw new DavitError("in_use", `container ${names.join(", ")} has it`, { wayOut: "remove that container" });
+    throw new DavitError("in_use", `container ${names.join(", ")} has it`, { hint: "remove that container" });
   throw new DavitError("unavailable", lastLine(stderr));
 }

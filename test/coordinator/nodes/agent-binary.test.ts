@@ -64,7 +64,7 @@ test("compressing an agent binary that was replaced while the coordinator runs f
   write(VERSION_2);
   await expect(binary.pack()).rejects.toMatchObject({
     message: expect.stringContaining("was replaced while the coordinator is running"),
-    wayOut: expect.stringContaining("restart the coordinator"),
+    hint: expect.stringContaining("restart the coordinator"),
   });
   expect(files()).toEqual([]);
 });

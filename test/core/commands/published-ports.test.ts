@@ -105,7 +105,7 @@ describe("published ports", () => {
     expect(refused(port(22)).message).toBe(
       "cannot publish the ports of one_web: port 22/tcp is in use on n1 by sshd (pid 4)",
     );
-    expect(refused(port(22)).wayOut).toContain("on n1 and n2, or publish another port");
+    expect(refused(port(22)).hint).toContain("on n1 and n2, or publish another port");
     expect(refused(port(5_432)).message).toBe("cannot publish the ports of one_web: port 5432/tcp is in use on n2");
     expect(refused(port(5_432, 5_432, { hostIp: "127.0.0.1" })).message).toContain("in use on n2");
     expect(refused(port(51_820, 51_820, { protocol: "udp" })).message).toContain(

@@ -22,7 +22,7 @@ function without<Key extends keyof PeerMeasurement>(key: Key): Omit<PeerMeasurem
 }
 
 test("a peer connection that loses at most one packet in ten is rated good", () => {
-  expect(evaluatePeer("n1", good)).toEqual({ verdict: "good", problem: "", wayOut: "" });
+  expect(evaluatePeer("n1", good)).toEqual({ verdict: "good", problem: "", hint: "" });
   expect(evaluatePeer("n1", { ...good, small: { sent: 10, back: 9 } }).verdict).toBe("good");
 });
 
@@ -47,11 +47,11 @@ test.each([
     "large packets (1420 bytes) from n1 to n2 are lost, small ones arrive",
     "lower the MTU",
   ],
-] as const)("a peer connection with %s is rated bad, with a hint", (_what, measured, problem, wayOut) => {
+] as const)("a peer connection with %s is rated bad, with a hint", (_what, measured, problem, hint) => {
   const verdict = evaluatePeer("n1", measured);
   expect(verdict.verdict).toBe("bad");
   expect(verdict.problem).toContain(problem);
-  expect(verdict.wayOut).toContain(wayOut);
+  expect(verdict.hint).toContain(hint);
 });
 
 test("a peer connection that loses three packets in ten is rated poor", () => {

@@ -161,7 +161,7 @@ describe("SSH authentication", () => {
     const identities = [...Array.from({ length: 9 }, () => makeKey().privateKey), userKey()];
     const failure = await failureOf(join({ host: address, identities }));
     expect(failure.message).toContain("MaxAuthTries");
-    expect(failure.wayOut).toContain("IdentitiesOnly");
+    expect(failure.hint).toContain("IdentitiesOnly");
   });
 
   test("a join refuses an unknown host key that the user has not accepted, and shows its fingerprint", async () => {

@@ -35,12 +35,12 @@ export async function serveExec(
       "unavailable",
       `cannot run a command in task ${taskId}: it has no running container on this node`,
       {
-        wayOut: "see `davit service ps`",
+        hint: "see `davit service ps`",
       },
     );
   if (functionAssignmentOf(context, taskId) !== undefined && /^(\/bin\/)?(ba)?sh$/.test(request.argv[0] ?? ""))
     throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
-      wayOut: "see davit function logs, or run the function on your machine with davit function dev",
+      hint: "see davit function logs, or run the function on your machine with davit function dev",
     });
   const send = (type: number, payload: Uint8Array): void => void socket.write(encodeExecFrame(type, payload));
   const bufferedOutput: [number, Uint8Array][] = [];

@@ -36,7 +36,7 @@ export async function sendLogs(
   let container = containerOf(context, taskId, requestedAttempt);
   if (container === undefined && !(follow && isAssignedToRun(context, taskId))) {
     throw new DavitError("not_found", `cannot read the logs: task ${taskId} has no container on this node`, {
-      wayOut: "see `davit service ps` for why it has not started",
+      hint: "see `davit service ps` for why it has not started",
     });
   }
   const signal = startJsonLines(response);

@@ -19,11 +19,11 @@ export async function measurePeers(core: AgentCore, query: QueryReader<"peers">)
   const peer = mesh?.nodes.find((node) => node.nodeId === query.get("peer"));
   if (mesh === undefined || self === undefined)
     throw new DavitError("not_yet", "cannot measure the mesh: this node is not part of it yet", {
-      wayOut: "wait until the node is ready: davit node ls",
+      hint: "wait until the node is ready: davit node ls",
     });
   if (peer === undefined || peer === self)
     throw new DavitError("not_found", "cannot measure the mesh: this node does not know the other one yet", {
-      wayOut: "try again in a moment",
+      hint: "try again in a moment",
     });
   return await measurePeer(runOnHost, mesh, self, peer, query.get("stream") === "1");
 }

@@ -36,7 +36,7 @@ export async function serveBulk(
   const withStreamLimit = async (action: () => Promise<void>): Promise<void> => {
     if (openStreams >= MAX_STREAMS)
       throw new DavitError("too_many", `too many streams: ${MAX_STREAMS} are open on this node`, {
-        wayOut: "close some `logs -f` or `exec`",
+        hint: "close some `logs -f` or `exec`",
       });
     openStreams++;
     try {

@@ -86,7 +86,7 @@ export async function mustRun(
     .slice(0, 4)
     .join("; ");
   throw new DavitError("unavailable", `${action}: ${argv.slice(0, 4).join(" ")}: ${output}`, {
-    wayOut:
+    hint:
       result.exitCode === 127
         ? `install the package that has ${argv[0] ?? "it"} on the host, or run davit upgrade, which does it`
         : "see the agent's log on the host",

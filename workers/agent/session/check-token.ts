@@ -50,7 +50,7 @@ export async function checkRequest(context: RequestContext, token: string, scope
   const nowMs = context.issuerTime.nowMs();
   if (nowMs === undefined || newest === undefined) {
     throw new DavitError("not_yet", "check token: no coordinator has opened a session since the agent started", {
-      wayOut: "try again in a few seconds",
+      hint: "try again in a few seconds",
     });
   }
   const nowSeconds = Math.floor(nowMs / 1_000);

@@ -35,7 +35,7 @@ export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) 
       code: "too_large",
       where: "configs",
       message: `are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
-      wayOut: "put what is large into an image or a volume",
+      hint: "put what is large into an image or a volume",
     });
   const contents = new Map(configs.map(({ id, data }) => [id, data]));
   return [

@@ -105,8 +105,7 @@ function wildcardError(where: string, host: string): ValidationError {
     code: "invalid_input",
     where,
     message: `ingress ${host}: a wildcard certificate needs the ACME challenge dns-01, and the coordinator has no program for it`,
-    wayOut:
-      "start the coordinator with --acme-dns-hook PROGRAM, add your own certificate (davit certificate add), or list each host name",
+    hint: "start the coordinator with --acme-dns-hook PROGRAM, add your own certificate (davit certificate add), or list each host name",
   };
 }
 
@@ -125,7 +124,7 @@ function ingressPortConflicts(
     if (port === undefined || (!stackServices.has(spec) && !stackServices.has(routed))) return [];
     const { from } = port.published;
     const message = `publishes tcp port ${from}, which the ingress routes of ${routed.name} need on every node`;
-    const wayOut = "publish another port, or use an ingress route for this service too";
-    return [{ code: "conflict" as const, where: spec.name, message, wayOut }];
+    const hint = "publish another port, or use an ingress route for this service too";
+    return [{ code: "conflict" as const, where: spec.name, message, hint }];
   });
 }

@@ -86,7 +86,7 @@ function validateSchedule(
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;
     const scheduleError = validationError(where, error.message);
-    return [error.wayOut === undefined ? scheduleError : { ...scheduleError, wayOut: error.wayOut }];
+    return [error.hint === undefined ? scheduleError : { ...scheduleError, hint: error.hint }];
   }
 }
 

@@ -70,12 +70,12 @@ function validateSideBySide(
         name,
         `update: ${kind} runs two versions side by side, and on_lease_lost: stop forbids two of a slot`,
       ),
-      wayOut: "leave the strategy out: the old task then stops first",
+      hint: "leave the strategy out: the old task then stops first",
     });
   else if (needsStopFirst(template))
     errors.push({
       ...validationError(name, `update: ${kind} runs two versions side by side, and both would write to its volume`),
-      wayOut: "mount the volume read-only, or leave the strategy out: the old task then stops first",
+      hint: "mount the volume read-only, or leave the strategy out: the old task then stops first",
     });
   // Only host-mode ports belong to a single task. Every node serves an ingress-mode port, whatever runs there.
   const fixedHostPort = template.ports.find(
@@ -87,8 +87,7 @@ function validateSideBySide(
         name,
         `update: ${kind} runs two versions side by side on every node, and both would take port ${fixedHostPort.published.from}`,
       ),
-      wayOut:
-        "publish the port with mode: ingress, or a range of ports, or leave the strategy out: the old task then stops first",
+      hint: "publish the port with mode: ingress, or a range of ports, or leave the strategy out: the old task then stops first",
     });
   return errors;
 }

@@ -72,7 +72,7 @@ export function validateStackSecrets(
       code: "not_found",
       where: `secrets.${name}`,
       message: `there is no secret '${name}'${suggestion === undefined ? "" : `; did you mean ${suggestion}?`}`,
-      wayOut: `create it: davit secret create ${name}`,
+      hint: `create it: davit secret create ${name}`,
     });
   }
   return errors;
@@ -94,7 +94,7 @@ function validateSecretChange(
     code: "in_use",
     where: `secrets.${existing.name}`,
     message: `its value cannot change: backups of ${encrypted.map(({ name }) => name).join(", ")} can be read with its present value only`,
-    wayOut: "keep the value, or give the secret with the new value another name",
+    hint: "keep the value, or give the secret with the new value another name",
   } as const;
   return [error];
 }
@@ -106,7 +106,7 @@ function nameTakenErrors(existing: Secret): readonly ValidationError[] {
     code: "already_exists",
     where: `secrets.${existing.name}`,
     message: `the name is taken: that secret ${owner}`,
-    wayOut: "write external: true to use it, or give yours another name",
+    hint: "write external: true to use it, or give yours another name",
   } as const;
   return [error];
 }

@@ -33,14 +33,14 @@ export function validateSize(
       code: "too_large",
       where: spec.name,
       message: `its specification has ${describeSize(serviceBytes)}, and the limit is ${describeSize(MAX_SERVICE_BYTES)}`,
-      wayOut: "move large values of environment, command and labels into configs. A YAML alias counts at each use",
+      hint: "move large values of environment, command and labels into configs. A YAML alias counts at each use",
     });
   if (ingressBytes > MAX_INGRESS_BYTES)
     errors.push({
       code: "too_large",
       where: spec.name,
       message: `its ingress routes have ${describeSize(ingressBytes)}, and the limit is ${describeSize(MAX_INGRESS_BYTES)}`,
-      wayOut: "shorten their headers and pages. A YAML alias counts at each use",
+      hint: "shorten their headers and pages. A YAML alias counts at each use",
     });
   return errors;
 }

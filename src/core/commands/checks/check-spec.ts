@@ -152,8 +152,7 @@ function validateFailover(
       where: name,
       message:
         "x-davit.on_lease_lost: stop is not supported yet: it needs a watchdog on the node that works without the agent",
-      wayOut:
-        "leave it out. With a local volume, no second copy starts on another node anyway. To give a lost node time to return, set replace_after",
+      hint: "leave it out. With a local volume, no second copy starts on another node anyway. To give a lost node time to return, set replace_after",
     });
   if (onLeaseLost === "stop" && isJobMode(mode))
     errors.push(validationError(name, "x-davit.on_lease_lost: stop is not possible for jobs"));

@@ -17,9 +17,9 @@ export function throwIfInvalid(action: string, errors: readonly ValidationError[
     errors.length === 1
       ? `cannot ${action}: ${first.where === undefined || action.endsWith(first.where) ? "" : `${first.where}: `}${first.message}`
       : `cannot ${action}: ${errors.length} problems`;
-  const wayOut = errors.length === 1 ? first.wayOut : "nothing was changed. Correct these problems, then try again";
+  const hint = errors.length === 1 ? first.hint : "nothing was changed. Correct these problems, then try again";
   throw new DavitError(mostSerious.code, message, {
-    ...(wayOut === undefined ? {} : { wayOut }),
+    ...(hint === undefined ? {} : { hint }),
     details: errors.map(({ code: _code, ...detail }) => detail),
   });
 }

@@ -83,7 +83,7 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
       "not_supported",
       `cannot deploy ${spec.name}: its mode cannot change from ${service.mode.kind} to ${spec.mode.kind}`,
       {
-        wayOut: `remove the service first (davit service rm ${spec.name}), or give it another name`,
+        hint: `remove the service first (davit service rm ${spec.name}), or give it another name`,
       },
     );
   }

@@ -86,7 +86,7 @@ export function removeStack(input: { readonly name: string; readonly volumes: bo
     if (!stackExists) {
       const volumesNote = volumes.length > 0 ? ` (only its volumes are left)` : "";
       throw new DavitError("not_found", `there is no stack '${input.name}'${volumesNote}`, {
-        wayOut: "list the stacks: davit stack ls",
+        hint: "list the stacks: davit stack ls",
       });
     }
     const warnings = input.volumes

@@ -61,8 +61,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
       "conflict",
       `cannot deploy ${deploy.stack}: volume ${spec.name} exists, and the driver, options and per_replica of a volume cannot change`,
       {
-        wayOut:
-          "give the new volume another name and copy the data. Or first remove the stack with its volumes: davit stack rm --volumes",
+        hint: "give the new volume another name and copy the data. Or first remove the stack with its volumes: davit stack rm --volumes",
       },
     );
   }
@@ -83,11 +82,11 @@ function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing:
   const ownership = isOwned ? `belongs to stack ${manager}` : `gets its backups and second copy from stack ${manager}`;
   const message = `cannot deploy ${stack}: volume ${spec.name} ${ownership}`;
   if (ownerOf(spec) !== undefined)
-    throw new DavitError("conflict", message, { wayOut: "declare it with external: true" });
+    throw new DavitError("conflict", message, { hint: "declare it with external: true" });
   if (!hasBackupOrReplica(spec)) return;
   if (!hasSameSettings(existing, spec))
     throw new DavitError("conflict", `${message}, so this file cannot set x-davit.backup or x-davit.copies for it`, {
-      wayOut: `remove these keys here, and set them in the file of stack ${manager}`,
+      hint: `remove these keys here, and set them in the file of stack ${manager}`,
     });
   if (isOwned)
     warnings.push(
@@ -102,7 +101,7 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
   );
   if (mountingService !== undefined) {
     throw new DavitError("in_use", `cannot remove volume ${volume.name}: service ${mountingService.name} mounts it`, {
-      wayOut: "keep the volumes, or remove that service first",
+      hint: "keep the volumes, or remove that service first",
     });
   }
   deploy.changeSet.remove("volume", volume);

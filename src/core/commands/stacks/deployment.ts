@@ -26,7 +26,7 @@ export type DeployContext = {
 export function nameTakenError(resourceKind: string, name: string, owner: string | undefined): DavitError {
   const ownership = owner === undefined ? "belongs to no stack" : `belongs to stack ${owner}`;
   return new DavitError("already_exists", `cannot create ${resourceKind} ${name}: it exists and ${ownership}`, {
-    wayOut: `give the stack or the ${resourceKind} another name`,
+    hint: `give the stack or the ${resourceKind} another name`,
   });
 }
 

@@ -26,7 +26,7 @@ export function ensureDefaultPassword(state: State, value: SecretValue, context:
       "not_found",
       `the secret ${PASSWORD_SECRET} is gone, with which ${encryptedVolume.name} was backed up`,
       {
-        wayOut: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
+        hint: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
       },
     );
   const changeSet = new ChangeSet();
@@ -67,7 +67,7 @@ export function backupSecrets(
       const value = state.secretValue.get(secretNamed(state, name)?.value ?? "");
       if (value !== undefined) return [variable, unseal(value.sealed)];
       throw new DavitError("not_found", `the backups of ${volume.name} need the secret ${name}, which is not there`, {
-        wayOut: `create it: davit secret create ${name}`,
+        hint: `create it: davit secret create ${name}`,
       });
     }),
   );

@@ -63,7 +63,7 @@ function throwIfNameConflict(volume: Volume | undefined): void {
     "conflict",
     `cannot deploy ${stack ?? ""}: volume ${name} already has the data of the folder '${folder?.path ?? ""}'`,
     {
-      wayOut: "set another name for the volume that is declared under volumes: at the top level",
+      hint: "set another name for the volume that is declared under volumes: at the top level",
     },
   );
 }

@@ -63,7 +63,7 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
       "conflict",
       `cannot create volume ${name}: the name is reserved for a replica of ${baseName}`,
       {
-        wayOut: "give the volume another name. To mount the volume of that replica, scale its service up first",
+        hint: "give the volume another name. To mount the volume of that replica, scale its service up first",
       },
     );
   if (perReplica !== true) return;
@@ -75,7 +75,7 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
       "conflict",
       `cannot create volume ${name}: a replica's own volume would be ${conflicting.name}`,
       {
-        wayOut: "give the volume another name",
+        hint: "give the volume another name",
       },
     );
 }
@@ -89,7 +89,7 @@ export function resolveDataVolume(state: State, ref: string, verb: string): Volu
   if (volume.perReplica !== true) return volume;
   const names = perReplicaVolumesOf(state, volume).map(({ name }) => name);
   throw new DavitError("conflict", `${verb} ${volume.name}: each replica has a volume of its own`, {
-    wayOut: names.length === 0 ? "scale its service up first" : `name one of them: ${names.join(", ")}`,
+    hint: names.length === 0 ? "scale its service up first" : `name one of them: ${names.join(", ")}`,
   });
 }
 

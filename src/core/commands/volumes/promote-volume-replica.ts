@@ -31,17 +31,17 @@ export function promoteVolumeReplica(ref: string, worldOf: (state: State) => Wor
     const replica = volumeReplicaOf(state, volume.id);
     if (replica?.atMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        wayOut: `wait for its node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
+        hint: `wait for its node, or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
       });
     const world = worldOf(state);
     const primaryNodeId = primaryNodeOf(state, replica);
     if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready")
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
-        wayOut: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
+        hint: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
       });
     const blocker = promotionBlocker(world, replica, nowMs);
     if (blocker !== undefined)
-      throw new DavitError("unavailable", `${prefix}: ${blocker}`, { wayOut: "see davit node ls" });
+      throw new DavitError("unavailable", `${prefix}: ${blocker}`, { hint: "see davit node ls" });
     return { ...promote(state, replica, nowMs), result: volume };
   };
 }

@@ -35,20 +35,20 @@ export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUp
     const prefix = `cannot back up ${volume.name}`;
     if (repository !== undefined && parseRepository(repository) === undefined)
       throw new DavitError("invalid_input", `${prefix}: '${repository}' is no place for backups`, {
-        wayOut: `write one of ${REPOSITORY_FORMS}`,
+        hint: `write one of ${REPOSITORY_FORMS}`,
       });
     if (repository !== undefined && volume.backup !== undefined && volume.backup.repository !== repository)
       throw new DavitError(
         "conflict",
         `${prefix}: its Compose file says that backups go to ${volume.backup.repository}`,
         {
-          wayOut: "leave out --to, or change x-davit.backup and deploy",
+          hint: "leave out --to, or change x-davit.backup and deploy",
         },
       );
     const next = repository === undefined || volume.backup !== undefined ? before : { ...before, repository };
     if (repositoryOf(volume, next) === undefined)
       throw new DavitError("conflict", `${prefix}: it is not known where backups go`, {
-        wayOut: `name a place: davit volume backup ${volume.name} --to NODE:/PATH`,
+        hint: `name a place: davit volume backup ${volume.name} --to NODE:/PATH`,
       });
     return requestRun(next, volume, { kind: "backup", nodeId: node.id }, context);
   };
@@ -61,7 +61,7 @@ export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volu
     const before = backupOf(state, volume.id);
     if (before.last === undefined)
       throw new DavitError("conflict", `try a restore of ${volume.name}: it has no backup yet`, {
-        wayOut: `make one: davit volume backup ${volume.name}`,
+        hint: `make one: davit volume backup ${volume.name}`,
       });
     return requestRun(before, volume, { kind: "verify", nodeId: node.id }, context);
   };
@@ -84,10 +84,10 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     const before = backupOf(state, volume.id);
     if (!/^(latest|[0-9a-f]{4,64})$/.test(snapshot))
       throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is no id of a backup`, {
-        wayOut: `see them: davit volume snapshots ${volume.name}`,
+        hint: `see them: davit volume snapshots ${volume.name}`,
       });
     if (repositoryOf(withReadSettings(volume, before), before) === undefined)
-      throw new DavitError("conflict", `${prefix}: it has no backups`, { wayOut: "see davit volume ls" });
+      throw new DavitError("conflict", `${prefix}: it has no backups`, { hint: "see davit volume ls" });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef).id;
     const [primaryNodeId = "", ...others] = state.volumePin.get(volume.id)?.nodeIds ?? [];
     if (node === undefined && others.length === 0 && primaryNodeId !== "" && !input.isConnected(primaryNodeId))
@@ -95,7 +95,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
         "unavailable",
         `${prefix}: ${state.node.get(primaryNodeId)?.name ?? "its node"} does not answer`,
         {
-          wayOut: `restore it to another node: davit volume restore ${volume.name} --node NODE`,
+          hint: `restore it to another node: davit volume restore ${volume.name} --node NODE`,
         },
       );
     const importInput = { ref: volume.id, node, worldOf };
@@ -140,7 +140,7 @@ function requestRun(
       return unchanged(volume);
     if (active.kind !== "backup" || run.kind !== "backup")
       throw new DavitError("conflict", `${volume.name}: a ${active.kind} of it is under way`, {
-        wayOut: `wait for its end: davit volume inspect ${volume.name}`,
+        hint: `wait for its end: davit volume inspect ${volume.name}`,
       });
   }
   const changeSet = new ChangeSet();

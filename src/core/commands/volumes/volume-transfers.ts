@@ -48,7 +48,7 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
     if (existing?.to === to.id || (existing === undefined && from.id === to.id)) return unchanged(volume);
     if (existing !== undefined)
       throw new DavitError("conflict", `${prefix}: other data of it is on its way`, {
-        wayOut: `see davit volume ls; davit volume move ${volume.name} ${from.name} ends a move`,
+        hint: `see davit volume ls; davit volume move ${volume.name} ${from.name} ends a move`,
       });
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
@@ -57,7 +57,7 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
     const reason = targetNodeProblem(world, nowMs, volumeIds, to.id);
     if (reason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${reason}`, {
-        wayOut: "davit service explain SERVICE shows what its tasks need",
+        hint: "davit service explain SERVICE shows what its tasks need",
       });
     const record: VolumeTransfer = { id: newId(), volumeIds, from: from.id, to: to.id, startedAtMs: nowMs };
     const changeSet = new ChangeSet();
@@ -79,7 +79,7 @@ function chooseTargetNode(world: World, nowMs: number, volumes: readonly Volume[
     "conflict",
     `${prefix}: no other node takes it: ${"reason" in placement ? placement.reason : ""}`,
     {
-      wayOut: "davit service explain SERVICE shows what its tasks need",
+      hint: "davit service explain SERVICE shows what its tasks need",
     },
   );
 }
@@ -90,12 +90,12 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
   const [id, ...others] = nodeIds;
   if (others.length > 0)
     throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
-      wayOut: "the volumes of a global service stay on their nodes",
+      hint: "the volumes of a global service stay on their nodes",
     });
   const node = id === undefined ? undefined : state.node.get(id);
   if (node !== undefined) return node;
   throw new DavitError("conflict", `${prefix}: no node has data of it yet`, {
-    wayOut: "start a service that uses it. To bring data in before, name a node with --node",
+    hint: "start a service that uses it. To bring data in before, name a node with --node",
   });
 }
 
@@ -116,16 +116,16 @@ function checkCopyable(volume: Volume, prefix: string): void {
   const reason = uncopyableReason(volume);
   if (reason === undefined) return;
   throw new DavitError("conflict", `${prefix}: davit cannot copy the data of ${volume.name}: ${reason}`, {
-    wayOut: "copy the data yourself",
+    hint: "copy the data yourself",
   });
 }
 
 function checkNodeCanCopy({ state, presence }: World, { id, name }: Node, prefix: string): void {
   if (presence.get(id) !== "ready")
-    throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { wayOut: "see davit node ls" });
+    throw new DavitError("unavailable", `${prefix}: ${name} does not answer`, { hint: "see davit node ls" });
   if ((state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS) return;
   throw new DavitError("not_supported", `${prefix}: the agent of ${name} is too old to copy data`, {
-    wayOut: "run davit upgrade, then try again",
+    hint: "run davit upgrade, then try again",
   });
 }
 
@@ -168,14 +168,14 @@ export function resolveImportTarget(
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
   checkNodeCanCopy(worldOf(state), node, prefix);
   if (transferOf(state, volume.id) !== undefined)
-    throw new DavitError("conflict", `${prefix}: other data of it is on its way`, { wayOut: "see davit volume ls" });
+    throw new DavitError("conflict", `${prefix}: other data of it is on its way`, { hint: "see davit volume ls" });
   const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
   const isGlobal = [...state.service.values()].some(
     (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
   );
   if (nodeIds.length > 0 && !nodeIds.includes(node.id) && !isGlobal)
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
-      wayOut: `import it there, then run davit volume move ${volume.name} ${node.name}`,
+      hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
     });
   return { volume, node, replaces: [...nodeIds, ...madeOn, ...old].includes(node.id) };
 }

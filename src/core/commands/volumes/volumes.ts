@@ -34,7 +34,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
       throw new DavitError(
         "in_use",
         `cannot remove volume ${volume.name}: ${users.join(", ")} ${users.length === 1 ? "mounts" : "mount"} it`,
-        { wayOut: "remove the services first" },
+        { hint: "remove the services first" },
       );
     }
     const volumes = volumesToRemove(state, volume);
@@ -43,7 +43,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
     );
     if (isUsedByTask)
       throw new DavitError("in_use", `cannot remove volume ${volume.name}: a task that is stopping still has it`, {
-        wayOut: "try again when it has stopped",
+        hint: "try again when it has stopped",
       });
     const changeSet = new ChangeSet();
     for (const member of volumes) removeOne(state, changeSet, member, withData, nowMs);
@@ -115,7 +115,7 @@ function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
   if (nodes.length === 0) return;
   const agents = nodes.length === 1 ? "the agent is" : "the agents are";
   throw new DavitError("not_supported", `${prefix}: ${agents} too old to delete data on ${nodes.join(", ")}`, {
-    wayOut: "run davit upgrade, then try again",
+    hint: "run davit upgrade, then try again",
   });
 }
 
@@ -140,7 +140,7 @@ export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Co
     const prefix = `forget the data of ${volume.name}`;
     if (!isPinnedVolume(volume))
       throw new DavitError("conflict", `${prefix}: it is not on one node's disk, so every node can use it`, {
-        wayOut: `see why its service waits: davit service explain SERVICE`,
+        hint: `see why its service waits: davit service explain SERVICE`,
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
@@ -150,7 +150,7 @@ export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Co
     if (activeTask !== undefined) {
       const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
       throw new DavitError("in_use", `${prefix}: ${taskName(activeTask, state)} uses it on ${nodeName}`, {
-        wayOut: `stop it first: davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0, or davit node drain ${nodeName}`,
+        hint: `stop it first: davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0, or davit node drain ${nodeName}`,
       });
     }
     const changeSet = new ChangeSet();

@@ -281,7 +281,7 @@ describe("deploy validation", () => {
     );
     expect(error).toMatchObject({
       code: "not_supported",
-      wayOut: expect.stringContaining("davit service rm shop_web") as string,
+      hint: expect.stringContaining("davit service rm shop_web") as string,
     });
   });
 });

@@ -116,7 +116,7 @@ describe("volume forget", () => {
     expect(() => shop.forget()).toThrow(
       expect.objectContaining({
         message: `forget the data of data: shop_db.1 uses it on ${shop.dataNode}`,
-        wayOut: `stop it first: davit service scale shop_db=0, or davit node drain ${shop.dataNode}`,
+        hint: `stop it first: davit service scale shop_db=0, or davit node drain ${shop.dataNode}`,
       }),
     );
   });

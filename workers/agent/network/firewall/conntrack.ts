@@ -211,7 +211,7 @@ export class Conntrack implements ConnectionCounter {
     const result = await this.#run(["conntrack", "-D", ...filter]);
     if (result.exitCode === 0 || matchedNothing(result)) return;
     throw new DavitError("unavailable", `end connections (conntrack -D ${filter.join(" ")}): ${result.stderr.trim()}`, {
-      wayOut:
+      hint:
         result.exitCode === 127
           ? "install the package conntrack on the host, or run davit upgrade, which does it"
           : "see the agent's log on the host",

@@ -54,7 +54,7 @@ export class LinuxHost implements FirewallHost {
     throw new DavitError(
       "unavailable",
       `cannot isolate the containers of this host from each other: net.bridge.bridge-nf-call-iptables is not 1${writeError === undefined ? "" : `: ${writeError}`}`,
-      { wayOut: "load the kernel's module br_netfilter on the host: modprobe br_netfilter" },
+      { hint: "load the kernel's module br_netfilter on the host: modprobe br_netfilter" },
     );
   }
 

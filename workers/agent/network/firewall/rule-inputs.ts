@@ -53,7 +53,7 @@ export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresse
       "unavailable",
       `cannot create the packet rules: the coordinator's routes do not have ${view.node.nodeName} yet`,
       {
-        wayOut: "the coordinator sends new routes when the node has joined. See davit node ls",
+        hint: "the coordinator sends new routes when the node has joined. See davit node ls",
       },
     );
   }

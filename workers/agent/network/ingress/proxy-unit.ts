@@ -78,7 +78,7 @@ export class ProxyUnit {
       "unavailable",
       `cannot start the ingress proxy: ${errorLines.at(-1)?.trim() ?? result.stderr.trim()}`,
       {
-        wayOut: `see journalctl -u ${INGRESS_UNIT} on the host`,
+        hint: `see journalctl -u ${INGRESS_UNIT} on the host`,
       },
     );
   }
@@ -112,7 +112,7 @@ export class ProxyUnit {
     if (result.exitCode === 0) return undefined;
     if (result.exitCode === 127)
       throw new DavitError("unavailable", "cannot start the ingress proxy: this host has no HAProxy", {
-        wayOut: "install its package haproxy, or join the host again (davit node add), which does",
+        hint: "install its package haproxy, or join the host again (davit node add), which does",
       });
     const errorLines = `${result.stderr}${result.stdout}`.split("\n").filter((line) => !line.startsWith("[NOTICE]"));
     return errorLines.join("\n").trim();

@@ -161,7 +161,7 @@ export class MeshController implements NetworkController {
     throw new DavitError(
       "unavailable",
       `${ACTION}: ${MESH_LINK} did not come: this kernel has no WireGuard, and wireguard-go does not run`,
-      { wayOut: `install wireguard-go (join the host again), then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\`` },
+      { hint: `install wireguard-go (join the host again), then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\`` },
     );
   }
 
@@ -213,7 +213,7 @@ export class MeshController implements NetworkController {
       await writeFile(path, value);
     } catch (cause) {
       throw new DavitError("unavailable", `${ACTION}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
-        wayOut: name.startsWith("net/bridge/")
+        hint: name.startsWith("net/bridge/")
           ? "load br_netfilter (modprobe br_netfilter) and name it in /etc/modules-load.d"
           : `set it on the host: sysctl -w ${name.replaceAll("/", ".")}=${value}`,
         cause,
