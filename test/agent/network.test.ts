@@ -250,22 +250,22 @@ describe("routes on a node", () => {
 
   test("a slow or failing ingress delays only the acknowledgement of routes, not the start of tasks", async () => {
     const firewall = new RecordingController("firewall");
-    const door = Object.assign(new RecordingController("ingress"), { isForCallers: true as const });
-    const { world, side } = await startAgent([firewall, door]);
+    const ingress = Object.assign(new RecordingController("ingress"), { isForCallers: true as const });
+    const { world, side } = await startAgent([firewall, ingress]);
     let release = (): void => {};
-    door.hold = new Promise((resolve) => (release = resolve));
+    ingress.hold = new Promise((resolve) => (release = resolve));
     const { session } = await connect(world, side);
     expect(world.engine.running).toHaveLength(1);
     expect(side.routesApplied).toEqual([]);
     assignSecondTask(side, session);
     await world.clock.advance(100);
     expect(world.engine.running).toHaveLength(2);
-    door.error = "the proxy does not answer";
+    ingress.error = "the proxy does not answer";
     release();
     await world.clock.advance(100);
     expect((await world.core.nodeFacts()).networkTrouble).toBe("ingress: the proxy does not answer");
     expect(side.routesApplied).toEqual([]);
-    door.error = undefined;
+    ingress.error = undefined;
     await world.clock.advance(2_000);
     expect(side.routesApplied.at(-1)).toBe(2);
   });

@@ -192,7 +192,11 @@ describe("the agent's planner", () => {
   test("the agent's plan is empty without assignments, whatever containers exist", () => {
     fc.assert(
       fc.property(anyInput, (input) => {
-        expect(planAgent({ ...input, node: undefined })).toMatchObject({ operations: [], runs: [], forget: [] });
+        expect(planAgent({ ...input, node: undefined })).toMatchObject({
+          operations: [],
+          runs: [],
+          removedTaskIds: [],
+        });
       }),
     );
   });

@@ -17,9 +17,9 @@ describe("argument preprocessing", () => {
 
   test("--host is accepted before or after the command and requires a value", () => {
     const host = "ssh://admin@10.0.0.1";
-    const words = ["node", "ls"];
-    expect(prepareArguments(["--host", host, ...words])).toEqual({ host, wantsJson: false, words });
-    expect(prepareArguments([...words, `--host=${host}`])).toEqual({ host, wantsJson: false, words });
+    const args = ["node", "ls"];
+    expect(prepareArguments(["--host", host, ...args])).toEqual({ host, wantsJson: false, args });
+    expect(prepareArguments([...args, `--host=${host}`])).toEqual({ host, wantsJson: false, args });
     expect(() => prepareArguments(["node", "ls", "--host"])).toThrow("--host needs a value");
     expect(() => prepareArguments(["--host", "--json", "node", "ls"])).toThrow("--host needs a value");
   });

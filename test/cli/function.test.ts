@@ -164,9 +164,9 @@ test("an --env value with dollar signs, quotes and a newline reaches the functio
 });
 
 test("--host means the coordinator before `function deploy`, and the function's host name after it", () => {
-  const words = ["function", "deploy", "a.ts", "--host", "a.test"];
-  expect(prepareArguments(words)).toMatchObject({ host: undefined, words });
-  expect(prepareArguments(["--host", "ssh://boss", ...words])).toMatchObject({ host: "ssh://boss", words });
+  const args = ["function", "deploy", "a.ts", "--host", "a.test"];
+  expect(prepareArguments(args)).toMatchObject({ host: undefined, args });
+  expect(prepareArguments(["--host", "ssh://boss", ...args])).toMatchObject({ host: "ssh://boss", args });
   expect(prepareArguments(["function", "ls", "--host", "ssh://boss"]).host).toBe("ssh://boss");
 });
 

@@ -187,7 +187,7 @@ describe("errors", () => {
         message: error.message,
         hint: "give it a node",
         wayOut: "give it a node",
-        details: [{ ...error.details[0], hint: "mend it" }],
+        details: [{ ...error.details[0], hint: "mend it", wayOut: "mend it" }],
       },
     });
     expect(JSON.parse(renderErrorAsJson("oops"))).toMatchObject({ error: { code: "internal", message: "oops" } });

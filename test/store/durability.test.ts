@@ -32,17 +32,17 @@ function runAndKillWriter(dataDir: string, killAfterMs: number): Promise<WriterR
     const child = spawn(process.execPath, [WRITER, dataDir], { stdio: ["ignore", "pipe", "pipe"] });
     let said = "";
     let failed = "";
-    let isDoomed = false;
+    let isToBeKilled = false;
     child.stderr.on("data", (data) => void (failed += String(data)));
     child.stdout.on("data", (data) => {
       said += String(data);
-      if (isDoomed || !said.includes("ack ")) return;
-      isDoomed = true;
+      if (isToBeKilled || !said.includes("ack ")) return;
+      isToBeKilled = true;
       setTimeout(() => child.kill("SIGKILL"), killAfterMs);
     });
     child.on("error", reject);
     child.on("close", () => {
-      if (!isDoomed) return reject(new Error(`the writer ended by itself: ${failed}`));
+      if (!isToBeKilled) return reject(new Error(`the writer ended by itself: ${failed}`));
       const whole = said.split("\n").slice(0, -1);
       const loaded = whole[0]?.split(" ").slice(1).map(Number) ?? [];
       resolve({ loaded, acknowledged: Number(whole.findLast((line) => line.startsWith("ack "))?.split(" ")[1] ?? 0) });

@@ -54,7 +54,7 @@ const COMMON = new Set(["package.json"]);
 
 /** Matches type-only imports and exports, which load nothing at runtime. */
 const TYPES = /^(?:import|export) type\s[^"';]*\sfrom\s+"[^"]+"/gm;
-const IMPORT = /(?:\bfrom|\bimport)\s*\(?\s*["']([^"']+)["']/g;
+const IMPORT = /(?:^(?:import|export)\s[^"';]*\bfrom\s*|^import\s+|\bimport\(\s*)["']([^"']+)["']/gm;
 
 /** Returns the module of a path relative to the project root, or undefined if the path is in no module. */
 export function moduleOf(path: string): string | undefined {

@@ -48,6 +48,13 @@ function isTidyItself(path: string): boolean {
 
 const LATER = /\b(TODO|FIXME|XXX)\b/;
 
+/** Metaphors that once were names. docs/internals.md lists the terms to use. */
+const RETIRED_NAMES =
+  /(?:\b|_|[a-z](?=[A-Z]))(?:[Dd]oors?|[Ss]eat|[Dd]esk|[Oo]bedience|[Cc]hores?|[Dd]oomed|[Hh]omeOf|[Hh]omeless|[Pp]atience)(?![a-z])|(?:\b|_)(?:DOORS?|SEATS?|PATIENCE|WAY_OUT)(?![A-Z])/;
+/** The only source files that name the released JSON field `wayOut`. */
+const WRITES_RELEASED_JSON =
+  /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/transport|api\/nodes|cli\/node\/check)\.ts$/;
+
 export const RULES: readonly Rule[] = [
   {
     name: "opens with one to eight lines of comment",
@@ -63,6 +70,23 @@ export const RULES: readonly Rule[] = [
     on: isCode,
     fault: (_, path) => (/(^|\/)[a-z0-9]+(-[a-z0-9]+)*(\.test)?\.tsx?$/.test(path) ? undefined : path),
   },
+  {
+    name: "uses no retired name",
+    on: (path) => isCode(path) && !isTidyItself(path),
+    // strings are left out: names in stored data and in the kernel's packet rules cannot change
+    fault: (text) =>
+      text
+        .replaceAll(/"[^"\n]*"|`[^`]*`/g, "")
+        .split("\n")
+        .find((line) => RETIRED_NAMES.test(line))
+        ?.trim(),
+  },
+  never(
+    "calls a hint `hint`",
+    /wayOut/,
+    (path) => /^(src|workers)\//.test(path) && !WRITES_RELEASED_JSON.test(path),
+    true,
+  ),
   never("leaves nothing to do later", LATER, (path) => isCode(path) || path.endsWith(".sql"), true),
   never("has no any", /(:|\bas|<|,)\s*any\b(?!\w)\s*([;,)=>[\]|&]|$)/),
   never(

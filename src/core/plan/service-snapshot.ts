@@ -112,8 +112,8 @@ export function evaluateTask(
 }
 
 /** Whether the task is healthy or completed, so that nothing has to wait for it. */
-export function isWorking({ isHealthy: isInService, isCompleted }: EvaluatedTask): boolean {
-  return isInService || isCompleted;
+export function isWorking(task: EvaluatedTask): boolean {
+  return task.isHealthy || task.isCompleted;
 }
 
 /** Groups the tasks of one slot by their state. */

@@ -42,9 +42,9 @@ describe("random load balancing", () => {
   test("random balancing gives equal shares to equal weights, and its last rule has no condition", () => {
     const ways = balanceRules(three, "random");
     expect(ways).toEqual([
-      { when: "numgen random mod 3 < 1", target: "10.210.1.10" },
-      { when: "numgen random mod 2 < 1", target: "10.210.2.10" },
-      { when: "", target: "10.210.3.10" },
+      { condition: "numgen random mod 3 < 1", target: "10.210.1.10" },
+      { condition: "numgen random mod 2 < 1", target: "10.210.2.10" },
+      { condition: "", target: "10.210.3.10" },
     ]);
     for (const share of trafficShares(ways).values()) expect(share).toBeCloseTo(1 / 3);
   });
@@ -52,7 +52,7 @@ describe("random load balancing", () => {
   test("random balancing splits traffic by weight, with the weights reduced to the smallest integers", () => {
     const weighed = [endpoint("10.210.1.10", { weight: 90 }), endpoint("10.210.2.10", { weight: 10 })];
     const ways = balanceRules([...weighed, endpoint("10.210.3.10", { weight: 100 })], "random", 80);
-    expect(ways[0]).toEqual({ when: "numgen random mod 20 < 9", target: "10.210.1.10:80" });
+    expect(ways[0]).toEqual({ condition: "numgen random mod 20 < 9", target: "10.210.1.10:80" });
     const shares = trafficShares(ways);
     expect(shares.get("10.210.1.10:80")).toBeCloseTo(0.45);
     expect(shares.get("10.210.2.10:80")).toBeCloseTo(0.05);
@@ -60,8 +60,10 @@ describe("random load balancing", () => {
   });
 
   test("a service with one endpoint gets a single unconditional rule in both balancing modes", () => {
-    expect(balanceRules([endpoint("10.210.1.10")], "random")).toEqual([{ when: "", target: "10.210.1.10" }]);
-    expect(balanceRules([endpoint("10.210.1.10")], "client", 80)).toEqual([{ when: "", target: "10.210.1.10:80" }]);
+    expect(balanceRules([endpoint("10.210.1.10")], "random")).toEqual([{ condition: "", target: "10.210.1.10" }]);
+    expect(balanceRules([endpoint("10.210.1.10")], "client", 80)).toEqual([
+      { condition: "", target: "10.210.1.10:80" },
+    ]);
   });
 });
 

@@ -65,16 +65,16 @@ const tables: fc.Arbitrary<Ruleset> = fc
     maxLength: 6,
   })
   .map((parts) => {
-    const doors = new Map<string, string>();
-    const sets = new Map<string, NamedSet>([["doors", { type: "ipv4_addr : verdict", elements: doors }]]);
+    const services = new Map<string, string>();
+    const sets = new Map<string, NamedSet>([["services", { type: "ipv4_addr : verdict", elements: services }]]);
     const chains = new Map<string, Chain>([
-      ["base", { hook: "type filter hook forward priority 0;", rules: ["ip daddr vmap @doors"] }],
+      ["base", { hook: "type filter hook forward priority 0;", rules: ["ip daddr vmap @services"] }],
     ]);
     for (const { id, variant } of parts) {
       const members = Array.from({ length: variant }, (_, at) => [`10.0.${id}.${at}`, ""] as const);
       sets.set(`net${id}`, { type: "ipv4_addr", elements: new Map(members) });
       chains.set(`to${id}`, { rules: [`ip daddr @net${id} accept`, ...(variant === 1 ? ["drop"] : [])] });
-      doors.set(`10.1.0.${variant === 2 ? id : id + 10}`, `goto to${id}`);
+      services.set(`10.1.0.${variant === 2 ? id : id + 10}`, `goto to${id}`);
     }
     return { table: "ip test", sets, chains };
   });

@@ -86,7 +86,7 @@ describe("certificate plan", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, certificateFailed(state, need, "no such name", NOW).changes);
-    expect(planCertificates(state, NOW + 59_000, half)).toMatchObject({ get: [], nextMs: NOW + 60_000 });
+    expect(planCertificates(state, NOW + 59_000, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
     expect(planCertificates(state, NOW + 60_000, half).toObtain).toEqual([need]);
     expect([1, 2, 9].map((failures) => retryDelayMs(failures) / 60_000)).toEqual([1, 5, 240]);
     applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
@@ -109,7 +109,7 @@ describe("certificate plan", () => {
     expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
     applyChanges(state, certificateFailed(state, need, "no", NOW).changes);
     expect(state.certificate.get("shop.example.com")).toMatchObject({ source: "internal", sealedPem: "v1.x" });
-    expect(planCertificates(state, NOW, half)).toMatchObject({ get: [], nextMs: NOW + 60_000 });
+    expect(planCertificates(state, NOW, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
   });
 
   test("certificates that no route uses are removed, except those that the user added", () => {
@@ -120,6 +120,6 @@ describe("certificate plan", () => {
     const { toDelete } = planCertificates(state, NOW, half);
     applyChanges(state, certificatesRemoved(state, toDelete).changes);
     expect([...state.certificate.keys()]).toEqual(["mine"]);
-    expect(planCertificates(state, NOW, half)).toEqual({ get: [], forget: [], nextMs: undefined });
+    expect(planCertificates(state, NOW, half)).toEqual({ toObtain: [], toDelete: [], nextCheckAtMs: undefined });
   });
 });

@@ -75,14 +75,14 @@ const RESOLVE = `#include <arpa/inet.h>
 #include <unistd.h>
 static int get(const char *address, char *page, int room) {
   struct sockaddr_in to;
-  struct timeval patience = {2, 0};
+  struct timeval timeout = {2, 0};
   memset(&to, 0, sizeof to);
   to.sin_family = AF_INET;
   to.sin_port = htons(8080);
   if (inet_pton(AF_INET, address, &to.sin_addr) != 1) return 0;
   int fd = socket(AF_INET, SOCK_STREAM, 0), size = 0, got;
-  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+  setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
   const char *ask = "GET / HTTP/1.0\\r\\n\\r\\n";
   if (connect(fd, (struct sockaddr *)&to, sizeof to) == 0 && write(fd, ask, strlen(ask)) > 0)
     while (size < room - 1 && (got = read(fd, page + size, room - 1 - size)) > 0) size += got;

@@ -30,12 +30,12 @@ test("each replica keeps its own volume across an update, a reboot, scaling down
     deploy: { replicas: 2 },
   });
   const volumes = { data: { "x-davit": { per_replica: true } } };
-  const homeOf = async (slot: number): Promise<string> =>
+  const nodeWithData = async (slot: number): Promise<string> =>
     (await coordinator.json<VolumeView>(["volume", "inspect", `own_data.${slot}`])).nodes.join();
   const startsOf = async (slot: number): Promise<string> =>
-    await lab.on(await homeOf(slot), `cat /var/lib/docker/volumes/own_data.${slot}/_data/starts`);
+    await lab.on(await nodeWithData(slot), `cat /var/lib/docker/volumes/own_data.${slot}/_data/starts`);
   await stack.mustDeploy({ db: db("1") }, volumes);
-  const homes = [await homeOf(1), await homeOf(2)];
+  const homes = [await nodeWithData(1), await nodeWithData(2)];
   expect(new Set(homes).size).toBe(2);
   expect(await coordinator.must(["volume", "ls"])).toMatch(/own_data.1 .*own_db\nown_data.2 .*own_db$/);
   await stack.mustDeploy({ db: db("2") }, volumes);
@@ -43,16 +43,16 @@ test("each replica keeps its own volume across an update, a reboot, scaling down
   await lab.reboot(homes[1] ?? "");
   await waitUntil("the second replica started again", 120_000, async () => (await startsOf(2)) === "2\n2\n2");
   await stack.untilHealthy("db", 2);
-  expect([await homeOf(1), await homeOf(2)]).toEqual(homes);
+  expect([await nodeWithData(1), await nodeWithData(2)]).toEqual(homes);
   const scaled = await coordinator.cli(["service", "scale", "own_db=1"]);
   expect(scaled.stderr).toContain("own_data.2 keeps its data for when you scale up again");
   await coordinator.must(["volume", "move", "own_data.2", homes[0] ?? ""]);
   await coordinator.must(["service", "scale", "own_db=2"]);
-  expect([await homeOf(2), await startsOf(2)]).toEqual([homes[0], "2\n2\n2\n2"]);
+  expect([await nodeWithData(2), await startsOf(2)]).toEqual([homes[0], "2\n2\n2\n2"]);
   expect(await startsOf(1)).toBe("1\n1");
   const drained = await coordinator.must(["node", "drain", homes[0] ?? "", "--move-volumes"]);
   expect(drained).toMatch(/volume own_data.1 moved .*volume own_data.2 moved .*is empty$/s);
-  expect([await homeOf(1), await homeOf(2)]).not.toContain(homes[0]);
+  expect([await nodeWithData(1), await nodeWithData(2)]).not.toContain(homes[0]);
   expect([await startsOf(1), await startsOf(2)]).toEqual(["1\n1\n1", "2\n2\n2\n2\n2"]);
   await coordinator.must(["node", "activate", homes[0] ?? ""]);
   await stack.remove();

@@ -150,9 +150,9 @@ test("a volume moves without data loss while its service writes to it, and the m
     stop_grace_period: "1s",
   };
   await stack.mustDeploy({ db }, ["data", "logs"]);
-  const homeOf = async (volume: string): Promise<string> =>
+  const nodeWithData = async (volume: string): Promise<string> =>
     (await coordinator.json<VolumeView>(["volume", "inspect", volume])).nodes.join();
-  const first = await homeOf("moved_data");
+  const first = await nodeWithData("moved_data");
   const [data, logs] = ["data", "logs"].map((name) => `/var/lib/docker/volumes/moved_${name}/_data`);
   await lab.on(first, `head -c 20000000 /dev/urandom > ${data}/fixed; echo x > ${logs}/x`);
   const sum = await lab.on(first, `sha256sum ${data}/fixed`);
@@ -177,9 +177,9 @@ test("a volume moves without data loss while its service writes to it, and the m
     await new Promise((resolve) => setTimeout(resolve, afterMs));
     await coordinator.kill();
     await coordinator.start();
-    await waitUntil(`the volume is on ${to}`, 300_000, async () => (await homeOf("moved_data")) === to);
+    await waitUntil(`the volume is on ${to}`, 300_000, async () => (await nodeWithData("moved_data")) === to);
     await stack.untilRunning("db", 1, 60_000, [to]);
-    expect(await homeOf("moved_logs")).toBe(to);
+    expect(await nodeWithData("moved_logs")).toBe(to);
     home = to;
   }
   expect(await lab.on(home, `sha256sum ${data}/fixed; cat ${logs}/x`)).toBe(`${sum}\nx`);

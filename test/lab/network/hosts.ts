@@ -178,11 +178,11 @@ export class NetworkHosts {
    * stopped containers.
    */
   async untilPortsBound(node: string): Promise<void> {
-    await waitUntil(`ports of ${node} are seated`, 20_000, async () => {
+    await waitUntil(`ports of ${node} are bound to their addresses`, 20_000, async () => {
       const seats = await this.lab.on(node, "nft list set bridge davit addresses 2>/dev/null || true");
       const ports = (await this.lab.on(node, "ls /sys/class/net/davit0/brif")).split("\n");
-      const isSeated = ports.every((port) => seats.includes(`"${port}"`));
-      return isSeated && seats.split("veth").length - 1 === ports.length;
+      const areBound = ports.every((port) => seats.includes(`"${port}"`));
+      return areBound && seats.split("veth").length - 1 === ports.length;
     });
   }
 

@@ -140,9 +140,9 @@ static int call(const char *kind, const char *address, int port) {
   struct sockaddr_in there = {.sin_family = AF_INET, .sin_port = htons(port)};
   inet_pton(AF_INET, address, &there.sin_addr);
   int fd = socket(AF_INET, isTcp ? SOCK_STREAM : SOCK_DGRAM, 0);
-  struct timeval patience = {2, 0};
-  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-  setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
+  struct timeval timeout = {2, 0};
+  setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+  setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
   double start = now_ms();
   char answer[1024] = "";
   const char *said = answer;

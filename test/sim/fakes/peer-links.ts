@@ -179,7 +179,7 @@ export class SimPeerLinks implements PeerLinks {
   }
 
   async dial(address: string): Promise<PeerStream> {
-    const { scheduler, network, peerListeners: doors } = this.#simulation;
+    const { scheduler, network, peerListeners } = this.#simulation;
     const target = this.#simulation.hosts.find((host) => host.meshAddress === address);
     const way = [this.#host.address, target?.address ?? ""];
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(way.toReversed());
@@ -187,18 +187,18 @@ export class SimPeerLinks implements PeerLinks {
     if (!isOpen() || delayMs > DIAL_TIMEOUT_MS)
       return await scheduler.later(DIAL_TIMEOUT_MS, this.#lifetime, () => refuse("no answer"));
     return await scheduler.later(delayMs, this.#lifetime, () => {
-      const door = doors.get(address);
-      if (door?.lifetime.isAlive !== true || !isOpen()) return refuse("connection refused");
-      const wire = new PeerConnection(this.#simulation, { host: this.#host, lifetime: this.#lifetime }, door);
-      scheduler.after(0, door.lifetime, () => door.accept(wire.server, this.#host.meshAddress));
+      const listener = peerListeners.get(address);
+      if (listener?.lifetime.isAlive !== true || !isOpen()) return refuse("connection refused");
+      const wire = new PeerConnection(this.#simulation, { host: this.#host, lifetime: this.#lifetime }, listener);
+      scheduler.after(0, listener.lifetime, () => listener.accept(wire.server, this.#host.meshAddress));
       return wire.client;
     });
   }
 
   async listenAt(address: string, accept: PeerListener["accept"]): Promise<void> {
-    const { peerListeners: doors } = this.#simulation;
-    if (doors.get(address)?.lifetime !== this.#lifetime)
-      doors.set(address, { host: this.#host, lifetime: this.#lifetime, accept });
+    const { peerListeners } = this.#simulation;
+    if (peerListeners.get(address)?.lifetime !== this.#lifetime)
+      peerListeners.set(address, { host: this.#host, lifetime: this.#lifetime, accept });
   }
 
   answers(address: string): Promise<boolean> {

@@ -26,18 +26,18 @@ describe("mutants", () => {
 });
 
 describe("mutant matching", () => {
-  const mutant: Mutant = { name: "late", in: "Door.open", find: "wait(first, 1);", replace: "wait(first, 2);" };
-  const inDoor = (body: string, name = "open"): string => `class Door {\n  ${name}(): void {\n    ${body}\n  }\n}\n`;
+  const mutant: Mutant = { name: "late", in: "Queue.open", find: "wait(first, 1);", replace: "wait(first, 2);" };
+  const inQueue = (body: string, name = "open"): string => `class Queue {\n  ${name}(): void {\n    ${body}\n  }\n}\n`;
   const codeOf = (...texts: readonly string[]): ReturnType<typeof readCode> =>
     readCode(texts.map((text, at) => ({ path: `src/${at}.ts`, text })));
 
   test("a mutant's target code is found in any file, however it is formatted", () => {
-    const code = codeOf("const open = 1;\n", inDoor("wait(\n      first,\n      1,\n    );"));
-    expect(mutate(mutant, code)).toEqual({ path: "src/1.ts", text: inDoor("wait(first, 2);") });
+    const code = codeOf("const open = 1;\n", inQueue("wait(\n      first,\n      1,\n    );"));
+    expect(mutate(mutant, code)).toEqual({ path: "src/1.ts", text: inQueue("wait(first, 2);") });
   });
 
   test("applying a mutant fails if its target code is in another function or occurs twice", () => {
-    expect(() => mutate(mutant, codeOf(inDoor("wait(first, 1);", "shut")))).toThrow("is there 0 times");
-    expect(() => mutate(mutant, codeOf(inDoor("wait(first, 1); wait(first, 1);")))).toThrow("is there 2 times");
+    expect(() => mutate(mutant, codeOf(inQueue("wait(first, 1);", "shut")))).toThrow("is there 0 times");
+    expect(() => mutate(mutant, codeOf(inQueue("wait(first, 1); wait(first, 1);")))).toThrow("is there 2 times");
   });
 });
