@@ -269,8 +269,14 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       if (!yes && this.canAsk && !(await askYesNo(this, "Use the copy?")))
         return printInfo(this, "nothing was changed");
     }
-    const volume = await client("POST /v1/volumes/{ref}/promote", { ref: id });
-    printResult(this, `${name} is used on ${volume.nodes.join()} from now on`);
+    const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);
+    const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
+    // volumes that one service mounts are promoted together
+    const companions = (await client("GET /v1/volumes")).filter((other) =>
+      withCopy.some((before) => before.id === other.id && before.nodes.join() !== other.nodes.join()),
+    );
+    for (const volume of [promoted, ...companions])
+      printResult(this, `${volume.name} is used on ${volume.nodes.join()} from now on`);
   },
 });
 

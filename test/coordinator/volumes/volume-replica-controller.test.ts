@@ -158,6 +158,18 @@ test("when a volume moves to the node with its replica, the replica moves to the
   story.stop();
 });
 
+test("a volume replica that version 0.2.0 made is synced at once, because it may lack empty volumes", async () => {
+  const story = new Scenario();
+  await story.wait(30_000);
+  const { hasEmptyVolumes: _flag, ...released } = story.record ?? expect.fail("there is no replica");
+  await story.wait(10_000);
+  expect(story.record?.doneAtMs).toBe(released.doneAtMs);
+  story.shop.world.state.volumeCopy.set(released.id, released);
+  await story.wait(10_000);
+  expect(story.record?.doneAtMs).toBeGreaterThan(released.doneAtMs ?? Infinity);
+  story.stop();
+});
+
 test("creating, promoting and removing a volume replica are each retried after the coordinator's disk was full", async () => {
   const story = new Scenario([], { promoteMs: 600_000 });
   const { shop, context } = story;

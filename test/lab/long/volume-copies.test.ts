@@ -79,6 +79,7 @@ test("after its host is lost, a service starts from a consistent volume replica,
   );
   const promoted = await coordinator.cli(["volume", "promote", "kept_data"]);
   expect(promoted.stderr).toMatch(/the copy of kept_data on n\d is \d+ \w+ old: what was written later is only on n1/);
+  expect(promoted.stdout).toContain(`kept_empty is used on ${other} from now on`);
   await kept.untilRunning("db", 1, 60_000, [other]);
   // check only the first file: the second skips a number if the snapshot was taken between the two writes
   await waitUntil("it counts on", 60_000, async () => ((await linesOn(other, "kept_data", ["first"]))[0] ?? 0) > more);

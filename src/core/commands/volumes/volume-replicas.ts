@@ -88,7 +88,10 @@ export function replicaStage({ state, presence }: World, replica: VolumeReplica,
     const settings = state.volume.get(id)?.copy;
     return settings === undefined ? [] : (settings.everyMs ?? DEFAULT_REPLICA_SYNC_INTERVAL_MS);
   });
-  const isDue = replica.doneAtMs === undefined || nowMs - replica.doneAtMs >= Math.min(...intervalsMs);
+  const isDue =
+    replica.doneAtMs === undefined ||
+    replica.hasEmptyVolumes !== true ||
+    nowMs - replica.doneAtMs >= Math.min(...intervalsMs);
   return isDue ? { kind: "copy", from } : { kind: "wait" };
 }
 
@@ -127,7 +130,12 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
     }
     if (existing.atMs === undefined || failure !== undefined)
       addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
-    return { ...existing, doneAtMs: nowMs, ...(arrivedAtMs === undefined ? {} : { atMs: arrivedAtMs }) };
+    return {
+      ...existing,
+      doneAtMs: nowMs,
+      hasEmptyVolumes: true,
+      ...(arrivedAtMs === undefined ? {} : { atMs: arrivedAtMs }),
+    };
   });
 }
 
