@@ -149,6 +149,12 @@ async function withTimeout<Value>(
   }
 }
 
+/** Restricts the handshake to the types of the host keys that are already known, if there are any. */
+function algorithmOptionsOf({ hostKeyRule, target }: Hop): { readonly algorithms?: Algorithms } {
+  const algorithms = hostKeyAlgorithms(hostKeyRule, target);
+  return algorithms === undefined ? {} : { algorithms: { serverHostKey: algorithms as ServerHostKeyAlgorithm[] } };
+}
+
 async function handshake(
   hop: Hop,
   socket: Duplex,
@@ -158,7 +164,7 @@ async function handshake(
   const { target, hostKeyRule } = hop;
   const authentication = await prepareAuthentication(target, hop.credentials);
   const client = new Client();
-  const algorithms = hostKeyAlgorithms(hostKeyRule, target);
+  const algorithmOptions = algorithmOptionsOf(hop);
   return await new Promise((resolve, reject) => {
     let hostKey = "";
     let hostKeyFailure: DavitError | undefined;
@@ -197,13 +203,7 @@ async function handshake(
       readyTimeout: options.handshakeTimeoutMs,
       keepaliveInterval: options.keepAlive.intervalMs,
       keepaliveCountMax: options.keepAlive.misses,
-      ...(algorithms === undefined
-        ? {}
-        : {
-            algorithms: {
-              serverHostKey: algorithms as ServerHostKeyAlgorithm[],
-            } satisfies Algorithms,
-          }),
+      ...algorithmOptions,
       hostVerifier: (blob: Buffer) => {
         hostKeyFailure = hostKeyError(hostKeyRule, target, blob);
         hostKey = hostKeyLine(blob);

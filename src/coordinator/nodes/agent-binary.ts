@@ -32,7 +32,7 @@ export function createAgentBinaries(
 ): AgentBinaries {
   const hashes = new Map<string, Promise<string>>();
   const packing = new Map<string, Promise<void>>();
-  const mappings = new Map<string, { readonly gz: Uint8Array; readonly timer: Timer }>();
+  const mapFile = createFileMapper(clock);
 
   function hashOf(source: string): Promise<string> {
     const hash = hashes.get(source) ?? hashOfFile(source);
@@ -59,6 +59,26 @@ export function createAgentBinaries(
       if (path !== currentPath && !packing.has(path.replace(/\.new$/, ""))) await rm(path, { force: true });
   }
 
+  return async (architecture, previous = false) => {
+    const source = findBinary(architecture, previous);
+    const sha256 = await hashOf(source);
+    const path = join(dataDir, `agent-${architecture}-${sha256.slice(0, 16)}.gz`);
+    return {
+      sha256,
+      pack: async () => {
+        await ensurePacked(source, sha256, path);
+        const gz = mapFile(path);
+        await deleteOtherVersions(architecture, path);
+        return gz;
+      },
+    };
+  };
+}
+
+/** Returns a function that maps a file into memory. Callers share the mapping until it has been unused for a while. */
+function createFileMapper(clock: Clock): (path: string) => Uint8Array {
+  const mappings = new Map<string, { readonly gz: Uint8Array; readonly timer: Timer }>();
+
   function mapFile(path: string): Uint8Array {
     const cached = mappings.get(path);
     cached?.timer.cancel();
@@ -74,20 +94,7 @@ export function createAgentBinaries(
     Bun.gc(true);
   }
 
-  return async (architecture, previous = false) => {
-    const source = findBinary(architecture, previous);
-    const sha256 = await hashOf(source);
-    const path = join(dataDir, `agent-${architecture}-${sha256.slice(0, 16)}.gz`);
-    return {
-      sha256,
-      pack: async () => {
-        await ensurePacked(source, sha256, path);
-        const gz = mapFile(path);
-        await deleteOtherVersions(architecture, path);
-        return gz;
-      },
-    };
-  };
+  return mapFile;
 }
 
 async function pack(source: string, sha256: string, path: string): Promise<void> {

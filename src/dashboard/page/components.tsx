@@ -188,7 +188,7 @@ export function useFilter(label: string): readonly [field: VNode, fits: (text: s
       value={query}
       onInput={(event) => setQuery(event.currentTarget.value)}
     />,
-    (text) => words.every((label) => text.toLowerCase().includes(label)),
+    (text) => words.every((word) => text.toLowerCase().includes(word)),
   ];
 }
 

@@ -23,22 +23,9 @@ export async function startExec(
   timeoutMs = CALL_TIMEOUT_MS,
 ): Promise<ExecSession> {
   const description = `run ${request.argv[0] ?? "a command"} in ${containerId.slice(0, 12)}`;
-  const body = {
-    AttachStdin: request.stdin,
-    AttachStdout: true,
-    AttachStderr: true,
-    Tty: request.tty,
-    Cmd: request.argv,
-    ...(request.user === undefined ? {} : { User: request.user }),
-    ...(request.workingDir === undefined ? {} : { WorkingDir: request.workingDir }),
-    ...(request.privileged === undefined ? {} : { Privileged: request.privileged }),
-    ...(request.env === undefined
-      ? {}
-      : { Env: Object.entries(request.env).map(([name, value]) => `${name}=${value}`) }),
-  };
   const { Id: execId } = (await http.json(`/containers/${containerId}/exec`, {
     method: "POST",
-    body,
+    body: createExecBody(request),
     description,
   })) as {
     readonly Id: string;
@@ -78,6 +65,22 @@ export async function startExec(
       socket.destroy();
       if (request.tty) hangUp(http, execId).catch(() => {});
     },
+  };
+}
+
+function createExecBody(request: ExecRequest): Record<string, unknown> {
+  return {
+    AttachStdin: request.stdin,
+    AttachStdout: true,
+    AttachStderr: true,
+    Tty: request.tty,
+    Cmd: request.argv,
+    ...(request.user === undefined ? {} : { User: request.user }),
+    ...(request.workingDir === undefined ? {} : { WorkingDir: request.workingDir }),
+    ...(request.privileged === undefined ? {} : { Privileged: request.privileged }),
+    ...(request.env === undefined
+      ? {}
+      : { Env: Object.entries(request.env).map(([name, value]) => `${name}=${value}`) }),
   };
 }
 

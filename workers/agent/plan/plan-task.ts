@@ -216,28 +216,8 @@ function planAttempt(
     };
   }
   switch (container.state) {
-    case "created": {
-      if (!mayStartNow(input, assignment)) {
-        const prepared = advance(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
-        return { run: prepared, operations: [], settled: true };
-      }
-      const reason = leaseWaitReason(input, assignment);
-      if (reason !== undefined)
-        return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
-      // The container may have been created before a reboot. That reboot must not be blamed if it exits later.
-      const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
-      // The wait is over, so clear its reason. Later attempts keep the reason why the previous one ended.
-      const clearedReason = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
-      const starting = advance(withCurrentBootId, "starting", input.nowMs, {
-        containerId: container.id,
-        ...clearedReason,
-      });
-      return {
-        run: starting,
-        operations: [start(taskId, container, run.status.state === "starting")],
-        settled: false,
-      };
-    }
+    case "created":
+      return planCreatedContainer(input, assignment, run, container);
     case "running":
     case "paused":
     case "restarting":
@@ -301,6 +281,34 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
   }
 }
 
+function planCreatedContainer(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+): TaskPlan {
+  if (!mayStartNow(input, assignment)) {
+    const prepared = advance(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
+    return { run: prepared, operations: [], settled: true };
+  }
+  const reason = leaseWaitReason(input, assignment);
+  if (reason !== undefined)
+    return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
+  // The container may have been created before a reboot. That reboot must not be blamed if it exits later.
+  const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
+  // The wait is over, so clear its reason. Later attempts keep the reason why the previous one ended.
+  const clearedReason = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
+  const starting = advance(withCurrentBootId, "starting", input.nowMs, {
+    containerId: container.id,
+    ...clearedReason,
+  });
+  return {
+    run: starting,
+    operations: [start(assignment.taskId, container, run.status.state === "starting")],
+    settled: false,
+  };
+}
+
 function planRunningContainer(
   input: PlanInput,
   assignment: TaskAssignment,
@@ -337,7 +345,15 @@ function planRunningContainer(
   );
   if (resize.operation !== undefined)
     return { run: resize.run, operations: [resize.operation], settled: false, ...probeOf(assignment, container) };
-  const { run } = resize;
+  return planHealth(input, assignment, resize.run, container);
+}
+
+function planHealth(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+): TaskPlan {
   const health = evaluateHealth(input, assignment, run, container);
   if (health.kind === "bad") {
     const markedFailed = markFailed(
