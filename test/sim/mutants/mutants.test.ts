@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { FAULTS } from "../workload/faults.ts";
 import type { Mutant } from "./mutant.ts";
 import { MUTANTS } from "./mutants.ts";
-import { mutate, readCode } from "./place.ts";
+import { mutate, readCode } from "./mutate.ts";
 
 const CODE = readCode();
 

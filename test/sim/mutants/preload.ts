@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { plugin } from "bun";
 import { ROOT } from "../../tidy/sources.ts";
 import { MUTANTS } from "./mutants.ts";
-import { mutate, readCode } from "./place.ts";
+import { mutate, readCode } from "./mutate.ts";
 
 const name = process.env["SIM_MUTANT"];
 const mutant = MUTANTS.find((one) => one.name === name);
