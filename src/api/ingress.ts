@@ -34,7 +34,7 @@ export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract
       const { result } = await mutate(deps, actor, "service.maintenance", command);
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === result.id);
-      return serviceView(world, summarizeService(world, result, tasks));
+      return serviceView(world, backend.nowMs(), summarizeService(world, result, tasks));
     },
     "GET /v1/certificates": () => certificateViews(deps),
     "GET /v1/authority": () => {

@@ -10,6 +10,7 @@ import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
 import {
   failedAttempts,
+  hasEndedEarly,
   hasFailed,
   isCurrent,
   hasTerminated,
@@ -140,7 +141,7 @@ function serviceOutcome(
     !tasks.some((task) => isStopping(task) && mayHaveContainer(world, task) && !cannotBeStopped(world, task));
   const hasRolloutEnded = isCurrentRollout && ["watching", "completed", "rolled_back"].includes(rollout.state);
   if (hasAllDesiredTasks && hasRolloutEnded && (service.moves ?? []).length === 0)
-    return convergedOutcome(summary, rollout, waitMonitor);
+    return convergedOutcome(world, summary, rollout, waitMonitor);
   const failure = hasRolloutEnded ? persistentFailureOutcome(world, summary, rollout) : undefined;
   if (failure !== undefined) return failure;
   if (hasRolloutEnded && (service.moves ?? []).length > 0)
@@ -213,13 +214,23 @@ function sideBySideOutcome(
 }
 
 /** Returns the outcome when all desired tasks are running. An automatic rollback counts as a failed change. */
-function convergedOutcome({ service, desired }: ServiceSummary, rollout: Rollout, waitMonitor: boolean): Outcome {
+function convergedOutcome(
+  { state }: World,
+  { service, desired, live }: ServiceSummary,
+  rollout: Rollout,
+  waitMonitor: boolean,
+): Outcome {
   // A rollback is not reported for a later change, such as scaling.
   const isLatestChange = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
   if (rollout.state === "rolled_back" && isLatestChange)
     return { state: "rolled_back", done: true, ok: service.isAutoRollback !== true, message: rollout.message };
   if (rollout.state === "watching")
     return { state: "watching", done: !waitMonitor, ok: true, message: rollout.message };
+  const ended = live.find((task) => hasEndedEarly(state, task));
+  if (ended !== undefined) {
+    const message = `${taskName(ended, state)} has ended; to start it again, run davit service restart ${service.name}`;
+    return { state: "converged", done: true, ok: true, message };
+  }
   return {
     state: "converged",
     done: true,

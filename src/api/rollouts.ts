@@ -26,7 +26,7 @@ export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract
       const service = (await mutate(deps, actor, action, command({ ref: id, ifMatch }))).result;
       const world = backend.world();
       const tasks = [...world.state.task.values()].filter((task) => task.serviceId === id);
-      return serviceView(world, summarizeService(world, service, tasks));
+      return serviceView(world, backend.nowMs(), summarizeService(world, service, tasks));
     };
   return {
     "GET /v1/rollouts": ({ query }) => rolloutViews(backend.world(), query.stack),

@@ -1,13 +1,15 @@
 // Diagnoses why a service is not running correctly, by applying an ordered list of rules to its tasks. A task that is
-// merely starting or waiting for its turn is not a problem. The hints name no CLI commands, because the dashboard shows
-// them too. Pure.
+// merely starting or waiting for its turn is not a problem. Pure.
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
+import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
 import { isPausedByFailure } from "../core/facts/rollouts.ts";
 import {
+  failedAttempts,
+  hasEndedEarly,
   hasFailed,
   isCompleted,
   isHealthy,
@@ -17,11 +19,24 @@ import {
   templateOf,
 } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
-import { isJobMode } from "../core/model/service-spec.ts";
+import { isJobMode, type TaskTemplate } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
+import type { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
+import { volumeNames } from "../core/place/placement-request.ts";
+import { firstTaskObstacle } from "../core/place/probe.ts";
+import { dataHint } from "./data-hint.ts";
 import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
+
+const PLACEMENT_HINT =
+  "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that has it";
+const EXIT_HINT = "read the task's logs, then correct the service's image, command or settings";
+
+/** Fewer failures are common while the services that a task needs are starting. */
+const CRASH_LOOP_FAILURES = 3;
+/** How long a task must run after repeated failures before it counts as recovered. */
+const RECOVERY_MS = 180_000;
 
 type Rule = {
   readonly applies: (task: Task, status: TaskStatus | undefined, world: World) => boolean;
@@ -47,7 +62,7 @@ const RULES: readonly Rule[] = [
   {
     applies: ({ nodeId, waiting, waitsFor }) => nodeId === undefined && waiting !== undefined && waitsFor === undefined,
     cause: "placement",
-    hint: "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that has it",
+    hint: PLACEMENT_HINT,
   },
   {
     applies: (_, status) => hasWarning(status),
@@ -73,7 +88,7 @@ const RULES: readonly Rule[] = [
   {
     applies: (_, status) => hasFailed(status) || status?.state === "complete",
     cause: "exit",
-    hint: "read the task's logs, then correct the service's image, command or settings",
+    hint: EXIT_HINT,
   },
 ];
 
@@ -87,7 +102,7 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
   const rollout = state.rollout.get(service.id);
   const isUpdateHalted = rollout?.fromVersion !== undefined && isPausedByFailure(rollout);
   const problemTasks = live.filter((task) => hasProblem(world, task, live));
-  for (const { applies, cause, hint } of RULES) {
+  for (const { applies, cause, hint: generalHint } of RULES) {
     const task = problemTasks.find((candidate) => applies(candidate, state.taskStatus.get(candidate.id), world));
     if (task === undefined) continue;
     const view = taskView(world, task);
@@ -95,12 +110,15 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
     const isRetry =
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
+    const template = templateOf(state, task);
+    const mayNeedData = template !== undefined && (cause === "placement" || cause === "node_lost");
+    const hint = (mayNeedData ? dataHint(world, service, volumeNames(template, task.slot)) : undefined) ?? generalHint;
     return {
       cause,
       reason,
       hint: isUpdateHalted ? `${hint}. Or roll back to the previous version` : hint,
       taskId: task.id,
-      ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, task) : undefined),
+      ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, template) : undefined),
     };
   }
   const blockedTask = problemTasks.find(({ waitsFor }) => waitsFor === "service");
@@ -111,13 +129,65 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
     : undefined;
 }
 
-/** Returns the first label that the task's constraints require and that no node has. */
-function missingLabel({ state }: World, task: Task): NodeLabel | undefined {
+/** Returns the problem of a task that has ended for good although it should not, or that keeps failing. */
+export function exitProblem(
+  world: World,
+  nowMs: number,
+  service: Service,
+  live: readonly Task[],
+): ServiceView["problem"] {
+  if (isJobMode(service.mode)) return undefined;
+  const { state } = world;
+  const ended = live.find((task) => hasEndedEarly(state, task));
+  if (ended !== undefined) {
+    const { name, reason } = taskView(world, ended);
+    return {
+      cause: "ended",
+      reason: `${name}: ${reason === "" ? CLEAN_EXIT_MESSAGE : reason}`,
+      hint: `run davit service restart ${service.name}. With restart: always in the Compose file, davit starts it again by itself`,
+      taskId: ended.id,
+    };
+  }
+  const looping = live.find(({ id }) => isInCrashLoop(state.taskStatus.get(id), nowMs));
+  if (looping === undefined) return undefined;
+  const { name, attempt } = taskView(world, looping);
+  const reason = `${name}: it has ended repeatedly, and attempt ${attempt} has run for less than ${RECOVERY_MS / 60_000} minutes`;
+  return { cause: "exit", reason, hint: EXIT_HINT, taskId: looping.id };
+}
+
+/** The start time comes from the node's clock. If that is wrong, only the duration of the warning changes. */
+function isInCrashLoop(status: TaskStatus | undefined, nowMs: number): boolean {
+  if (status?.state !== "running" || failedAttempts(status) < CRASH_LOOP_FAILURES) return false;
+  return Math.abs(nowMs - status.stateAtMs) < RECOVERY_MS;
+}
+
+/** Returns the problem of a global or sleeping service that has no task, if no node could take one. */
+export function firstTaskProblem(
+  world: World,
+  nowMs: number,
+  service: Service,
+  usage: () => ClusterUsage,
+): ServiceView["problem"] {
+  const { mode, asleep } = service;
+  const wantsTask = mode.kind === "global" || (mode.kind === "replicated" && mode.replicas > 0 && asleep === 0);
+  if (!wantsTask) return undefined;
+  const version = currentVersion(world.state, service);
+  const reason = firstTaskObstacle(world, usage(), nowMs, { service, version });
+  if (reason === undefined) return undefined;
+  const { template } = version.spec;
+  return {
+    cause: "placement",
+    reason,
+    hint: dataHint(world, service, volumeNames(template, 1)) ?? PLACEMENT_HINT,
+    ...optionalField("missingLabel", missingLabel(world, template)),
+  };
+}
+
+/** Returns the first label that the template's constraints require and that no node has. */
+function missingLabel({ state }: World, template: TaskTemplate | undefined): NodeLabel | undefined {
   const nodes = [...state.node.values()];
-  return templateOf(state, task)
-    ?.placement.constraints.filter(
-      (constraint) => !nodes.some((node) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))),
-    )
+  return template?.placement.constraints
+    .filter((constraint) => !nodes.some((node) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))))
     .map(requiredLabel)
     .find((label) => label !== undefined);
 }

@@ -11,7 +11,7 @@ import {
 } from "../core/commands/services.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
-import { isCurrent, isHealthy, isPresent, taskName } from "../core/facts/tasks.ts";
+import { isCurrent, isHealthy, isOnLostNode, isPresent, taskName } from "../core/facts/tasks.ts";
 import type {
   EndpointsView,
   ServiceDetailView,
@@ -23,6 +23,7 @@ import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
 import { desiredReplicas } from "../core/model/scale.ts";
 import { isJobMode, type ServiceSpec } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
+import { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, runsPlatform } from "../core/place/constraint.ts";
 import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
 import { serviceRoutes } from "../core/routes/service-routes.ts";
@@ -34,7 +35,7 @@ import { explainView } from "./explain.ts";
 import { logStream } from "./log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
-import { serviceProblem } from "./service-problem.ts";
+import { exitProblem, firstTaskProblem, serviceProblem } from "./service-problem.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { iso, optionalField } from "./view-helpers.ts";
 
@@ -48,7 +49,7 @@ function findService({ backend }: ApiDependencies, ref: string): Service {
 
 function toView({ backend }: ApiDependencies, service: Service): ServiceView {
   const world = backend.world();
-  return serviceView(world, summarizeService(world, service, tasksOf(world, service.id)));
+  return serviceView(world, backend.nowMs(), summarizeService(world, service, tasksOf(world, service.id)));
 }
 
 /** Checks that the caller may change the service, and returns its id. */
@@ -62,13 +63,13 @@ function readHandlers(deps: ApiDependencies) {
   const { backend } = deps;
 
   return {
-    "GET /v1/services": ({ query }) => serviceViews(backend.world(), query.stack),
+    "GET /v1/services": ({ query }) => serviceViews(backend.world(), backend.nowMs(), query.stack),
     "GET /v1/services/{ref}": ({ params, actor }) => {
       const service = findService(deps, params.ref);
       const filterSpec = isAllowed(actor.scopes, "api:deploy", service.stack)
         ? (spec: ServiceSpec) => spec
         : redactSpec;
-      return serviceDetailView(backend.world(), service, tasksOf(backend.world(), service.id), filterSpec);
+      return serviceDetailView(backend.world(), backend.nowMs(), service, filterSpec);
     },
     "GET /v1/services/{ref}/tasks": ({ params, query }) => {
       const world = backend.world();
@@ -144,6 +145,8 @@ export type ServiceSummary = {
   readonly serving: readonly Task[];
   readonly healthy: readonly Task[];
   readonly desired: number;
+  /** No task should run, and none is still stopping on a reachable node. */
+  readonly isEmpty: boolean;
 };
 
 /** Groups all tasks by service id in one pass, for listing many services. */
@@ -157,7 +160,9 @@ export function summarizeService(world: World, service: Service, tasks: readonly
   const live = tasks.filter((task) => task.desired === "running" && task.withdrawal === undefined);
   const serving = live.filter((task) => isServing(world.state, service, version, task));
   const healthy = isJobMode(service.mode) ? serving : serving.filter((task) => isHealthy(world, task));
-  return { service, version, live, serving, healthy, desired: desiredCount(world, service, version, live) };
+  const isEmpty =
+    live.length === 0 && tasks.every((task) => !isPresent(world.state, task) || isOnLostNode(world, task));
+  return { service, version, live, serving, healthy, desired: desiredCount(world, service, version, live), isEmpty };
 }
 
 /**
@@ -214,7 +219,9 @@ function countGlobalNodes(world: World, version: ServiceVersion, live: readonly 
 /** Builds the view of a service as it appears in lists. */
 export function serviceView(
   world: World,
-  { service, version, live, serving, healthy, desired }: ServiceSummary,
+  nowMs: number,
+  { service, version, live, serving, healthy, desired, isEmpty }: ServiceSummary,
+  usage = lazyUsage(world),
 ): ServiceView {
   const { state } = world;
   const rollout = state.rollout.get(service.id);
@@ -228,6 +235,9 @@ export function serviceView(
           ...optionalField("completedAt", status.completedAtMs === undefined ? undefined : iso(status.completedAtMs)),
           message: status.message,
         };
+  const problem =
+    serviceProblem(world, service, live) ??
+    (isEmpty ? firstTaskProblem(world, nowMs, service, usage) : exitProblem(world, nowMs, service, live));
   return {
     id: service.id,
     index: service.index,
@@ -246,11 +256,17 @@ export function serviceView(
     ...optionalField("rolloutState", rollout?.state),
     ...(service.asleep === undefined ? {} : { asleep: true as const }),
     waiting: uniqueByFrequency(live.flatMap((task) => (task.waiting === undefined ? [] : [task.waiting]))),
-    ...optionalField("problem", serviceProblem(world, service, live)),
+    ...optionalField("problem", problem),
     ...(service.maintenance === true ? { maintenance: true as const } : {}),
     createdAt: iso(service.createdAtMs),
     updatedAt: iso(service.updatedAtMs),
   };
+}
+
+/** Computing the usage reads all tasks, so it is done only if needed, and once for a list of services. */
+function lazyUsage(world: World): () => ClusterUsage {
+  let usage: ClusterUsage | undefined;
+  return () => (usage ??= new ClusterUsage(world.state, world.routesGeneration > 0));
 }
 
 function uniqueByFrequency(reasons: readonly string[]): readonly string[] {
@@ -262,13 +278,14 @@ function uniqueByFrequency(reasons: readonly string[]): readonly string[] {
 /** Builds the detailed view of a service. `filterSpec` returns the form of a specification that the caller may see. */
 function serviceDetailView(
   world: World,
+  nowMs: number,
   service: Service,
-  tasks: readonly Task[],
   filterSpec: (spec: ServiceSpec) => ServiceSpec,
 ): ServiceDetailView {
+  const tasks = tasksOf(world, service.id);
   const summary = summarizeService(world, service, tasks);
   return {
-    ...serviceView(world, summary),
+    ...serviceView(world, nowMs, summary),
     spec: filterSpec(specOf(world.state, service)),
     versions: versionsOf(world.state, service.id).map((version) => ({
       ...versionView(version),
@@ -287,12 +304,13 @@ function versionView(version: ServiceVersion): ServiceVersionView {
 }
 
 /** Returns all services, sorted by name. */
-export function serviceViews(world: World, stack?: string): readonly ServiceView[] {
+export function serviceViews(world: World, nowMs: number, stack?: string): readonly ServiceView[] {
+  const usage = lazyUsage(world);
   const tasks = tasksByService(world);
   return [...world.state.service.values()]
     .filter((service) => stack === undefined || service.stack === stack)
     .sort((a, b) => (a.name < b.name ? -1 : 1))
-    .map((service) => serviceView(world, summarizeService(world, service, tasks.get(service.id) ?? [])));
+    .map((service) => serviceView(world, nowMs, summarizeService(world, service, tasks.get(service.id) ?? []), usage));
 }
 
 function endpointsView(state: State, service: Service, tasks: readonly Task[]): EndpointsView {

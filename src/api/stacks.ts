@@ -23,10 +23,10 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
     backend.dryRun((state, { hash }) => unchanged(stackIndex(state, name, hash)))?.index;
 
   return {
-    "GET /v1/stacks": () => stackViews(serviceViews(backend.world())),
+    "GET /v1/stacks": () => stackViews(serviceViews(backend.world(), backend.nowMs())),
     "GET /v1/stacks/{name}": ({ params: { name } }) => {
       const world = backend.world();
-      const services = serviceViews(world, name);
+      const services = serviceViews(world, backend.nowMs(), name);
       if (services.length === 0)
         throw new DavitError("not_found", `there is no stack '${name}'`, {
           hint: "list the stacks: davit stack ls",

@@ -29,7 +29,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
   const world = deps.backend.world();
   return {
     nodes: nodeViews(deps),
-    services: serviceViews(world),
+    services: serviceViews(world, deps.backend.nowMs()),
     tasks: [...world.state.task.values()]
       .filter((task) => isPresent(world.state, task))
       .map((task) => taskView(world, task)),

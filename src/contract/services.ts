@@ -50,6 +50,7 @@ export const failureCauseSchema = z.enum([
   "exit",
   "dependency",
   "update_paused",
+  "ended",
 ]);
 /** The reason why a service or a job is not running correctly. */
 export type FailureCause = Infer<typeof failureCauseSchema>;

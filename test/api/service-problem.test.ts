@@ -1,11 +1,13 @@
 // Tests the problem that a service reports: why it does not run, and a hint on what to do.
 
 import { expect, test } from "vitest";
+import { progressView } from "../../src/api/progress.ts";
 import { serviceViews } from "../../src/api/services.ts";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { asId } from "../../src/core/model/ids.ts";
+import { withoutSleep } from "../../src/core/model/scale.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
-import { JOB, template, WorldModel } from "../fakes/world-model.ts";
+import { JOB, template, UNTIL_DONE, WorldModel } from "../fakes/world-model.ts";
 import { deploy, serve } from "./serving.ts";
 
 const one = { kind: "replicated", replicas: 1 } as const;
@@ -19,7 +21,7 @@ function deployed(changes: Parameters<typeof template>[0] = {}): WorldModel {
 }
 
 function problemIn(model: WorldModel): ServiceView["problem"] {
-  return serviceViews(model.world())[0]?.problem;
+  return serviceViews(model.world(), model.nowMs)[0]?.problem;
 }
 
 test("a service reports no problem at any point of a successful start and update", () => {
@@ -113,7 +115,7 @@ test.each(["service", "job"])("services that depend on a %s report a problem onl
     ]),
   );
   const reasons = (): unknown =>
-    serviceViews(backend.world())
+    serviceViews(backend.world(), backend.nowMs())
       .slice(1)
       .map(({ problem }) => problem?.reason.split(":")[0]);
   backend.model.planUntilIdle();
@@ -123,3 +125,131 @@ test.each(["service", "job"])("services that depend on a %s report a problem onl
   backend.model.planUntilIdle();
   expect(reasons()).toEqual(["shop_a comes first", "shop_b comes first"]);
 });
+
+const PORT = { target: 80, published: { from: 8080, to: 8080 }, protocol: "tcp", mode: "host" } as const;
+const STOPPED = "it was stopped outside davit, for example with docker stop (SIGTERM, exit code 0)";
+const ON_EDGE = {
+  constraints: [{ attribute: "node.labels.edge", operator: "==", value: "yes" }],
+  spreadOver: [],
+  maxPerNode: 0,
+  platforms: [],
+} as const;
+
+function changeStatus(model: WorldModel, changes: Parameters<WorldModel["status"]>[1]): void {
+  for (const { id } of model.live("web")) model.status(id, changes);
+  model.planUntilIdle();
+}
+
+function removeLabels(model: WorldModel): void {
+  for (const node of model.state.node.values()) model.state.node.set(node.id, { ...node, labels: {} });
+  model.run(12_000);
+}
+
+function fallAsleep(model: WorldModel): void {
+  model.run(12_000);
+  for (const service of model.state.service.values()) model.state.service.set(service.id, { ...service, asleep: 0 });
+  model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
+}
+
+function stopDocker(model: WorldModel): void {
+  const conditions = { engine: { reason: "Docker does not answer" } };
+  for (const status of model.state.nodeStatus.values())
+    model.state.nodeStatus.set(status.id, { ...status, conditions });
+}
+
+test.each([
+  ["has a port", [PORT], "", "ended"],
+  ["was stopped from outside", [], STOPPED, "ended"],
+  ["has no port and ended by itself", [], "", undefined],
+])("a completed task that %s gives its service the cause $3", (_, ports, reason, cause) => {
+  const model = deployed({ ports, restart: UNTIL_DONE });
+  model.run(12_000);
+  changeStatus(model, { state: "complete", exitCode: 0, exhausted: true, reason });
+  expect(problemIn(model)?.cause).toBe(cause);
+  if (cause === undefined) return;
+  expect(problemIn(model)?.hint).toContain("davit service restart web");
+  expect(progressView(model.world(), "web", false).message).toContain("davit service restart web");
+});
+
+test("a global service reports a problem when its last node loses the label, and none while it starts", () => {
+  const model = new WorldModel();
+  model.node("n1", { edge: "yes" });
+  model.node("n2");
+  model.deploy("web", { kind: "global" }, template({ placement: ON_EDGE }));
+  expect(problemIn(model)).toBeUndefined();
+  model.run(12_000, () => expect(problemIn(model)).toBeUndefined());
+  removeLabels(model);
+  expect(problemIn(model)).toMatchObject({
+    cause: "placement",
+    reason: "2 nodes lack label edge=yes",
+    missingLabel: { name: "edge", value: "yes" },
+  });
+});
+
+test.each([
+  ["is drained", (model: WorldModel) => model.availability(asId("n1"), "drain"), "davit node activate n1"],
+  ["is lost", (model: WorldModel) => model.lose(asId("n1")), "davit volume forget data"],
+  ["has no Docker", stopDocker, "restart Docker on n1"],
+])(
+  "when the node with its data %s, a sleeping service reports that, and the same hint once it wakes",
+  (_, fail, hint) => {
+    const model = deployed({ volume: "data" });
+    fallAsleep(model);
+    model.node("n2");
+    fail(model);
+    model.run(1_000);
+    const expected = {
+      cause: "placement",
+      reason: expect.stringContaining("its data is on n1") as unknown,
+      hint: expect.stringContaining(hint) as unknown,
+    };
+    expect(problemIn(model)).toMatchObject(expected);
+    for (const service of model.state.service.values()) model.state.service.set(service.id, withoutSleep(service));
+    model.run(1_000);
+    expect(problemIn(model)).toMatchObject(expected);
+  },
+);
+
+test("a sleeping service reports that no node has its label, unless it is scaled to 0", () => {
+  const model = new WorldModel();
+  model.node("n1", { edge: "yes" });
+  model.deploy("web", one, template({ placement: ON_EDGE }));
+  fallAsleep(model);
+  removeLabels(model);
+  expect(problemIn(model)?.missingLabel).toEqual({ name: "edge", value: "yes" });
+  model.scale("web", 0);
+  model.run(1_000);
+  expect(problemIn(model)).toBeUndefined();
+});
+
+test("a service that fills its node reports no problem while it falls asleep", () => {
+  const limits = { cpus: 0, memoryBytes: 0, pids: 0 };
+  const model = deployed({ resources: { limits, reservations: { cpus: 3, memoryBytes: 0, generic: {} } } });
+  fallAsleep(model);
+  expect(model.live("web")).toEqual([]);
+});
+
+test("a service whose data is on a lost node is not told to confirm that the node is dead", () => {
+  const model = deployed({ volume: "data" });
+  model.run(12_000);
+  model.lose(asId("n1"));
+  model.run(1_000);
+  expect(problemIn(model)?.hint).toContain("davit volume forget data");
+  expect(problemIn(model)?.hint).not.toContain("dead");
+});
+
+test.each([
+  [2, undefined],
+  [4, "exit"],
+])(
+  "a healthy task in attempt %i gives its service the cause %s until it has run for three minutes",
+  (attempt, cause) => {
+    const model = deployed();
+    model.run(12_000);
+    changeStatus(model, { attempt });
+    model.nowMs += 170_000;
+    expect(problemIn(model)?.cause).toBe(cause);
+    model.nowMs += 10_000;
+    expect(problemIn(model)).toBeUndefined();
+  },
+);

@@ -132,7 +132,7 @@ test("the dashboard lists a lost node as a problem, but not the services that al
   const [{ node = "" } = {}] = await client("GET /v1/tasks", { service: "shop_db" });
   backend.model.lose(asId(node));
   backend.run(3_000);
-  await expectText(main, /n\d is lost.*shop_db does not run.*its data is on n\d/);
+  await expectText(main, /n\d is lost.*shop_db has no task on a reachable node.*its data is on n\d/);
   expect(await page.getByLabel("Problem of shop_web").count()).toBe(0);
   await page.getByLabel(`Problem of ${node}`).getByRole("link").click();
   await submitDialog(main, "Confirm dead");

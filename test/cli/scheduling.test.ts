@@ -111,6 +111,16 @@ describe("scheduling", () => {
     expect(cli.asked).toHaveLength(2);
   });
 
+  test("node drain also names a sleeping service whose data is on the node", async () => {
+    const { backend, cli } = await shop({ answers: ["no"] });
+    const { service } = backend.model.state;
+    for (const record of service.values()) service.set(record.id, { ...record, asleep: 0 });
+    backend.run(20_000);
+    expect(await cli.run("node", "drain", "n1")).toBe(0);
+    expect(cli.stderr).toContain("because their data is there: shop_store (shop_data)");
+    expect(cli.asked).toEqual(["Drain n1? [y/N] "]);
+  });
+
   test("node rm explains what happens to the node's data and asks for confirmation when it can prompt", async () => {
     const { backend, client, cli } = await shop({ answers: ["no", undefined] });
     const question = "Remove n1 (10.0.0.11) from the cluster? [y/N] ";

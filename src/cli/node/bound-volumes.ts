@@ -7,14 +7,23 @@ import type { CliContext } from "../context.ts";
 
 type BoundVolume = { readonly volume: VolumeView; readonly users: readonly string[] };
 
-/** Returns the volumes in use whose data is only on this node, each with the services that use it there. */
+/**
+ * Returns the volumes in use whose data is only on this node, each with the services that use it there. Sleeping
+ * services and scheduled jobs count, although they have no task now.
+ */
 export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
   const client = await context.client();
   const runningTasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(
     ({ desired }) => desired === "running",
   );
+  const sleeping = (await client("GET /v1/services")).filter(({ asleep }) => asleep === true);
+  const scheduled = (await client("GET /v1/jobs")).filter(
+    ({ mode, schedule, after }) => mode.kind === "replicated-job" && (schedule !== undefined || after.length > 0),
+  );
+  const idleNames = new Set([...sleeping, ...scheduled].map((service) => service.name));
   return (await client("GET /v1/volumes")).flatMap((volume) => {
     const users = runningTasks.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
+    if (volume.nodes.includes(name)) users.push(...(volume.services ?? []).filter((user) => idleNames.has(user)));
     if (users.length === 0 || volume.nodes.some((other) => other !== name)) return [];
     return [{ volume, users: [...new Set(users)].sort() }];
   });

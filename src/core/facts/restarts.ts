@@ -14,3 +14,6 @@ export function backoffMs(firstMs: number, failures: number): number {
 /** The agent and commands that wait for tasks show this message. */
 export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
 export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
+
+/** The agent's reason for a container that someone else stopped starts with this text. */
+export const EXTERNAL_STOP_MESSAGE = "it was stopped outside davit";

@@ -8,6 +8,7 @@ import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../mo
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
 import { engineCondition, isLost } from "./nodes.ts";
+import { EXTERNAL_STOP_MESSAGE } from "./restarts.ts";
 
 /** Returns the task template of the task's service version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {
@@ -101,6 +102,17 @@ export function isCompleted(state: State, task: Task): boolean {
   if (status?.exhausted !== true) return false;
   const condition = templateOf(state, task)?.restart.condition;
   return status.state === "complete" && condition !== "any";
+}
+
+/**
+ * Whether a completed task was not meant to end: it has a published port or an ingress route, or it was stopped outside
+ * davit. Agents report such a stop only as text.
+ */
+export function hasEndedEarly(state: State, task: Task): boolean {
+  if (!isCompleted(state, task)) return false;
+  const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
+  const isServer = spec !== undefined && spec.template.ports.length + (spec.ingress ?? []).length > 0;
+  return isServer || state.taskStatus.get(task.id)?.reason.startsWith(EXTERNAL_STOP_MESSAGE) === true;
 }
 
 /** Whether the task has not completed and has used up the attempts that its restart policy allows on this node. */

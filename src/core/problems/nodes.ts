@@ -36,7 +36,7 @@ function downProblem({ name, presence, message, needsUpgrade }: NodeView): Probl
   const remedy =
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
-      : `Check that the host runs and answers SSH. If it is gone for good, run davit node confirm-dead ${name}.`;
+      : `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it is gone for good, run davit node confirm-dead ${name}.`;
   return { kind: "node_down", ...common, remedy, presence };
 }
 

@@ -28,8 +28,10 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
   ];
 }
 
-function summaryOf({ healthy, desired }: ServiceView): string {
-  if (healthy === 0) return "does not run";
+function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
+  if (asleep === true && desired === 0) return "sleeps and cannot wake";
+  // The containers of a lost node may still run.
+  if (healthy === 0) return problem?.cause === "node_lost" ? "has no task on a reachable node" : "does not run";
   return healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "has a problem";
 }
 

@@ -31,6 +31,7 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   exit: PROGRAM_REMEDIES,
   dependency: [],
   update_paused: [],
+  ended: [],
 };
 
 /** Each kind of subject has a page with its name in the plural. Controllers have none, and show only on the overview. */

@@ -1,0 +1,33 @@
+// Says what to do when a task cannot run because the node with its volume's data is unavailable. Another node does not
+// help such a task, so the usual hints about placement and lost nodes would mislead. Pure.
+
+import { engineCondition } from "../core/facts/nodes.ts";
+import type { Node, Service } from "../core/model/records.ts";
+import type { World } from "../core/model/world.ts";
+
+/** Returns the hint for the first of these volumes that has its data only on unavailable nodes. */
+export function dataHint(world: World, { mode }: Service, volumeNames: readonly string[]): string | undefined {
+  // A global service has a separate volume on each node.
+  if (mode.kind === "global") return undefined;
+  const { state } = world;
+  for (const { id, name } of state.volume.values()) {
+    if (!volumeNames.includes(name)) continue;
+    const hints = (state.volumePin.get(id)?.nodeIds ?? []).map((nodeId) =>
+      hintForNode(world, state.node.get(nodeId), name),
+    );
+    if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
+  }
+  return undefined;
+}
+
+/** Returns undefined if the node is available. */
+function hintForNode(world: World, node: Node | undefined, volume: string): string | undefined {
+  const withoutNode = `run davit volume promote ${volume} (from a second copy), davit volume restore ${volume} --node NODE (from a backup) or davit volume forget ${volume} (without the data)`;
+  if (node === undefined) return `add the host again with davit node add. If it is gone for good, ${withoutNode}`;
+  if (node.confirmedDeadAtMs !== undefined)
+    return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${withoutNode}`;
+  if (world.presence.get(node.id) !== "ready") return `bring the node back. If it is gone for good, ${withoutNode}`;
+  if (engineCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
+  if (node.availability === "active") return undefined;
+  return `run davit node activate ${node.name}, or move the data with davit volume move ${volume}`;
+}
