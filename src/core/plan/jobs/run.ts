@@ -160,7 +160,8 @@ function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void 
   if (desired !== "running" || nodeId === undefined) return;
   // A task that is bound to this node stays until the drain deadline.
   if (onlyNode !== undefined && (task.isOnLostNode || !isDrainDeadlinePassed(view, task))) return;
-  if (task.status?.exhausted === true) return;
+  // A task that failed on a dead node does not fail the run. It must be stopped, or every plan would replace it again.
+  if (task.status?.exhausted === true && (hasSucceeded(task) || hasFailedPermanently(task))) return;
   if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
   if (task.isOnLostNode) builder.stopGracefully(task, view.whyLost(task));
   else if (mustLeaveDrainingNode(view, task) && withdrawal === undefined)

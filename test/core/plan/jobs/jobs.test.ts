@@ -58,6 +58,22 @@ describe("a job without a schedule", () => {
     expect(jobs.live("seed")).toEqual([]);
   });
 
+  test.each(["confirmed dead", "removed"])(
+    "a job task that fails just as its node is %s is recreated elsewhere, once",
+    (how) => {
+      const jobs = new Jobs();
+      jobs.job("seed");
+      const [first] = jobs.live("seed");
+      const node = jobs.state.node.get(first?.nodeId ?? "");
+      if (node === undefined) expect.fail("the run has no node");
+      if (how === "removed") jobs.state.node.delete(node.id);
+      else jobs.state.node.set(node.id, { ...node, confirmedDeadAtMs: jobs.nowMs });
+      jobs.end(first, false);
+      expect(jobs.states("seed")).toEqual(["1 running"]);
+      expect(jobs.live("seed").map((task) => task.nodeId === node.id)).toEqual([false]);
+    },
+  );
+
   test("a job task on a draining node is stopped before it is recreated elsewhere", () => {
     const jobs = new Jobs();
     jobs.job("seed");
