@@ -157,6 +157,8 @@ export class MoveChecks extends BaseObserver {
         one.nodeId !== undefined &&
         !isTaskGone(this.#coordinating, state, one) &&
         !hasStopped(state, one) &&
+        // A task that is only prepared writes nothing. It is checked itself when it gets the order to start.
+        !(one.onlyPrepare === true && one.startsAfter === undefined) &&
         writableVolumes(state, one).some((name) => volumes.includes(name)),
     );
     this.#findings.check(

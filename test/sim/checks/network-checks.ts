@@ -10,6 +10,7 @@ import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
 import { BaseObserver } from "../world/simulation.ts";
+import { isDownWithEngine } from "./node-gone.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 /** The longest time that the coordinator waits for nodes to acknowledge new routes. */
@@ -66,6 +67,8 @@ export class NetworkChecks extends BaseObserver {
       if (desired !== "shutdown" || withdrawal === undefined || endedAtMs === undefined || nodeId === undefined)
         continue;
       if (leaving.has(nodeId)) continue;
+      // Such a task serves nobody, so its stop does not wait for the routes, as on a lost node.
+      if (isDownWithEngine(state, change.record)) continue;
       if (endedAtMs !== coordinating.clock.nowMs() || !coordinator.isReady(nodeId)) continue;
       if (endedAtMs - withdrawal.startedAtMs >= DEREGISTRATION_TIMEOUT_MS) continue;
       for (const host of this.#members()) {

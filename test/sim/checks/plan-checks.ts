@@ -97,6 +97,8 @@ export class PlanChecks extends BaseObserver {
         return this.#checkRolloutChange(state, change.record);
       case "taskStatus":
         return this.#trials.status(change.record, this.#nowMs);
+      case "nodeStatus":
+        return this.#trials.nodeStatus(change.record, this.#nowMs);
       default:
     }
   }

@@ -3,7 +3,7 @@
 // canary phase and stops no task that it needs. L2: a rollout fails for lack of progress only after its deadline, not
 // counting pauses.
 
-import type { Service, Task, TaskStatus } from "../../../src/core/model/records.ts";
+import type { NodeStatus, Service, Task, TaskStatus } from "../../../src/core/model/records.ts";
 import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { UpdateStrategy } from "../../../src/core/model/update-policy.ts";
 import { type State, versionKey } from "../../../src/core/model/world.ts";
@@ -25,7 +25,10 @@ type HealthyPeriod = { readonly fromMs: number; readonly toMs?: number };
 
 export class TrialChecks {
   readonly #findings: ViolationRecorder;
-  /** The healthy periods of each task as reported to the coordinator, oldest first. */
+  /**
+   * The healthy periods of each task as reported to the coordinator, oldest first. Under the ID of a node are the
+   * outages of its engine: a global service does not wait for that node, so they count like healthy periods.
+   */
   #healthy = new Map<string, readonly HealthyPeriod[]>();
   readonly #tasks = new Map<string, Task>();
   /** The time of the last rollout progress of each service. */
@@ -51,12 +54,19 @@ export class TrialChecks {
   }
 
   status(status: TaskStatus, nowMs: number): void {
-    const spans = this.#healthy.get(status.id) ?? [];
+    this.#recordPeriod(status.id, status.state === "running" && status.healthy === true, nowMs);
+  }
+
+  nodeStatus({ id, conditions }: NodeStatus, nowMs: number): void {
+    this.#recordPeriod(id, conditions?.engine !== undefined, nowMs);
+  }
+
+  #recordPeriod(id: string, isHealthy: boolean, nowMs: number): void {
+    const spans = this.#healthy.get(id) ?? [];
     const last = spans.at(-1);
-    const isHealthy = status.state === "running" && status.healthy === true;
     const wasHealthy = last !== undefined && last.toMs === undefined;
-    if (isHealthy && !wasHealthy) this.#healthy.set(status.id, [...spans, { fromMs: nowMs }]);
-    if (!isHealthy && wasHealthy) this.#healthy.set(status.id, [...spans.slice(0, -1), { ...last, toMs: nowMs }]);
+    if (isHealthy && !wasHealthy) this.#healthy.set(id, [...spans, { fromMs: nowMs }]);
+    if (!isHealthy && wasHealthy) this.#healthy.set(id, [...spans.slice(0, -1), { ...last, toMs: nowMs }]);
   }
 
   /** `before` is undefined for a new task. */
@@ -145,7 +155,8 @@ export class TrialChecks {
         task.onlyNode === first.onlyNode &&
         isNewTask(state, rollout, task),
     );
-    const spans = tried.flatMap((task) => this.#healthy.get(task.id) ?? []);
+    const ids = [...tried.map(({ id }) => id), ...(first?.onlyNode === undefined ? [] : [first.onlyNode])];
+    const spans = ids.flatMap((id) => this.#healthy.get(id) ?? []);
     let sinceMs = nowMs;
     for (const { fromMs, toMs } of spans.toSorted((one, other) => other.fromMs - one.fromMs))
       if ((toMs ?? nowMs) >= sinceMs) sinceMs = Math.min(sinceMs, fromMs);

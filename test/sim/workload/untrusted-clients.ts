@@ -105,16 +105,31 @@ export class UntrustedClients extends BaseObserver {
     old.start();
   }
 
-  /** After the faults, checks that every stale coordinator has exited because a node refused it. */
+  /** After the faults, checks that every stale coordinator has exited because most nodes refused it. */
   checkStaleCoordinators(): void {
     for (const old of this.#cluster.oldMachines) {
       this.#findings.check(
         "S2",
         // A node that lost its files cannot know about a newer epoch.
-        old.refused !== undefined || this.#cluster.nodes.every((host) => host.hasLostFiles),
-        () => `${old.address}, with old data, was not refused by any node`,
+        old.refused !== undefined ||
+          this.#cluster.nodes.every((host) => host.hasLostFiles) ||
+          this.#isBlockedWithoutMajority(old),
+        () => `${old.address}, with old data, was not refused by most nodes`,
       );
     }
+  }
+
+  /**
+   * Whether so many of the coordinator's nodes have left the cluster that the others are no majority. It then keeps
+   * running, but no node may be ready for it.
+   */
+  #isBlockedWithoutMajority({ running }: CoordinatorMachine): boolean {
+    if (running === undefined) return false;
+    const nodes = [...running.queue.state.node.values()];
+    const voters = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
+    const remaining = voters.filter(({ id }) => this.#cluster.state.node.has(id));
+    const hasLostMajority = remaining.length < voters.length && remaining.length * 2 <= voters.length;
+    return hasLostMajority && !nodes.some(({ id }) => running.coordinator.isReady(id));
   }
 }
 
