@@ -5,17 +5,20 @@ import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
+import { engineCondition } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
 import { isPausedByFailure } from "../core/facts/rollouts.ts";
 import {
   failedAttempts,
   hasEndedEarly,
   hasFailed,
+  hasTerminated,
   isCompleted,
   isHealthy,
   isImageFailure,
   isOnLostNode,
   isStranded,
+  taskName,
   templateOf,
 } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
@@ -121,12 +124,30 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
       ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, template) : undefined),
     };
   }
+  const blockedReplacement = problemTasks.map((task) => replacementProblem(world, task)).find(Boolean);
+  if (blockedReplacement !== undefined) return blockedReplacement;
   const blockedTask = problemTasks.find(({ waitsFor }) => waitsFor === "service");
   if (blockedTask?.waiting !== undefined && hasFailedDependency(world, service))
     return { cause: "dependency", reason: blockedTask.waiting, hint: "repair the service or job that it depends on" };
   return isUpdateHalted
     ? { cause: "update_paused", reason: rollout.message, hint: "resume the update, or roll back" }
     : undefined;
+}
+
+/** Returns the problem of a task that waits for its predecessor to stop on a node where Docker does not answer. */
+function replacementProblem({ state }: World, task: Task): ServiceView["problem"] {
+  const isWaiting = task.waitsFor === "task" || task.onlyPrepare === true;
+  const old = isWaiting && task.replaces !== undefined ? state.task.get(task.replaces) : undefined;
+  const engine = engineCondition(state, old?.nodeId);
+  if (old?.nodeId === undefined || engine === undefined || hasTerminated(state.taskStatus.get(old.id)))
+    return undefined;
+  const node = state.node.get(old.nodeId)?.name;
+  return {
+    cause: "replacement_blocked",
+    reason: `${taskName(task, state)}: the old task must stop first, but ${engine.reason} on ${node}`,
+    hint: `start or restart Docker on ${node}`,
+    taskId: task.id,
+  };
 }
 
 /** Returns the problem of a task that has ended for good although it should not, or that keeps failing. */

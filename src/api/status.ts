@@ -40,6 +40,8 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
     })),
     controllers: deps.backend.controllers(),
+    serviceRecords: [...world.state.service.values()],
+    runs: [...world.state.run.values()],
   };
 }
 

@@ -8,7 +8,7 @@ import { oneRef, serviceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, shortImage } from "./render/units.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
-import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
+import { expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
 type LsFlags = { readonly stack?: string; readonly json: boolean };
 
@@ -83,7 +83,7 @@ const rolloutResume = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/resume", { ref });
     printResult(this, `resumed the rollout of ${service.name}`);
-    await waitUnlessDetached(this, [service], flags);
+    await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
 
@@ -94,7 +94,7 @@ const rolloutAbort = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/abort", { ref });
     printResult(this, `${service.name} returns to version ${service.version}`);
-    await waitUnlessDetached(this, [service], flags);
+    await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
 
@@ -108,7 +108,7 @@ const rolloutPromote = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/promote", { ref });
     printResult(this, `promoted version ${service.version} of ${service.name}`);
-    await waitUnlessDetached(this, [service], flags);
+    await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
 

@@ -1,6 +1,7 @@
 // Waits for services to converge and shows their progress. Stops at convergence, failure, timeout or Ctrl-C, and prints
 // what the user can do next.
 
+import type { ServiceView } from "../contract/services.ts";
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -11,7 +12,12 @@ import { ProgressPrinter } from "./render/progress.ts";
 import { formatDuration } from "./render/units.ts";
 
 /** A service to wait for. Its name is kept for display, even after the service is removed. */
-export type AwaitedService = { readonly id: string; readonly name: string };
+export type AwaitedService = {
+  readonly id: string;
+  readonly name: string;
+  /** What the command's change left. If set, the wait fails when a later change has replaced it. */
+  readonly expected?: Pick<ServiceView, "version" | "mode">;
+};
 export type WaitOptions = { readonly timeoutMs: number; readonly waitMonitor: boolean };
 
 const RECONNECT_INTERVAL_MS = 1_000;
@@ -31,6 +37,11 @@ export const WAIT_FLAGS = {
 } as const;
 export type WaitFlags = { readonly detach: boolean; readonly timeout: number; readonly waitMonitor: boolean };
 
+/** Marks a service whose wait succeeds only if it still has this version at the end. */
+export function expectVersion({ id, name, version, mode }: ServiceView): AwaitedService {
+  return { id, name, expected: { version, mode } };
+}
+
 /** Waits unless `--detach` is set. Throws like `waitForServices`. */
 export async function waitUnlessDetached(
   context: CliContext,
@@ -41,7 +52,10 @@ export async function waitUnlessDetached(
   await waitForServices(context, services, { timeoutMs: flags.timeout, waitMonitor: flags.waitMonitor });
 }
 
-/** Waits for services. Sets the exit code on Ctrl-C; throws `rollout_failed`, `unplaceable`, `timeout` or `unavailable`. */
+/**
+ * Waits for services. Sets the exit code on Ctrl-C; throws `rollout_failed`, `unplaceable`, `conflict`, `timeout` or
+ * `unavailable`.
+ */
 export async function waitForServices(
   context: CliContext,
   services: readonly AwaitedService[],
@@ -66,7 +80,39 @@ export async function waitForServices(
   }
   if (outcome.ended === "interrupted") reportInterrupted(context, outcome.lastProgress);
   else if (outcome.ended === "timeout") throw timeoutError(options, outcome.lastProgress);
-  else reportOutcome(context, outcome.lastProgress, options);
+  else {
+    if (outcome.lastProgress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
+    reportOutcome(context, outcome.lastProgress, options);
+  }
+}
+
+/** Progress follows a service's latest change, which may be somebody else's. Throws `conflict` in that case. */
+async function requireExpectedVersions(context: CliContext, services: readonly AwaitedService[]): Promise<void> {
+  if (services.every(({ expected }) => expected === undefined)) return;
+  const client = await context.client();
+  const current = new Map((await client("GET /v1/services")).map((service) => [service.id, service]));
+  for (const { id, name, expected } of services) {
+    const change = expected && laterChange(expected, current.get(id));
+    if (change === undefined) continue;
+    throw new DavitError(
+      "conflict",
+      `${name} does not run version ${expected?.version}: ${change} while this command waited`,
+      { hint: "davit events shows the later change. If your change is still wanted, run the command again" },
+    );
+  }
+}
+
+function laterChange(
+  expected: Pick<ServiceView, "version" | "mode">,
+  now: ServiceView | undefined,
+): string | undefined {
+  if (now === undefined) return "it was removed";
+  if (now.version !== expected.version) return `it was changed to version ${now.version}`;
+  return isScaledToZero(now.mode) && !isScaledToZero(expected.mode) ? "it was scaled to 0" : undefined;
+}
+
+function isScaledToZero(mode: ServiceView["mode"]): boolean {
+  return mode.kind === "replicated" && mode.replicas === 0;
 }
 
 /**

@@ -51,6 +51,7 @@ export const failureCauseSchema = z.enum([
   "dependency",
   "update_paused",
   "ended",
+  "replacement_blocked",
 ]);
 /** The reason why a service or a job is not running correctly. */
 export type FailureCause = Infer<typeof failureCauseSchema>;

@@ -6,6 +6,7 @@ import { serviceViews } from "../../src/api/services.ts";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { withoutSleep } from "../../src/core/model/scale.ts";
+import { advanceTask } from "../fakes/model-agents.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, WorldModel } from "../fakes/world-model.ts";
 import { deploy, serve } from "./serving.ts";
@@ -253,3 +254,22 @@ test.each([
     expect(problemIn(model)).toBeUndefined();
   },
 );
+
+test("an update that cannot stop the old task because Docker does not answer is a problem", () => {
+  const model = deployed();
+  model.run(12_000);
+  model.node("n2");
+  const status = model.state.nodeStatus.get("n1") ?? expect.fail("no node");
+  model.state.nodeStatus.set("n1", { ...status, conditions: { engine: { reason: "Docker does not answer" } } });
+  model.planUntilIdle();
+  expect(problemIn(model)).toBeUndefined();
+  model.deploy("web", one, template({ image: "web:v2" }));
+  // Only the agent of n2 works.
+  for (let step = 0; step < 30; step++) {
+    model.planUntilIdle();
+    for (const task of model.live("web")) if (task.nodeId === "n2") advanceTask(model, task);
+    model.nowMs += 1_000;
+  }
+  model.planUntilIdle();
+  expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
+});

@@ -70,6 +70,55 @@ test("the status lists a job as a problem while no node can run it and after its
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
 });
 
+test("the status lists a job whose run makes three later runs skip, and its failure after that", async () => {
+  const { client, backend } = await serve();
+  backend.model.node("n1");
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  const job = { ...JOB, schedule: { cron: "*/10 * * * * *", timezone: "UTC" } };
+  await deploy(client, stackOf("shop", [{ ...serviceOf("shop", "dump", { mode }), job }]));
+  backend.run(25_000);
+  expect((await client("GET /v1/status")).problems).toEqual([]);
+  backend.run(20_000);
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_runs_skipped", run: 1 }]);
+  for (const { id } of backend.model.state.task.values())
+    backend.model.status(id, { state: "failed", reason: "exit code 3", exhausted: true });
+  backend.model.planUntilIdle();
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
+});
+
+test("the status lists a job whose run has lasted over an hour at the first skipped run", async () => {
+  const { client, backend } = await serve();
+  backend.model.node("n1");
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  const job = { ...JOB, schedule: { cron: "0 */2 * * *", timezone: "UTC" } };
+  await deploy(client, stackOf("shop", [{ ...serviceOf("shop", "dump", { mode }), job }]));
+  const kinds = [];
+  for (let tick = 0; tick < 3; tick++) {
+    backend.run(2_000);
+    kinds.push((await client("GET /v1/status")).problems.map(({ kind }) => kind));
+    backend.model.nowMs += 7_200_000;
+  }
+  expect(kinds).toEqual([[], [], ["job_runs_skipped"]]);
+});
+
+test("the status warns of an automatic rollback for a day, and of a maintenance page", async () => {
+  const { client, backend } = await serve();
+  backend.model.node("n1");
+  backend.model.broken.add("web:bad");
+  const web = serviceOf("shop", "web");
+  await deploy(client, stackOf("shop", [{ ...web, update: { ...web.update, failureAction: "rollback" } }]));
+  backend.run(20_000);
+  await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "web:bad" } });
+  backend.run(30_000);
+  expect((await client("GET /v1/status")).problems).toMatchObject([
+    { kind: "service_rolled_back", severity: "warning" },
+  ]);
+  backend.model.nowMs += 86_400_000;
+  const { service } = backend.model.state;
+  for (const record of service.values()) service.set(record.id, { ...record, maintenance: true });
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "service_in_maintenance" }]);
+});
+
 test("the status lists a user's own certificate as a problem from two weeks before it expires", async () => {
   const serving = await serve();
   await populateCluster(serving);

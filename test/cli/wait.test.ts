@@ -79,6 +79,45 @@ describe("waiting for a change", () => {
     expect(cli.stderr).toContain("davit service rollback shop_web");
   });
 
+  test.each([
+    [["service", "rollback", "shop_web"], "it was changed to version 1"],
+    [["rollout", "abort", "shop_web"], "it was changed to version 1"],
+    [["service", "update", "shop_web", "--image", "web:v3"], "it was changed to version 3"],
+    [["service", "scale", "shop_web=0"], "it was scaled to 0"],
+    [["stack", "rm", "shop"], "it was removed"],
+  ])("a waiting update exits with 4 if somebody runs %j in the meantime", async (argv, message) => {
+    const { backend, client, cli } = await deployWeb();
+    const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
+    await until(() => cli.stderr.includes("shop_web: converging"));
+    backend.run(500);
+    expect(await new Harness({ client }).run(...argv, "--detach")).toBe(0);
+    backend.run(30_000);
+    expect(await done).toBe(4);
+    expect(cli.stderr).toContain(`davit: shop_web does not run version 2: ${message} while this command waited`);
+  });
+
+  test("a waiting update succeeds if the service is scaled up in the meantime", async () => {
+    const { backend, client, cli } = await deployWeb();
+    const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
+    await until(() => cli.stderr.includes("shop_web: converging"));
+    await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
+    backend.run(30_000);
+    expect(await done).toBe(0);
+  });
+
+  test("a waiting node drain exits with 4 if the node is activated in the meantime", async () => {
+    const { backend, client, cli } = await deployWeb();
+    backend.model.node("n2");
+    const done = cli.run("node", "drain", "n1", "--yes");
+    await until(() => cli.stderr.includes("tasks left"));
+    await client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { availability: "active" } });
+    const ticking = setInterval(() => cli.elapse(1_000), 5);
+    const exitCode = await done;
+    clearInterval(ticking);
+    expect(exitCode).toBe(4);
+    expect(cli.stderr).toContain("n1 was activated in the meantime");
+  });
+
   test("a command that waits for an unschedulable task exits with 6 and the reason", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");

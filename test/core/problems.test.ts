@@ -23,7 +23,7 @@ function day(number: number): string {
 }
 
 function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
-  return findProblems({ ...NOTHING, ...views }, 0);
+  return findProblems({ ...NOTHING, serviceRecords: [], runs: [], ...views }, 0);
 }
 
 test.each([
@@ -41,6 +41,11 @@ test.each([
 ] as const)("a node with %j has the problems %j", (changes, expected) => {
   const problems = problemsIn({ nodes: [nodeView("n1", changes)] });
   expect(problems.map(({ severity, kind }) => `${severity} ${kind}`)).toEqual(expected);
+});
+
+test("the remedy for a node that refuses the coordinator warns of its old routes", () => {
+  const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", refusal: "it followed another one" })] });
+  expect(problem?.remedy).toContain("published ports may fail or serve old versions");
 });
 
 test("the problem of a node keeps its ID from the first silence until the node is confirmed dead", () => {

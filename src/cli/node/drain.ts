@@ -115,6 +115,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     read: async () => {
       const remaining = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(isActiveTask);
       for (const task of remaining) seenTaskNames.add(task.name);
+      if (remaining.length > 0) await requireDraining(context, node);
       return {
         left: remaining,
         isDrained: remaining.length === 0 || (await isBlockedByEngine(context, node, remaining)),
@@ -140,6 +141,17 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
   printResult(context, remaining.length === 0 ? `${node.name} is empty` : renderUnstoppedTasks(node.name, remaining));
+}
+
+/** Throws `conflict` if somebody has ended the drain. */
+async function requireDraining(context: CliContext, { id, name }: NodeView): Promise<void> {
+  const client = await context.client();
+  const { availability } = await client("GET /v1/nodes/{ref}", { ref: id });
+  if (availability === "drain") return;
+  const change = availability === "active" ? "activated" : "paused";
+  throw new DavitError("conflict", `the drain has ended: ${name} was ${change} in the meantime`, {
+    hint: `to drain it after all, run davit node drain ${name} again`,
+  });
 }
 
 /**

@@ -20,7 +20,7 @@ import { truncate, renderTable } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
 import { shortId, shortImage } from "../render/units.ts";
-import { type AwaitedService, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { type AwaitedService, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { serviceLogs } from "./logs.ts";
 import { serviceExec } from "./exec.ts";
 
@@ -188,7 +188,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     else if (flags.force && Object.keys(patch).length === 1)
       printResult(this, `replacing the tasks of ${service.name}`);
     else printResult(this, `${service.name} is updating to version ${service.version}`);
-    await waitUnlessDetached(this, [service], flags);
+    await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
 
@@ -217,7 +217,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
       body: flags.to === undefined ? {} : { to: flags.to },
     });
     printResult(this, `${service.name} returns to version ${service.version}`);
-    await waitUnlessDetached(this, [service], flags);
+    await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
 
@@ -234,7 +234,7 @@ const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/services/{ref}/restart", { ref });
     printResult(this, `restarting ${service.name}`);
-    await waitUnlessDetached(this, [service], flags);
+    await waitUnlessDetached(this, [expectVersion(service)], flags);
   },
 });
 

@@ -14,7 +14,7 @@ import { renderTable } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/commands.ts";
-import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { withSourceLocations } from "./error-locations.ts";
 import { buildImages } from "./build.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
@@ -86,7 +86,9 @@ export async function deployStack(
   if (flags.dryRun) return;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
-  const services = new Map([...servicesBefore, ...servicesAfter].map((service) => [service.id, service]));
+  const services = new Map(
+    [...servicesBefore, ...servicesAfter.map(expectVersion)].map((service) => [service.id, service]),
+  );
   await waitUnlessDetached(context, [...services.values()], flags);
 }
 

@@ -8,11 +8,13 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
+import type { JobRun } from "../model/job.ts";
+import type { Service } from "../model/records.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
 import { nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
-import { jobProblems, serviceProblems } from "./services.ts";
+import { jobProblems, serviceProblems, serviceWarnings } from "./services.ts";
 import { volumeProblems } from "./volumes.ts";
 
 export type ClusterViews = {
@@ -23,14 +25,19 @@ export type ClusterViews = {
   readonly volumes: readonly VolumeView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
+  /** Records with facts that the views of services and jobs leave out. */
+  readonly serviceRecords: readonly Service[];
+  readonly runs: readonly JobRun[];
 };
 
 export function findProblems(views: ClusterViews, nowMs: number): readonly ClusterProblem[] {
   const tasksByService = Map.groupBy(views.tasks, ({ serviceId }) => serviceId);
+  const runsByJob = Map.groupBy(views.runs, ({ serviceId }): string => serviceId);
   return [
     ...views.nodes.flatMap(nodeProblems),
     ...views.services.flatMap(serviceProblems),
-    ...views.jobs.flatMap((job) => jobProblems(job, tasksByService.get(job.id) ?? [])),
+    ...views.serviceRecords.flatMap((service) => serviceWarnings(service, nowMs)),
+    ...views.jobs.flatMap((job) => jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [])),
     ...views.volumes.flatMap(volumeProblems),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.controllers.flatMap(controllerProblems),

@@ -21,7 +21,8 @@ function refusalProblem({ refusal }: NodeView): ProblemDetails | undefined {
     severity: "error",
     summary: "refuses this coordinator",
     reason: refusal,
-    remedy: "Decide which coordinator to keep, and stop the other one.",
+    remedy:
+      "Decide which coordinator to keep, and stop the other one. Until then the node keeps its old routes, so its published ports may fail or serve old versions: send no clients there.",
   };
 }
 

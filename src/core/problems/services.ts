@@ -5,9 +5,41 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { isImageFailure } from "../facts/tasks.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import type { JobRun } from "../model/job.ts";
+import type { Service } from "../model/records.ts";
+import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
-/** A service has at most one problem. Its ID stays the same when the cause of the failure changes. */
+/** A rollback is a past event, and a user may want to keep the old version, so its warning ends by itself. */
+const ROLLBACK_WARNING_MS = 86_400_000;
+/** A frequent job may sometimes take a little longer than its interval. That is no problem. */
+const MIN_SKIPPED_RUNS = 3;
+/** A rare job, such as a nightly backup, must not wait for three skipped runs. */
+const LONG_RUN_MS = 3_600_000;
+
+/** Warns that a service serves something other than the version that was deployed last. */
+export function serviceWarnings(service: Service, nowMs: number): readonly ClusterProblem[] {
+  const { name, isAutoRollback, updatedAtMs, changeReason, maintenance } = service;
+  const warnings: ProblemDetails[] = [];
+  if (isAutoRollback === true && nowMs - updatedAtMs < ROLLBACK_WARNING_MS)
+    warnings.push({
+      kind: "service_rolled_back",
+      severity: "warning",
+      summary: "was rolled back after a failed update",
+      reason: changeReason,
+      remedy: `Find the cause with davit service ps --all ${name}, then deploy a corrected version.`,
+    });
+  if (maintenance === true)
+    warnings.push({
+      kind: "service_in_maintenance",
+      severity: "warning",
+      summary: "shows the maintenance page",
+      reason: "",
+      remedy: `When the work is done, run davit service maintenance off ${name}.`,
+    });
+  return warnings.map((details) => problemOf(subjectOf("service", service), details));
+}
+
+/** A service has at most one such problem. Its ID stays the same when the cause of the failure changes. */
 export function serviceProblems(service: ServiceView): readonly ClusterProblem[] {
   if (service.problem === undefined) return [];
   const { cause, reason, hint, taskId, missingLabel } = service.problem;
@@ -30,13 +62,18 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
 
 function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
   if (asleep === true && desired === 0) return "sleeps and cannot wake";
+  if (problem?.cause === "replacement_blocked") return "cannot replace a task";
   // The containers of a lost node may still run.
   if (healthy === 0) return problem?.cause === "node_lost" ? "has no task on a reachable node" : "does not run";
   return healthy < desired ? `has only ${healthy} of ${desired} healthy tasks` : "has a problem";
 }
 
-export function jobProblems(job: JobView, tasks: readonly TaskView[]): readonly ClusterProblem[] {
-  const { name, lastRun, active } = job;
+export function jobProblems(
+  job: JobView,
+  tasks: readonly TaskView[],
+  runs: readonly JobRun[],
+): readonly ClusterProblem[] {
+  const { name, active } = job;
   // A run whose task cannot start may wait forever without failing.
   const blocked = active.length === 0 ? undefined : tasks.find(isBlocked);
   if (blocked !== undefined) {
@@ -53,6 +90,10 @@ export function jobProblems(job: JobView, tasks: readonly TaskView[]): readonly 
       }),
     ];
   }
+  const sortedRuns = runs.toSorted((a, b) => a.number - b.number);
+  const skipped = skippedRunsProblem(name, sortedRuns);
+  if (skipped !== undefined) return [problemOf(subjectOf("job", job), skipped)];
+  const lastRun = sortedRuns.findLast(({ state }) => state !== "skipped");
   if (lastRun?.state !== "failed") return [];
   return [
     problemOf(subjectOf("job", job), {
@@ -64,6 +105,21 @@ export function jobProblems(job: JobView, tasks: readonly TaskView[]): readonly 
       run: lastRun.number,
     }),
   ];
+}
+
+function skippedRunsProblem(name: string, runs: readonly JobRun[]): ProblemDetails | undefined {
+  const [running, last] = [runs.findLast(({ state }) => state === "running"), runs.at(-1)];
+  if (running === undefined || last?.state !== "skipped") return undefined;
+  const count = last.number - running.number;
+  if (count < MIN_SKIPPED_RUNS && last.createdAtMs - running.createdAtMs < LONG_RUN_MS) return undefined;
+  return {
+    kind: "job_runs_skipped",
+    severity: "warning",
+    summary: `has skipped ${count === 1 ? "a run" : `${count} runs`}`,
+    reason: `run ${running.number} has not ended`,
+    remedy: `Read its logs (davit job logs ${name}). If it hangs, set x-davit.job.timeout and deploy again.`,
+    run: running.number,
+  };
 }
 
 function isBlocked({ desired, state, reason }: TaskView): boolean {

@@ -32,6 +32,7 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   dependency: [],
   update_paused: [],
   ended: [],
+  replacement_blocked: ["nodes"],
 };
 
 /** Each kind of subject has a page with its name in the plural. Controllers have none, and show only on the overview. */
