@@ -1,6 +1,6 @@
-// Checks the repository's conventions: import rules, style, test titles, the fault table and dependencies. Each import
-// rule is tested with a planted violation, which the checks in test/tidy must catch. If oxlint also enforces the rule,
-// it must catch the violation too, in a temporary folder.
+// Checks the repository's conventions: import rules, style, test titles, the fault table, paths in documents and
+// dependencies. Each import rule is tested with a planted violation, which the checks in test/tidy must catch. If
+// oxlint also enforces the rule, it must catch the violation too, in a temporary folder.
 
 import { spawnSync } from "node:child_process";
 import {
@@ -17,6 +17,7 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { isDocument, missingPaths } from "./tidy/doc-paths.ts";
 import { isCode, ROOT, sources } from "./tidy/sources.ts";
 import { styleFaults } from "./tidy/style.ts";
 import { faultRows, faultTableFaults, titleFault, titlesIn } from "./tidy/titles.ts";
@@ -266,6 +267,28 @@ describe("test titles and the fault table", () => {
     ];
     const planted = titlesIn({ path: "a.test.ts", text: 'test.skip("a skipped one", () => 1);' });
     expect(faultTableFaults(rows, planted)).toHaveLength(2);
+  });
+});
+
+describe("paths in the documentation", () => {
+  test("every repository path that the documentation names exists", () => {
+    const documents = sources(isDocument);
+    expect(documents.length).toBeGreaterThan(20);
+    expect(documents.flatMap(missingPaths)).toEqual([]);
+  });
+
+  test.each([
+    ["See `src/core/gone.ts`.", "src/core/gone.ts"],
+    ["It is in workers/gone.", "workers/gone"],
+    ["[a link](../scripts/gone.ts)", "scripts/gone.ts"],
+    ["`src/gone/<noun>.ts`", "src/gone"],
+  ])("a path that does not exist is reported: %s", (text, missing) => {
+    expect(missingPaths({ path: "docs/planted.md", text })).toEqual([`docs/planted.md: ${missing}`]);
+  });
+
+  test("placeholders and paths outside the repository are not reported", () => {
+    const text = "`src/cli/<noun>.ts`, test/released/VERSION, /usr/src/app and ./src/index.ts";
+    expect(missingPaths({ path: "docs/planted.md", text })).toEqual([]);
   });
 });
 

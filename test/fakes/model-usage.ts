@@ -1,4 +1,4 @@
-// Runs the real UsageMeter on a WorldModel whose agents report a constant load for each running task.
+// Runs the real UsageController on a WorldModel whose agents report a constant load for each running task.
 
 import type { ControllerContext } from "../../src/coordinator/controllers/controller.ts";
 import type { HistoryFile } from "../../src/coordinator/usage/history-file.ts";

@@ -44,7 +44,7 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
  */
 const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|seal)\.ts$/;
 /** Constants of the contract. Every module may import this file, because it imports nothing itself. */
-const WORDS = "src/contract/constants.ts";
+const CONSTANTS = "src/contract/constants.ts";
 /** The dashboard may import this file to format sizes and times as the CLI does. */
 const UNITS = "src/cli/render/units.ts";
 /** Modules that must not import any package. */
@@ -74,7 +74,7 @@ export function violations({ path, text }: Source): readonly string[] {
   if (allowed === undefined) return [`${path}: the module ${module} is not on the plan (test/tidy/import-rules.ts)`];
   const loaded = new Set([...text.replaceAll(TYPES, "").matchAll(IMPORT)].map(([, specifier]) => specifier));
   return [...text.matchAll(IMPORT)].flatMap(([, specifier = ""]) => {
-    if (path === WORDS) return [`${path} imports ${specifier}: everybody loads it, so it loads nothing`];
+    if (path === CONSTANTS) return [`${path} imports ${specifier}: everybody loads it, so it loads nothing`];
     if (!loaded.has(specifier) && moduleOf(normalize(join(dirname(path), specifier))) === "contract") return [];
     const reason = violationOf(path, module, allowed, specifier);
     return reason === undefined ? [] : [`${path} imports ${specifier}: ${reason}`];
@@ -84,7 +84,7 @@ export function violations({ path, text }: Source): readonly string[] {
 function violationOf(path: string, module: string, allowed: readonly string[], specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return PURE_MODULES.has(module) ? `${module} is pure and uses no package` : undefined;
   const target = normalize(join(dirname(path), specifier));
-  if (COMMON.has(target) || target === WORDS || (module === "dashboard" && target === UNITS)) return undefined;
+  if (COMMON.has(target) || target === CONSTANTS || (module === "dashboard" && target === UNITS)) return undefined;
   if (ADAPTERS.test(target) && module !== moduleOf(target))
     return ROOTS.has(path) ? undefined : "only composition roots construct adapters";
   const other = moduleOf(target);

@@ -1,6 +1,6 @@
 // Uninstalls davit from hosts that were unreachable when their node was removed. Otherwise their old containers would
-// run again after the next boot. Retries with backoff for CLEANUP_MS, then gives up with an event. Also deletes the
-// records of removed nodes once nothing refers to them.
+// run again after the next boot. Retries with backoff for CLEANUP_TIMEOUT_MS, then gives up with an event. Also deletes
+// the records of removed nodes once nothing refers to them.
 
 import { isRemovedNodeNeeded } from "../../core/commands/volumes/node-data.ts";
 import { reasonOf } from "../../core/model/errors.ts";

@@ -130,7 +130,7 @@ function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
   if (current === undefined) return { kind: "open", replaces: last };
   if (hasFailedPermanently(current)) return { kind: "failed", task: current };
   // a task for one node waits for that node
-  // a stranded task is replaced after `leaveNode` has ended it
+  // a stranded task is replaced after `stopIfNodeUnavailable` has ended it
   return current.isOnLostNode && !current.isStranded && current.record.onlyNode === undefined
     ? { kind: "open", replaces: current }
     : { kind: "active" };
