@@ -11,7 +11,8 @@ import type { Actor } from "./context.ts";
 import { problemResponse } from "./errors.ts";
 import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { RoutePropagation, progressView } from "./progress.ts";
+import { progressView } from "./progress.ts";
+import { RoutePropagation } from "./route-propagation.ts";
 import type * as contract from "../contract/system.ts";
 import { iso, optionalField } from "./view-helpers.ts";
 

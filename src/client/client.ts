@@ -15,9 +15,9 @@ import {
   type ClientOptions,
   type ClientTarget,
   createTransport,
-  problemError,
   type Transport,
 } from "./transport.ts";
+import { problemError } from "./response-errors.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */

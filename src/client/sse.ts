@@ -4,7 +4,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Problem } from "../contract/problem.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { problemError } from "./transport.ts";
+import { problemError } from "./response-errors.ts";
 
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };
 

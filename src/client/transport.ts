@@ -1,13 +1,12 @@
 // Sends requests to the coordinator's API over a Unix socket, TCP or a stream that the caller opens. All three use
-// node:http, so responses and streams behave the same. Converts problem+json responses and connection failures to
-// DavitErrors.
+// node:http, so responses and streams behave the same. Every failure is reported as a DavitError.
 
 import { type ClientRequest, type IncomingMessage, request as httpRequest, type RequestOptions } from "node:http";
 import { request as httpsRequest } from "node:https";
 import type { Duplex } from "node:stream";
-import type { Problem } from "../contract/problem.ts";
-import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
+import { errorOf } from "./response-errors.ts";
 
 /**
  * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a
@@ -304,37 +303,6 @@ const KNOWN_ERRORS: readonly (readonly [said: string, meaning: string, hint?: st
     "write http:// instead of https://, or correct the port",
   ],
 ];
-
-function errorOf(status: number, body: string): DavitError {
-  try {
-    const problem = JSON.parse(body) as Partial<Problem>;
-    if (typeof problem.code === "string" && typeof problem.detail === "string") return problemError(problem as Problem);
-  } catch {
-    // the response is not from davit, but from a proxy or another server on that port
-  }
-  return new DavitError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
-    hint: "check the address: another program answers there",
-  });
-}
-
-/** Converts a problem document back to the DavitError that the server threw. */
-export function problemError(problem: Problem): DavitError {
-  return new DavitError(problem.code, problem.detail, {
-    kind: problem.kind,
-    ...hintOf(problem),
-    ...(problem.errors === undefined ? {} : { details: problem.errors.map(detailOf) }),
-  });
-}
-
-function detailOf({ wayOut, ...detail }: NonNullable<Problem["errors"]>[number]): ErrorDetail {
-  return { ...detail, ...hintOf({ ...detail, wayOut }) };
-}
-
-/** Version 0.1.0 sends the hint only as `wayOut`. */
-function hintOf(source: { readonly hint?: string; readonly wayOut?: string | undefined }): { readonly hint?: string } {
-  const hint = source.hint ?? source.wayOut;
-  return hint === undefined ? {} : { hint };
-}
 
 async function readText(message: IncomingMessage): Promise<string> {
   return (await readBytes(message, MAX_RESPONSE_BYTES)).toString("utf8");

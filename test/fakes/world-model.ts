@@ -26,7 +26,8 @@ import {
   type World,
 } from "../../src/core/model/world.ts";
 import { plan } from "../../src/core/plan/plan.ts";
-import { stepToChanges, describeStep, type Step } from "../../src/core/plan/step.ts";
+import { stepToChanges, type Step } from "../../src/core/plan/step.ts";
+import { describeStep } from "../../src/core/plan/describe-step.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../src/core/protocol/agent-features.ts";
 import { createCalendar } from "../../src/system/calendar.ts";

@@ -53,7 +53,7 @@ const RETIRED_NAMES =
   /(?:\b|_|[a-z](?=[A-Z]))(?:[Dd]oors?|[Ss]eat|[Dd]esk|[Oo]bedience|[Cc]hores?|[Dd]oomed|[Hh]omeOf|[Hh]omeless|[Pp]atience)(?![a-z])|(?:\b|_)(?:DOORS?|SEATS?|PATIENCE|WAY_OUT)(?![A-Z])/;
 /** The only source files that name the released JSON field `wayOut`. */
 const WRITES_RELEASED_JSON =
-  /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/transport|api\/nodes|cli\/node\/check)\.ts$/;
+  /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/nodes|cli\/node\/check)\.ts$/;
 
 export const RULES: readonly Rule[] = [
   {

@@ -11,7 +11,6 @@ import { unknownToAgent } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
-import { renderTable } from "../render/table.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
   type CoordinatorFacts,
@@ -32,6 +31,7 @@ import {
   throwIfProblems,
   type TargetBinary,
 } from "../upgrade/plan.ts";
+import { renderPlan } from "../upgrade/render-plan.ts";
 
 /** How long to wait for the coordinator to respond after its restart. */
 const COORDINATOR_TIMEOUT_MS = 15_000;
@@ -353,27 +353,6 @@ async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeV
       : `nodes that are not ready after the upgrade: ${missing.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
     { hint: `see journalctl -u davit on the coordinator's machine; ${RESUME_HINT}` },
   );
-}
-
-const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", string>> = {
-  package: "install the previous version of its package yourself, afterwards",
-  none: "nothing to do: it already has this version",
-  restart: "restart: the version is already installed",
-  replace: "replace and restart",
-};
-const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
-  agent: "replace and restart the agent, unless it already has this version",
-  login: "the same, over SSH with your keys",
-  away: "not connected: skip",
-};
-
-function renderPlan(step: keyof typeof COORDINATOR_STEP_LABELS, steps: readonly NodeStep[]): string {
-  const rows = steps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
-  const table = renderTable(
-    ["WHERE", "VERSION", "WHAT"],
-    [["coordinator", "", COORDINATOR_STEP_LABELS[step]], ...rows],
-  );
-  return `${table}\nNodes are changed one after the other. No container restarts. Only functions are updated, if their runtime changes.`;
 }
 
 /**

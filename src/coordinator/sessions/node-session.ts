@@ -1,7 +1,7 @@
 // Runs one session with one agent: the handshake (challenge, open, welcome), heartbeats and lease renewals, and the
 // sending of assignments and routes. The agent's reports are passed to `events`.
 
-import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import { type EpochChain, LEASE_MS } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
@@ -14,7 +14,6 @@ import {
   CONFIG_PART_CHARS,
   type NodeMetricsFrame,
   type TaskStatusFrame,
-  type RefuseFrame,
   HANDSHAKE_VERSION,
   type ConfigRequest,
   type Welcome,
@@ -24,9 +23,7 @@ import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
 import { type RoutesUpdateCache, type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
 import { AssignmentSender } from "../documents/assignment-sender.ts";
-
-/** Timeout for the handshake. An agent that takes longer is hung, and a retry is cheap. */
-export const HANDSHAKE_TIMEOUT_MS = 5_000;
+import { HandshakeReader } from "./handshake-reader.ts";
 
 /** The callbacks through which a session reports to its owner. */
 export interface SessionEvents {
@@ -295,62 +292,4 @@ function incompatibleAgentError({ name }: Node, { protocol, agentVersion }: Chal
       ? "is too old for this coordinator: run davit upgrade"
       : "is newer than this coordinator and does not work with it: run davit upgrade with the newest davit";
   return new DavitError("not_supported", `cannot connect to ${name}: its agent (version ${agentVersion}) ${advice}`);
-}
-
-const ERROR_CODE_BY_REFUSAL = {
-  forked_history: "forked_history",
-  protocol: "not_supported",
-  unauthenticated: "unauthenticated",
-  superseded: "unauthenticated",
-} as const satisfies Readonly<Record<RefuseFrame["code"], ErrorCode>>;
-
-/** Buffers frames so that the handshake can await them one by one. Afterwards it forwards all frames to the session. */
-class HandshakeReader {
-  readonly #frames: AgentFrame[] = [];
-  #closeReason: string | undefined;
-  #wake: (() => void) | undefined;
-  #onFrame: ((frame: AgentFrame) => void) | undefined;
-  #onClose: ((reason: string) => void) | undefined;
-  readonly #timer;
-
-  constructor(stream: ControlStream, clock: Clock) {
-    this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, () =>
-      this.#close(`no answer within ${HANDSHAKE_TIMEOUT_MS / 1_000} s`),
-    );
-    stream.onFrame((frame) => {
-      if (this.#onFrame !== undefined) return this.#onFrame(frame);
-      this.#frames.push(frame);
-      this.#wake?.();
-    });
-    stream.onClose((reason) => this.#close(reason));
-  }
-
-  #close(reason: string): void {
-    this.#closeReason ??= reason;
-    this.#onClose?.(reason);
-    this.#wake?.();
-  }
-
-  async next<Type extends "challenge" | "welcome">(type: Type): Promise<Extract<AgentFrame, { type: Type }>> {
-    while (this.#frames.length === 0 && this.#closeReason === undefined)
-      await new Promise<void>((resolve) => (this.#wake = resolve));
-    const frame = this.#frames.shift();
-    if (frame === undefined) throw new DavitError("unavailable", `cannot connect: ${this.#closeReason ?? "closed"}`);
-    if (frame.type === type) return frame as Extract<AgentFrame, { type: Type }>;
-    if (frame.type === "refuse")
-      throw new DavitError(ERROR_CODE_BY_REFUSAL[frame.code], `the agent refused the connection: ${frame.message}`);
-    throw new DavitError("invalid_input", `cannot connect: expected ${type}, got ${frame.type}`);
-  }
-
-  cancelTimeout(): void {
-    this.#timer.cancel();
-  }
-
-  forwardTo(onFrame: (frame: AgentFrame) => void, onClose: (reason: string) => void): void {
-    this.#timer.cancel();
-    this.#onClose = onClose;
-    this.#onFrame = onFrame;
-    for (const frame of this.#frames.splice(0)) onFrame(frame);
-    if (this.#closeReason !== undefined) onClose(this.#closeReason);
-  }
 }

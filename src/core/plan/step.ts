@@ -1,22 +1,12 @@
-// Defines the steps of a plan as plain data, and converts them to record changes, log messages and events. A step
-// carries its reason, and converting it requires no further decisions. Pure.
+// Defines the steps of a plan as plain data, and converts them to record changes. A step carries its reason, and
+// converting it requires no further decisions. Pure.
 
 import { versionOutcomes } from "../facts/rollouts.ts";
-import { taskName } from "../facts/tasks.ts";
 import type { NodeId, TaskId, VolumeId } from "../model/ids.ts";
 import { assertNever } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Move } from "../model/move.ts";
-import type {
-  Change,
-  EventDraft,
-  GenericResourceIds,
-  HostPort,
-  RecordKind,
-  Service,
-  Task,
-  Volume,
-} from "../model/records.ts";
+import type { Change, GenericResourceIds, HostPort, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { withoutWaitFields, type Wait, waitFields } from "./wait.ts";
@@ -282,141 +272,4 @@ function releaseAddresses({ taskIds, pendingAddresses, generation }: ReleaseStep
 function editTask(state: State, taskId: TaskId, edit: (task: Task) => Task): readonly Change[] {
   const task = state.task.get(taskId);
   return task === undefined ? [] : [{ op: "put", kind: "task", record: edit(task) }];
-}
-
-/** Describes a step and its reason in one sentence. */
-export function describeStep(step: Step, state: State): string {
-  switch (step.kind) {
-    case "create": {
-      const { task } = step;
-      const nodeSuffix = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
-      const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waiting ?? "no node yet"}` : "";
-      return `${task.onlyPrepare === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
-    }
-    case "place":
-      return `${step.preparedFor === undefined ? "place" : "prepare"} ${nameOf(step.taskId, state)} on ${nodeName(state, step.nodeId)}`;
-    case "start":
-      return `start ${nameOf(step.taskId, state)}, which is prepared${step.after === undefined ? "" : ", when the task before it has stopped"}`;
-    case "wait":
-      return step.reason === ""
-        ? `${nameOf(step.taskId, state)} does not wait any more`
-        : `${nameOf(step.taskId, state)} waits: ${step.reason}`;
-    case "resize":
-      return `change the limits of ${nameOf(step.taskId, state)} in place, to those of version ${step.version}`;
-    case "pin":
-      return `volume ${state.volume.get(step.volumeId)?.name ?? step.volumeId} has its data on ${nodeName(state, step.nodeId)} from now on`;
-    case "withdraw":
-      return `remove ${nameOf(step.taskId, state)} from all routes: ${step.reason}`;
-    case "stop":
-      return `stop ${nameOf(step.taskId, state)}: ${step.reason}`;
-    case "forget":
-      return `delete ended task ${nameOf(step.taskId, state)}`;
-    case "rollout":
-      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${step.rollout.state}: ${step.reason}`;
-    case "progress": {
-      const { done = 0, of = 0 } = step.rollout.progress ?? {};
-      return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${done} of ${of} slots are done`;
-    }
-    case "weigh":
-      return `weight of ${step.taskIds.map((id) => nameOf(id, state)).join(", ")}: ${step.weight} from now on`;
-    case "rollback":
-      return `roll ${step.service.name} back to version ${step.toVersion}: ${step.reason}`;
-    case "stable":
-      return `version ${step.version} of ${step.service.name} is stable`;
-    case "moved":
-      return `${step.service.name} has ${step.moves.length === 1 ? "1 task" : `${step.moves.length} tasks`} left to move: ${step.reason}`;
-    case "clear":
-      return `clear the records of removed service ${step.serviceId}`;
-    case "job":
-      return `the job ${state.service.get(step.job.id)?.name ?? step.job.id} is looked after`;
-    case "run":
-      return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.reason === "" ? "" : `: ${step.reason}`}`;
-    case "forgetRun":
-      return `forget run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
-    case "release":
-      return `routes ${step.generation} no longer contain ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
-    case "free":
-      return `${pluralize(step.addresses.length, "address")} can be reused: no node routes to it any more`;
-    case "dropConfigs":
-      return `drop ${step.ids.length === 1 ? "a config" : `${step.ids.length} configs`} that no kept version mounts`;
-    case "dropSecrets":
-      return `drop ${step.ids.length === 1 ? "an old value of a secret" : `${step.ids.length} old values of secrets`}`;
-    default:
-      return assertNever(step);
-  }
-}
-
-function pluralize(number: number, noun: string): string {
-  return number === 1 ? `1 ${noun}` : `${number} ${noun}es`;
-}
-
-function nameOf(taskId: TaskId, state: State): string {
-  const task = state.task.get(taskId);
-  return task === undefined ? taskId : taskName(task, state);
-}
-
-function nodeName(state: State, id: NodeId): string {
-  return state.node.get(id)?.name ?? id;
-}
-
-const TASK_EVENTS = {
-  create: "task.created",
-  place: "task.assigned",
-  stop: "task.stopping",
-  resize: "task.resized",
-  wait: "task.waiting",
-} as const;
-
-/** Returns the event for a step, or undefined for minor steps, which are only logged. */
-export function stepToEvent(step: Step, state: State): EventDraft | undefined {
-  switch (step.kind) {
-    case "create":
-    case "place":
-    case "stop":
-    case "resize":
-    case "wait": {
-      const task = step.kind === "create" ? step.task : state.task.get(step.taskId);
-      if (task === undefined) return undefined;
-      return {
-        type: TASK_EVENTS[step.kind],
-        subject: { kind: "task", id: task.id, name: taskName(task, state) },
-        message: describeStep(step, state),
-      };
-    }
-    case "rollout":
-    case "rollback": {
-      const service = state.service.get(step.kind === "rollout" ? step.rollout.id : step.service.id);
-      if (service === undefined) return undefined;
-      const type = step.kind === "rollout" ? `rollout.${step.rollout.state}` : "service.rolled_back";
-      const subject = { kind: "service", id: service.id, name: service.name } as const;
-      return { type, subject, message: describeStep(step, state) };
-    }
-    case "run": {
-      const name = state.service.get(step.run.serviceId)?.name ?? step.run.serviceId;
-      return {
-        type: step.run.state === "running" ? "run.started" : `run.${step.run.state}`,
-        subject: { kind: "service", id: step.run.serviceId, name },
-        message: describeStep(step, state),
-        data: { run: step.run.number },
-      };
-    }
-    case "job":
-    case "forgetRun":
-    case "progress":
-    case "weigh":
-    case "pin":
-    case "start":
-    case "withdraw":
-    case "forget":
-    case "stable":
-    case "moved":
-    case "clear":
-    case "release":
-    case "free":
-    case "dropConfigs":
-    case "dropSecrets":
-      return undefined;
-    default:
-      return assertNever(step);
-  }
 }

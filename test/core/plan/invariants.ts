@@ -18,7 +18,8 @@ import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
 import { meetsConstraint } from "../../../src/core/place/constraint.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../../../src/core/plan/plan-builder.ts";
-import { describeStep, type Step } from "../../../src/core/plan/step.ts";
+import type { Step } from "../../../src/core/plan/step.ts";
+import { describeStep } from "../../../src/core/plan/describe-step.ts";
 import { areAllOldTasksBroken, isOnlyPrepared, predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 

@@ -10,7 +10,8 @@ import type { Service, Task } from "../../../src/core/model/records.ts";
 import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { UpdateStrategy } from "../../../src/core/model/update-policy.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
-import { describeStep, type Step } from "../../../src/core/plan/step.ts";
+import type { Step } from "../../../src/core/plan/step.ts";
+import { describeStep } from "../../../src/core/plan/describe-step.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 
 export class TrialInvariants {

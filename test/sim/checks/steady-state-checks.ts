@@ -11,7 +11,8 @@ import { applyChanges, copyState, type State, versionKey } from "../../../src/co
 import { clockChanges } from "../../../src/core/plan/clock-jumps.ts";
 import { plan } from "../../../src/core/plan/plan.ts";
 import { isPaused } from "../../../src/core/facts/rollouts.ts";
-import { stepToChanges, describeStep } from "../../../src/core/plan/step.ts";
+import { stepToChanges } from "../../../src/core/plan/step.ts";
+import { describeStep } from "../../../src/core/plan/describe-step.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import { KEPT_ENTRIES } from "../fakes/sim-store.ts";
 import { alwaysSucceeds } from "../workload/jobs.ts";

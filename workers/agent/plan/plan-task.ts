@@ -5,23 +5,15 @@
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/facts/restarts.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { containerRequest } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
 import { planDrain } from "./plan-drain.ts";
 import { mayStartNow } from "./start-order.ts";
-import {
-  leaseWaitReason,
-  afterLeaseRenewal,
-  leaseExpiresAtMs,
-  leaseExpiredReason,
-  stopsOnLeaseExpiry,
-} from "./plan-lease.ts";
+import { leaseWaitReason, afterLeaseRenewal, leaseExpiresAtMs, stopsOnLeaseExpiry } from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
-import { exitReason, externalStopReason } from "./reasons.ts";
 import { planResize } from "./resize.ts";
 import { collectExitInfo, postStart, remove, start, stop } from "./task-operations.ts";
 import { advance, markFailed, endAttempt, isEnded, nextAttempt } from "./transitions.ts";
@@ -35,6 +27,7 @@ import {
   type TaskRun,
   taskSubject,
 } from "./types.ts";
+import { endAttemptOnExit } from "./container-exit.ts";
 
 export type TaskPlan = {
   readonly run?: TaskRun;
@@ -46,11 +39,6 @@ export type TaskPlan = {
 };
 
 const SETTLED: TaskPlan = { operations: [], settled: true };
-/**
- * The exit codes of a container that Docker or the host has stopped. They include 0, for a container that handles
- * SIGTERM, and 255, for an exit that Docker did not observe.
- */
-const EXTERNAL_STOP_EXIT_CODES: ReadonlySet<number> = new Set([0, 137, 143, 255]);
 
 /**
  * Plans an assigned task, whose desired state is running, shutdown or remove. `containers` are those of all its
@@ -383,56 +371,6 @@ function planHealth(
 /** Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits. */
 function remainingReason(assignment: TaskAssignment, { status }: TaskRun): string {
   return status.unresizedTo === assignment.specVersion ? status.reason : "";
-}
-
-function endAttemptOnExit(
-  input: PlanInput,
-  assignment: TaskAssignment,
-  run: TaskRun,
-  container: ObservedContainer,
-  lastOutput: string,
-): TaskRun {
-  const exitCode = container.exitCode ?? 0;
-  const changes: Partial<TaskStatus> = {
-    containerId: container.id,
-    exitCode,
-    ...(lastOutput === "" ? {} : { lastOutput }),
-  };
-  const stopReason =
-    run.condemned ?? (run.unleased === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
-  if (stopReason !== undefined) {
-    const interrupted = run.condemned === undefined;
-    return endAttempt(run, assignment, { state: "failed", reason: stopReason, interrupted, changes }, input.nowMs);
-  }
-  const rebooted = run.bootId !== input.bootId;
-  const isExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
-  if (exitCode === 0 && (assignment.isJob || !(rebooted || container.endedUnseen === true))) {
-    return endAttempt(
-      run,
-      assignment,
-      {
-        state: "complete",
-        reason: assignment.isJob ? "" : (externalStopReason(container, assignment) ?? cleanExitReason(assignment)),
-        interrupted: false,
-        changes: { containerId: container.id, exitCode },
-      },
-      input.nowMs,
-    );
-  }
-  if (isExternalStop && (rebooted || container.endedUnseen === true)) {
-    const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
-    return endAttempt(run, assignment, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
-  }
-  return endAttempt(
-    run,
-    assignment,
-    { state: "failed", reason: exitReason(container, assignment), interrupted: false, changes },
-    input.nowMs,
-  );
-}
-
-function cleanExitReason({ restart }: TaskAssignment): string {
-  return restart.condition === "any" ? CLEAN_EXIT_RESTART_HINT : CLEAN_EXIT_MESSAGE;
 }
 
 function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]): ObservedContainer | undefined {

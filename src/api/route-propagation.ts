@@ -1,0 +1,60 @@
+// Delays the completion of a waiting command until all nodes route to its services. Tasks become healthy shortly before
+// that, and users call a service right after a deploy. Each waiting command has its own instance.
+
+import type { ProgressView } from "../contract/system.ts";
+import { nodesBehind } from "../core/facts/nodes.ts";
+import { isJobMode } from "../core/model/service-spec.ts";
+import type { World } from "../core/model/world.ts";
+import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
+
+/** Route propagation usually takes less than this, so shorter waits are not mentioned in the message. */
+const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
+
+/**
+ * The state at one point in time. `revision` is the revision of `world`; `nowMs` can come from any clock that moves
+ * forward.
+ */
+type Observation = { readonly world: World; readonly revision: number; readonly nowMs: number };
+
+export class RoutePropagation {
+  /** For each service, the time and revision at which it was first seen to be done. */
+  readonly #firstDone = new Map<string, Pick<Observation, "revision" | "nowMs">>();
+  #isWaiting = false;
+
+  /** Whether, in the last evaluation, some service was only waiting for routes. */
+  get isWaiting(): boolean {
+    return this.#isWaiting;
+  }
+
+  /**
+   * Delays `done` until all connected nodes have applied the routes of the revision at which a service was first done.
+   * The timeout is the same as for deregistering a task.
+   */
+  apply(observation: Observation, views: readonly ProgressView[]): readonly ProgressView[] {
+    this.#isWaiting = false;
+    return views.map((view) => this.#applyToView(observation, view));
+  }
+
+  #applyToView({ world, revision, nowMs }: Observation, view: ProgressView): ProgressView {
+    const mode = world.state.service.get(view.serviceId)?.mode;
+    // Routes do not matter for a service that is unfinished, failed or without healthy tasks, nor for a job.
+    if (!view.done || !view.ok || view.healthy === 0 || (mode !== undefined && isJobMode(mode))) {
+      this.#firstDone.delete(view.serviceId);
+      return view;
+    }
+    const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
+    this.#firstDone.set(view.serviceId, firstDone);
+    const laggingNodes = nodesBehind(world, firstDone.revision).map(({ name }) => name);
+    if (laggingNodes.length === 0) return view;
+    const names = laggingNodes.join(", ");
+    const waitedMs = nowMs - firstDone.nowMs;
+    if (waitedMs >= DEREGISTRATION_TIMEOUT_MS)
+      return {
+        ...view,
+        message: `${view.message}; ${names} did not take over the routes to it in ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`,
+      };
+    this.#isWaiting = true;
+    const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for the routes of ${names}`;
+    return { ...view, done: false, message: `${view.message}${waitSuffix}` };
+  }
+}

@@ -1,0 +1,26 @@
+// Renders the plan of an upgrade as a table, which `davit upgrade` shows before it changes anything.
+
+import { renderTable } from "../render/table.ts";
+import type { CoordinatorStep, NodeStep } from "./plan.ts";
+
+const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", string>> = {
+  package: "install the previous version of its package yourself, afterwards",
+  none: "nothing to do: it already has this version",
+  restart: "restart: the version is already installed",
+  replace: "replace and restart",
+};
+
+const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
+  agent: "replace and restart the agent, unless it already has this version",
+  login: "the same, over SSH with your keys",
+  away: "not connected: skip",
+};
+
+export function renderPlan(step: keyof typeof COORDINATOR_STEP_LABELS, steps: readonly NodeStep[]): string {
+  const rows = steps.map(({ node, method }) => [node.name, node.agentVersion, NODE_STEP_LABELS[method]]);
+  const table = renderTable(
+    ["WHERE", "VERSION", "WHAT"],
+    [["coordinator", "", COORDINATOR_STEP_LABELS[step]], ...rows],
+  );
+  return `${table}\nNodes are changed one after the other. No container restarts. Only functions are updated, if their runtime changes.`;
+}

@@ -1,0 +1,35 @@
+// Converts error responses of the API (problem+json) to the DavitErrors that the server threw.
+
+import type { Problem } from "../contract/problem.ts";
+import { DavitError, type ErrorDetail } from "../core/model/errors.ts";
+
+export function errorOf(status: number, body: string): DavitError {
+  try {
+    const problem = JSON.parse(body) as Partial<Problem>;
+    if (typeof problem.code === "string" && typeof problem.detail === "string") return problemError(problem as Problem);
+  } catch {
+    // the response is not from davit, but from a proxy or another server on that port
+  }
+  return new DavitError("unavailable", `the answer is not from davit (status ${status}): ${body.slice(0, 200)}`, {
+    hint: "check the address: another program answers there",
+  });
+}
+
+/** Converts a problem document back to the DavitError that the server threw. */
+export function problemError(problem: Problem): DavitError {
+  return new DavitError(problem.code, problem.detail, {
+    kind: problem.kind,
+    ...hintOf(problem),
+    ...(problem.errors === undefined ? {} : { details: problem.errors.map(detailOf) }),
+  });
+}
+
+function detailOf({ wayOut, ...detail }: NonNullable<Problem["errors"]>[number]): ErrorDetail {
+  return { ...detail, ...hintOf({ ...detail, wayOut }) };
+}
+
+/** Version 0.1.0 sends the hint only as `wayOut`. */
+function hintOf(source: { readonly hint?: string; readonly wayOut?: string | undefined }): { readonly hint?: string } {
+  const hint = source.hint ?? source.wayOut;
+  return hint === undefined ? {} : { hint };
+}

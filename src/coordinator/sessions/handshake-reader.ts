@@ -1,0 +1,67 @@
+// Reads the agent's frames during the handshake of a session, and converts a refusal or a timeout to an error.
+
+import { DavitError, type ErrorCode } from "../../core/model/errors.ts";
+import type { AgentFrame, RefuseFrame } from "../../core/protocol/frames.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { ControlStream } from "../../ports/node-session.ts";
+
+/** Timeout for the handshake. An agent that takes longer is hung, and a retry is cheap. */
+export const HANDSHAKE_TIMEOUT_MS = 5_000;
+
+const ERROR_CODE_BY_REFUSAL = {
+  forked_history: "forked_history",
+  protocol: "not_supported",
+  unauthenticated: "unauthenticated",
+  superseded: "unauthenticated",
+} as const satisfies Readonly<Record<RefuseFrame["code"], ErrorCode>>;
+
+/** Buffers frames so that the handshake can await them one by one. Afterwards it forwards all frames to the session. */
+export class HandshakeReader {
+  readonly #frames: AgentFrame[] = [];
+  #closeReason: string | undefined;
+  #wake: (() => void) | undefined;
+  #onFrame: ((frame: AgentFrame) => void) | undefined;
+  #onClose: ((reason: string) => void) | undefined;
+  readonly #timer;
+
+  constructor(stream: ControlStream, clock: Clock) {
+    this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, () =>
+      this.#close(`no answer within ${HANDSHAKE_TIMEOUT_MS / 1_000} s`),
+    );
+    stream.onFrame((frame) => {
+      if (this.#onFrame !== undefined) return this.#onFrame(frame);
+      this.#frames.push(frame);
+      this.#wake?.();
+    });
+    stream.onClose((reason) => this.#close(reason));
+  }
+
+  #close(reason: string): void {
+    this.#closeReason ??= reason;
+    this.#onClose?.(reason);
+    this.#wake?.();
+  }
+
+  async next<Type extends "challenge" | "welcome">(type: Type): Promise<Extract<AgentFrame, { type: Type }>> {
+    while (this.#frames.length === 0 && this.#closeReason === undefined)
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    const frame = this.#frames.shift();
+    if (frame === undefined) throw new DavitError("unavailable", `cannot connect: ${this.#closeReason ?? "closed"}`);
+    if (frame.type === type) return frame as Extract<AgentFrame, { type: Type }>;
+    if (frame.type === "refuse")
+      throw new DavitError(ERROR_CODE_BY_REFUSAL[frame.code], `the agent refused the connection: ${frame.message}`);
+    throw new DavitError("invalid_input", `cannot connect: expected ${type}, got ${frame.type}`);
+  }
+
+  cancelTimeout(): void {
+    this.#timer.cancel();
+  }
+
+  forwardTo(onFrame: (frame: AgentFrame) => void, onClose: (reason: string) => void): void {
+    this.#timer.cancel();
+    this.#onClose = onClose;
+    this.#onFrame = onFrame;
+    for (const frame of this.#frames.splice(0)) onFrame(frame);
+    if (this.#closeReason !== undefined) onClose(this.#closeReason);
+  }
+}

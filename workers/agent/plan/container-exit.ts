@@ -1,0 +1,66 @@
+// Classifies the exit of a container: the attempt completed, failed, or was interrupted by the host or the engine. Has
+// no side effects.
+
+import type { TaskStatus } from "../../../src/core/model/records.ts";
+import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/facts/restarts.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { leaseExpiredReason } from "./plan-lease.ts";
+import { exitReason, externalStopReason } from "./reasons.ts";
+import { endAttempt } from "./transitions.ts";
+import type { PlanInput, ObservedContainer, TaskRun } from "./types.ts";
+
+/**
+ * The exit codes of a container that Docker or the host has stopped. They include 0, for a container that handles
+ * SIGTERM, and 255, for an exit that Docker did not observe.
+ */
+const EXTERNAL_STOP_EXIT_CODES: ReadonlySet<number> = new Set([0, 137, 143, 255]);
+
+export function endAttemptOnExit(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+  lastOutput: string,
+): TaskRun {
+  const exitCode = container.exitCode ?? 0;
+  const changes: Partial<TaskStatus> = {
+    containerId: container.id,
+    exitCode,
+    ...(lastOutput === "" ? {} : { lastOutput }),
+  };
+  const stopReason =
+    run.condemned ?? (run.unleased === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
+  if (stopReason !== undefined) {
+    const interrupted = run.condemned === undefined;
+    return endAttempt(run, assignment, { state: "failed", reason: stopReason, interrupted, changes }, input.nowMs);
+  }
+  const rebooted = run.bootId !== input.bootId;
+  const isExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
+  if (exitCode === 0 && (assignment.isJob || !(rebooted || container.endedUnseen === true))) {
+    return endAttempt(
+      run,
+      assignment,
+      {
+        state: "complete",
+        reason: assignment.isJob ? "" : (externalStopReason(container, assignment) ?? cleanExitReason(assignment)),
+        interrupted: false,
+        changes: { containerId: container.id, exitCode },
+      },
+      input.nowMs,
+    );
+  }
+  if (isExternalStop && (rebooted || container.endedUnseen === true)) {
+    const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
+    return endAttempt(run, assignment, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
+  }
+  return endAttempt(
+    run,
+    assignment,
+    { state: "failed", reason: exitReason(container, assignment), interrupted: false, changes },
+    input.nowMs,
+  );
+}
+
+function cleanExitReason({ restart }: TaskAssignment): string {
+  return restart.condition === "any" ? CLEAN_EXIT_RESTART_HINT : CLEAN_EXIT_MESSAGE;
+}
