@@ -16,6 +16,7 @@ import {
   isOnLostNode,
   isPresent,
   isResizing,
+  isStranded,
   taskName,
 } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
@@ -23,6 +24,7 @@ import type { Rollout } from "../core/model/rollout.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
+import { dataHint } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
 import { type ServiceSummary, summarizeService } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
@@ -147,7 +149,7 @@ function serviceOutcome(
   if (blockedOutcome !== undefined) return blockedOutcome;
   const restartLoop = restartLoopOutcome(world, summary);
   if (restartLoop !== undefined) return restartLoop;
-  const placementFailure = placementFailureMessage(world, live);
+  const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
     // A silent node is not lost yet, and may still take the task.
     const done = !hasStartingTask(world, summary) && !isAnyNodeSilent(world);
@@ -273,7 +275,8 @@ function restartLoopOutcome(world: World, { service, version, live }: ServiceSum
 }
 
 /** Returns why a task cannot be placed on a node. Waiting for its predecessor to stop does not count. */
-function placementFailureMessage(world: World, live: readonly Task[]): string | undefined {
+function placementFailureMessage(world: World, summary: ServiceSummary): string | undefined {
+  const live = summary.live.filter((task) => !isAboutToBeReplaced(world, summary, task));
   const unplacedTask = live.find(
     (candidate) =>
       candidate.nodeId === undefined && candidate.waiting !== undefined && !waitsForPredecessor(world, candidate),
@@ -283,6 +286,13 @@ function placementFailureMessage(world: World, live: readonly Task[]): string | 
   );
   const blockedTask = unplacedTask ?? lostTask;
   return blockedTask === undefined ? undefined : `${taskName(blockedTask, world.state)}: ${blockedTask.waiting}`;
+}
+
+/** Whether the task is stranded, and the planner only waits a few seconds in case Docker is restarting. */
+function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary, task: Task): boolean {
+  if (!isStranded(world, task) || task.onlyNode !== undefined || version.spec.replaceAfterMs !== undefined)
+    return false;
+  return dataHint(world, service, task.volumes) === undefined;
 }
 
 /**

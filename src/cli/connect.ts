@@ -8,7 +8,7 @@ import type { Duplex } from "node:stream";
 import packageJson from "../../package.json" with { type: "json" };
 import type { ClientTarget } from "../client/transport.ts";
 import type { DavitClient } from "../client/types.ts";
-import { DavitError } from "../core/model/errors.ts";
+import { DavitError, reasonOf } from "../core/model/errors.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -103,7 +103,8 @@ async function sshDialer(
     );
     void shell.closed.then(() => (connection = undefined));
     const path = address.path === "" ? await findRemoteSocket(shell) : address.path;
-    return () => shell.dial(path);
+    // The client reports an error without a code as an unavailable coordinator, which waiting commands retry.
+    return () => shell.dial(path).catch((cause: unknown) => Promise.reject(new Error(reasonOf(cause), { cause })));
   };
   let connection: Promise<() => Promise<Duplex>> | undefined;
   return async () => {

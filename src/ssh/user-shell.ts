@@ -32,6 +32,8 @@ export async function openUserRootShell(
 }
 
 async function connectTo(target: string, environment: Environment): Promise<Connection> {
-  const { skippedKeys: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, { environment });
+  const home = environment["HOME"];
+  const options = home === undefined || home === "" ? { environment } : { environment, home };
+  const { skippedKeys: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, options);
   return await connectAsUser({ ...access, acceptNewHostKey: false }, new HandshakeLimits());
 }

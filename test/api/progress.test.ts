@@ -144,3 +144,15 @@ test("progress of a removal counts the stopping tasks and does not wait for task
   world.lose(asId("n1"));
   expect(messages()).toBe("removed; 2 tasks on nodes that cannot be reached are removed when these are back");
 });
+
+test("progress keeps waiting for a task that is about to be replaced because Docker does not answer", () => {
+  const world = running();
+  const status = world.state.nodeStatus.get("n1") ?? expect.fail("no node");
+  const engine = { reason: "Docker does not answer", sinceMs: world.nowMs };
+  world.state.nodeStatus.set("n1", { ...status, conditions: { engine } });
+  const stranded = world.live("web").find(({ nodeId }) => nodeId === "n1") ?? expect.fail("no task");
+  world.status(stranded.id, { outage: "exited" });
+  world.planUntilIdle();
+  expect(world.state.task.get(stranded.id)?.waiting).toContain("the task is replaced");
+  expect(progressView(world.world(), "web", false)).toMatchObject({ done: false, ok: true });
+});

@@ -6,6 +6,7 @@ import type { CallRoute, DavitClient } from "../../src/client/types.ts";
 import { recordDataDeleted } from "../../src/core/commands/volumes/volume-deletions.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { UNTIL_DONE } from "../fakes/world-model.ts";
 import { deploy, serve, type Serving, until } from "../api/serving.ts";
 import { Harness, type HarnessOptions, renderScreen } from "./harness.ts";
 import { progressView, taskView } from "./views.ts";
@@ -103,6 +104,21 @@ describe("waiting for a change", () => {
     await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
     backend.run(30_000);
     expect(await done).toBe(0);
+  });
+
+  test("node drain does not wait for a task that has completed", async () => {
+    const { backend, client } = await serve();
+    backend.model.node("n1");
+    await deploy(client, stackOf("shop", [serviceOf("shop", "seed", { template: { restart: UNTIL_DONE } })]));
+    backend.run(20_000);
+    for (const { id } of backend.model.state.task.values())
+      backend.model.status(id, { state: "complete", exhausted: true });
+    backend.run(1_000);
+    const cli = new Harness({ client });
+    const ticking = setInterval(() => cli.elapse(60_000), 5);
+    const exitCode = await cli.run("node", "drain", "n1");
+    clearInterval(ticking);
+    expect([exitCode, cli.stdout]).toEqual([0, "n1 is empty\n"]);
   });
 
   test("a waiting node drain exits with 4 if the node is activated in the meantime", async () => {

@@ -186,7 +186,8 @@ function renderRemainingTasks(name: string, remaining: readonly TaskView[]): str
   return `${name}: ${remaining.length} ${remaining.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
 }
 
-/** Ended tasks stay in the node's task list as history; they do not block the drain. */
+/** Ended tasks stay in the node's task list as history, and completed tasks never move. Neither block the drain. */
 function isActiveTask(task: TaskView): boolean {
+  if (task.state === "complete") return false;
   return task.desired === "running" || ["accepted", "preparing", "ready", "starting", "running"].includes(task.state);
 }
