@@ -35,6 +35,14 @@ export const WAIT_FLAGS = {
     default: false,
   },
 } as const;
+/** For commands that wait for a volume transfer: without this flag, only their other waits have a time limit. */
+export const TRANSFER_TIMEOUT_FLAG = {
+  kind: "parsed",
+  parse: parseDuration,
+  optional: true,
+  placeholder: "TIME",
+} as const;
+export const DEFAULT_TIMEOUT_MS = parseDuration(WAIT_FLAGS.timeout.default);
 export type WaitFlags = { readonly detach: boolean; readonly timeout: number; readonly waitMonitor: boolean };
 
 /** Marks a service whose wait succeeds only if it still has this version at the end. */

@@ -56,6 +56,8 @@ const volumeSchema = z
         isHeld: z.boolean(),
         /** Why the last attempt failed. Absent if none has failed. */
         message: optional(text),
+        /** How many attempts have failed. Absent if none has. */
+        failedTries: optional(z.int()),
       }),
     ),
     /** Only present in the response to an import. */

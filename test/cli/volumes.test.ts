@@ -2,7 +2,7 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
-import { completeTransfer } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { completeTransfer, recordTransferFailure } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type NodeId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
@@ -238,4 +238,65 @@ test("volume ls shows a volume replica with its age, and volume promote switches
   expect(await cli.run("volume", "promote", "shop_data")).toBe(0);
   expect(volumePin.get(id)).toMatchObject({ nodeIds: [to], old: [from] });
   expect(cli.stdout).toContain(`shop_data is used on ${to} from now on`);
+});
+
+/** Starts a move from n1 to n2 that makes no progress by itself. `failTry` records one failed try. */
+async function serveMove(): Promise<Serving & { readonly failTry: (reason: string) => Promise<unknown> }> {
+  const serving = await serveShop();
+  const { backend, client } = serving;
+  join(backend, "n2");
+  await client("POST /v1/volumes/{ref}/move", { ref: "shop_data", body: { node: "n2" } });
+  const [id = ""] = backend.model.state.volumeTransfer.keys();
+  return { ...serving, failTry: (reason) => backend.mutate(recordTransferFailure(asId(id), reason)) };
+}
+
+test.each([
+  ["volume", "move", "shop_data", "n2"],
+  ["node", "drain", "n1", "--move-volumes"],
+])("%s %s stops waiting after --timeout, and says that the move continues", async (...argv) => {
+  const { backend, client } = await serveMove();
+  const cli = new Harness({ client });
+  expect(await cli.run(...argv, "--timeout", "1s")).toBe(5);
+  expect(cli.stderr).toMatch(/the move of shop_data has not finished after 1.*s\n.*continues in the background/);
+  expect(cli.stderr).toContain("davit volume move shop_data n1");
+  expect(backend.model.state.volumeTransfer.size).toBe(1);
+});
+
+test("without --timeout, volume move waits for days", async () => {
+  const { backend, client } = await serveMove();
+  const cli = new Harness({ client });
+  const moved = cli.run("volume", "move", "shop_data", "n2");
+  await vi.waitFor(() => expect(cli.stderr).toContain("copying"), { timeout: 20_000 });
+  cli.elapse(3 * 86_400_000);
+  const laterMs = cli.nowMs + 600;
+  await vi.waitFor(() => expect(cli.nowMs).toBeGreaterThan(laterMs), { timeout: 20_000 });
+  const [id = ""] = backend.model.state.volumeTransfer.keys();
+  await backend.mutate(completeTransfer(asId(id)));
+  backend.run(20_000);
+  expect(await moved, cli.stderr).toBe(0);
+});
+
+test("volume move fails when five tries that it has waited for failed for the same reason", async () => {
+  const { backend, client, failTry } = await serveMove();
+  for (let count = 0; count < 9; count++) await failTry("an earlier error");
+  const cli = new Harness({ client });
+  const moved = cli.run("volume", "move", "shop_data", "n2");
+  await vi.waitFor(() => expect(cli.stderr).toContain("an earlier error"), { timeout: 20_000 });
+  await failTry("another error");
+  await vi.waitFor(() => expect(cli.stderr).toContain("another error"), { timeout: 20_000 });
+  for (let count = 0; count < 5; count++) await failTry("./big: Read error");
+  expect(await moved).toBe(5);
+  expect(cli.stderr).toMatch(/the move of shop_data has failed 5 times: .\/big: Read error\n.*continues/);
+  expect(backend.model.state.volumeTransfer.size).toBe(1);
+});
+
+test("volume ls shows a move and why it fails", async () => {
+  const { client, failTry } = await serveMove();
+  const cli = new Harness({ client });
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toContain("n1, n2 (move under way)");
+  await failTry("./big: Read error");
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toContain("n1, n2 (move failing)");
+  expect(cli.stderr).toContain("the last try to move shop_data to n2 failed: ./big: Read error");
 });

@@ -58,12 +58,13 @@ function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
 function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   const transfer = transferOf(state, id);
   if (transfer === undefined) return undefined;
-  const { from, to, isHeld = false, failure } = transfer;
+  const { from, to, isHeld = false, failure, failedTries } = transfer;
   return {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
     isHeld,
     ...optionalField("message", failure),
+    ...optionalField("failedTries", failedTries),
   };
 }
 

@@ -9,12 +9,14 @@ import { parseDuration } from "../durations.ts";
 import { waitForChange } from "../poll.ts";
 import { nodeNames, oneRef } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
-import { WAIT_FLAGS, type WaitFlags } from "../wait.ts";
+import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
 import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
 
-type Flags = Omit<WaitFlags, "waitMonitor"> & {
+type Flags = {
+  readonly detach: boolean;
+  readonly timeout?: number;
   readonly deadline?: number;
   readonly yes: boolean;
   readonly moveVolumes: boolean;
@@ -30,7 +32,10 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
     flags: {
       detach: WAIT_FLAGS.detach,
-      timeout: WAIT_FLAGS.timeout,
+      timeout: {
+        ...TRANSFER_TIMEOUT_FLAG,
+        brief: "how long to wait (default: 5m, and without limit for the data of --move-volumes)",
+      },
       deadline: {
         kind: "parsed",
         parse: parseDuration,
@@ -58,7 +63,7 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
   const deadlineField = deadline === undefined ? {} : { drainDeadlineMs: deadline };
   const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { availability: "drain", ...deadlineField } });
   if (flags.detach) return printResult(this, `${node.name} is draining`);
-  await waitUntilDrained(this, node, flags.timeout);
+  await waitUntilDrained(this, node, flags.timeout ?? DEFAULT_TIMEOUT_MS);
 }
 
 /**

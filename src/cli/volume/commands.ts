@@ -42,6 +42,11 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     for (const { name, copy } of volumes)
       if (copy?.message !== undefined)
         printInfo(this, `the copy of ${name} on ${copy.node} is not renewed: ${copy.message}`);
+    for (const { name, transfer } of volumes)
+      if (transfer?.message !== undefined) {
+        const action = transfer.from === undefined ? `import ${name} on` : `move ${name} to`;
+        printInfo(this, `the last try to ${action} ${transfer.to} failed: ${transfer.message}`);
+      }
     for (const line of renderDeletions(await listIfSupported(client("GET /v1/volume-deletions"))))
       printInfo(this, line);
   },
@@ -49,13 +54,14 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
   const rows = volumes.map(
-    ({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup, replaced }) => {
+    ({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup, replaced, transfer }) => {
       const replicaNodes = copy === undefined ? [] : [copy.node];
       const locations = [
         ...nodes,
         ...removedNodes.map((node) => `${node} (removed)`),
         ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
         ...oldOn.map((node) => `${node} (old copy)`),
+        ...(transfer === undefined ? [] : [renderTransferTarget(transfer)]),
       ];
       const sizeCells = [...nodes, ...replicaNodes, ...oldOn].map((node) => renderSize(sizes, name, node));
       return [
@@ -69,6 +75,10 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
     },
   );
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
+}
+
+function renderTransferTarget({ from, to, message }: NonNullable<VolumeView["transfer"]>): string {
+  return `${to} (${from === undefined ? "import" : "move"} ${message === undefined ? "under way" : "failing"})`;
 }
 
 function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {

@@ -7,7 +7,8 @@ import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached, waitForChange } from "../poll.ts";
 import { nodeNames, oneRef, volumeNames } from "../refs.ts";
-import { WAIT_FLAGS, waitUnlessDetached } from "../wait.ts";
+import { formatDuration } from "../render/units.ts";
+import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS, waitUnlessDetached } from "../wait.ts";
 
 const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
 const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
@@ -63,10 +64,13 @@ async function findExportFailure(context: CliContext, ref: string, sinceMs: numb
   });
 }
 
-type TransferWaitFlags = { readonly detach: boolean; readonly timeout: number };
+type TransferWaitFlags = { readonly detach: boolean; readonly timeout?: number | undefined };
 const TRANSFER_WAIT_FLAGS = {
   detach: WAIT_FLAGS.detach,
-  timeout: { ...WAIT_FLAGS.timeout, brief: "how long to wait until the services are healthy again" },
+  timeout: {
+    ...TRANSFER_TIMEOUT_FLAG,
+    brief: "how long to wait for the data (default: no limit), and then for the services (default: 5m)",
+  },
 } as const;
 
 /** davit volume import VOLUME < FILE */
@@ -147,9 +151,13 @@ export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], Cli
   },
 });
 
+/** The retries up to this many failures take 15 s, so a short network fault does not end the command. */
+const MAX_EQUAL_FAILURES = 5;
+
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
- * --detach or after Ctrl-C, which stops only the waiting.
+ * --detach or after Ctrl-C, which stops only the waiting. Throws if the timeout expires or the transfer keeps failing;
+ * the transfer continues then, too.
  */
 export async function waitForTransfer(
   context: CliContext,
@@ -161,21 +169,60 @@ export async function waitForTransfer(
     return false;
   }
   const client = await context.client();
+  const hasFailedRepeatedly = createFailureCounter();
   const transferred = await waitForChange(context, {
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
-    isDone: ({ transfer }) => transfer === undefined,
+    isDone: ({ transfer }) => transfer === undefined || hasFailedRepeatedly(transfer),
     describe: describeTransfer,
-    // The transfer has no timeout; --timeout applies only to the services.
-    timeoutMs: Infinity,
+    timeoutMs: flags.timeout ?? Infinity,
     operation: "this",
     progressCommand: `davit volume inspect ${name}`,
   });
   if (transferred === undefined) return false;
+  const { transfer } = transferred;
+  if (transfer !== undefined)
+    throw unfinishedTransferError(name, transfer, hasFailedRepeatedly(transfer) ? undefined : flags.timeout);
   await printOutcome(context, id);
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
   const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
-  await waitUnlessDetached(context, usingServices, { ...flags, waitMonitor: false });
+  await waitUnlessDetached(context, usingServices, {
+    detach: false,
+    timeout: flags.timeout ?? DEFAULT_TIMEOUT_MS,
+    waitMonitor: false,
+  });
   return !isDetached(context);
+}
+
+type TransferView = NonNullable<VolumeView["transfer"]>;
+
+/**
+ * Returns a function that counts the failed tries by reason, and tells whether the last reason has reached the limit.
+ * Tries before its first call do not count, because the user may have removed their cause.
+ */
+function createFailureCounter(): (transfer: TransferView) => boolean {
+  const countByReason = new Map<string, number>();
+  let seenTries: number | undefined;
+  return ({ failedTries = 0, message = "" }) => {
+    const count = (countByReason.get(message) ?? 0) + failedTries - (seenTries ?? failedTries);
+    countByReason.set(message, count);
+    seenTries = failedTries;
+    return message !== "" && count >= MAX_EQUAL_FAILURES;
+  };
+}
+
+/** `timeoutMs` is the timeout that has expired. If it is undefined, the transfer has failed repeatedly. */
+function unfinishedTransferError(
+  name: string,
+  { from, message }: TransferView,
+  timeoutMs: number | undefined,
+): DavitError {
+  const subject = `the ${from === undefined ? "import" : "move"} of ${name}`;
+  const cancelHint = from === undefined ? "" : `. To cancel it: davit volume move ${name} ${from}`;
+  const hint = `it continues in the background; davit volume ls shows its state${cancelHint}`;
+  if (timeoutMs === undefined)
+    return new DavitError("unavailable", `${subject} has failed ${MAX_EQUAL_FAILURES} times: ${message}`, { hint });
+  const reason = message === undefined ? "" : `; the last try failed: ${message}`;
+  return new DavitError("timeout", `${subject} has not finished after ${formatDuration(timeoutMs)}${reason}`, { hint });
 }
 
 function describeTransfer({ name, services = [], transfer }: VolumeView): string {

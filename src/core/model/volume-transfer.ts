@@ -20,6 +20,8 @@ export type VolumeTransfer = {
   readonly isHeld?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
+  /** How many tries have failed. Absent: none. */
+  readonly failedTries?: number;
   /** How many tries failed while the services were stopped. Absent: none. */
   readonly failedStops?: number;
 };

@@ -253,13 +253,19 @@ export function recordTransferFailure(id: VolumeTransfer["id"], failure: string)
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
     const { isHeld, ...rest } = transfer;
-    if (isHeld !== true && transfer.failure === failure) return unchanged(undefined);
+    const failedTries = (transfer.failedTries ?? 0) + 1;
     const failedStops = (transfer.failedStops ?? 0) + (isHeld === true ? 1 : 0);
     if (failedStops >= MAX_FAILED_STOPS)
       return endTransfer(id, `given up after ${failedStops} failures: ${failure}`)(state);
     const staysHeld = isHeld === true && transfer.from === undefined;
     const changeSet = new ChangeSet();
-    const record = { ...rest, failure, ...(failedStops > 0 ? { failedStops } : {}), ...(staysHeld ? { isHeld } : {}) };
+    const record = {
+      ...rest,
+      failure,
+      failedTries,
+      ...(failedStops > 0 ? { failedStops } : {}),
+      ...(staysHeld ? { isHeld } : {}),
+    };
     changeSet.change({ op: "put", kind: "volumeTransfer", record });
     if (transfer.failure === undefined || isHeld === true)
       addEvents(changeSet, state, transfer, "volume.transfer_failed", `a try failed and will be repeated: ${failure}`);
