@@ -2,16 +2,25 @@
 // help such a task, so the usual hints about placement and lost nodes would mislead. Pure.
 
 import { engineCondition } from "../core/facts/nodes.ts";
-import type { Node, Service } from "../core/model/records.ts";
+import { templateOf } from "../core/facts/tasks.ts";
+import type { Node, Service, Task } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
+import { volumeNames } from "../core/place/placement-request.ts";
+
+/** Returns the hint for the volumes that a task mounts. */
+export function taskDataHint(world: World, task: Task | undefined): string | undefined {
+  if (task === undefined) return undefined;
+  const [service, template] = [world.state.service.get(task.serviceId), templateOf(world.state, task)];
+  return service && template && dataHint(world, service, volumeNames(template, task.slot));
+}
 
 /** Returns the hint for the first of these volumes that has its data only on unavailable nodes. */
-export function dataHint(world: World, { mode }: Service, volumeNames: readonly string[]): string | undefined {
+export function dataHint(world: World, { mode }: Service, names: readonly string[]): string | undefined {
   // A global service has a separate volume on each node.
-  if (mode.kind === "global") return undefined;
+  if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const { state } = world;
   for (const { id, name } of state.volume.values()) {
-    if (!volumeNames.includes(name)) continue;
+    if (!names.includes(name)) continue;
     const hints = (state.volumePin.get(id)?.nodeIds ?? []).map((nodeId) =>
       hintForNode(world, state.node.get(nodeId), name),
     );

@@ -28,7 +28,7 @@ import type { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
 import { firstTaskObstacle } from "../core/place/probe.ts";
-import { dataHint } from "./data-hint.ts";
+import { dataHint, taskDataHint } from "./data-hint.ts";
 import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
 
@@ -114,8 +114,8 @@ export function serviceProblem(world: World, service: Service, live: readonly Ta
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
-    const mayNeedData = template !== undefined && (cause === "placement" || cause === "node_lost");
-    const hint = (mayNeedData ? dataHint(world, service, volumeNames(template, task.slot)) : undefined) ?? generalHint;
+    const mayNeedData = cause === "placement" || cause === "node_lost";
+    const hint = (mayNeedData ? taskDataHint(world, task) : undefined) ?? generalHint;
     return {
       cause,
       reason,

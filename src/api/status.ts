@@ -6,6 +6,7 @@ import { isPresent } from "../core/facts/tasks.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import type { Handlers } from "./bind.ts";
 import type { Actor } from "./context.ts";
+import { taskDataHint } from "./data-hint.ts";
 import { certificateViews } from "./ingress.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
@@ -42,6 +43,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
     controllers: deps.backend.controllers(),
     serviceRecords: [...world.state.service.values()],
     runs: [...world.state.run.values()],
+    dataHintOf: (taskId) => taskDataHint(world, world.state.task.get(taskId)),
   };
 }
 

@@ -9,6 +9,7 @@ import packageJson from "../../package.json" with { type: "json" };
 import type { ClientTarget } from "../client/transport.ts";
 import type { DavitClient } from "../client/types.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { INSTALLED_DATA_DIR } from "../ssh/paths.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -18,7 +19,7 @@ export type CoordinatorAddress =
   | { readonly kind: "ssh"; readonly target: string; readonly path: string };
 
 /** The socket of a coordinator that `davit install` set up. */
-const INSTALLED_SOCKET = "/var/lib/davit-coordinator/davit.sock";
+const INSTALLED_SOCKET = `${INSTALLED_DATA_DIR}/davit.sock`;
 
 /** Parses an address. Throws `invalid_input`. */
 export function parseHost(text: string | undefined, env: Environment): CoordinatorAddress {
@@ -138,12 +139,8 @@ async function findRemoteSocket(shell: {
   const script = `for s in "\${XDG_DATA_HOME:-$HOME/.local/share}/davit/davit.sock" ${INSTALLED_SOCKET}; do [ -S "$s" ] && { echo "$s"; exit 0; }; done`;
   const socketPath = (await shell.exec(["sh", "-c", script])).stdout.trim();
   if (socketPath === "")
-    throw new DavitError(
-      "unavailable",
-      "there is no coordinator on that host: its socket is in none of the usual places",
-      {
-        hint: "start it there (davit up), or give the path of its socket: ssh://user@host/path/davit.sock",
-      },
-    );
+    throw new DavitError("unavailable", "no coordinator runs on that host: its socket is in none of the usual places", {
+      hint: "if it is installed there as a service, run systemctl start davit. Otherwise start it with davit up, or give the path of its socket: ssh://user@host/path/davit.sock",
+    });
   return socketPath;
 }

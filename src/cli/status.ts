@@ -7,6 +7,9 @@ import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from ".
 import { paintFor } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
+const NO_NODES_HINT =
+  "Add one with davit node add. If you expected nodes, this is another coordinator: check DAVIT_HOST, and stop a davit up that runs beside the installed service";
+
 export const status = buildCommand<{ readonly verbose: boolean; readonly json: boolean }, [], CliContext>({
   docs: {
     brief: "show the problems of the cluster, and what to do about them",
@@ -31,6 +34,8 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     if (json) return printJson(this, view);
     const paint = paintFor(this.hasColor.stdout);
     printResult(this, renderProblems(view, paint));
+    if (view.problems.length === 0 && view.stack === undefined && (await client("GET /v1/nodes")).length === 0)
+      printInfo(this, `warning: this cluster has no nodes. ${NO_NODES_HINT}`);
     if (!verbose) return;
     if (view.stack === undefined) printResult(this, `\n${renderControllers(view.controllers, this.nowMs(), paint)}`);
     else printInfo(this, "warning: a token for one stack cannot see the controllers");

@@ -1,7 +1,7 @@
 // Implements `davit up`: parses the options, opens the data directory, starts the coordinator with its real adapters,
 // serves the API, and shuts down gracefully on a signal. Errors are printed without a stack trace.
 
-import { mkdirSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { serveApi } from "../api/serve.ts";
 import { seal, unseal } from "../auth/seal.ts";
@@ -37,6 +37,7 @@ import { ensureRecoveryKey, type RecoveryKey } from "./keys/recovery-key.ts";
 import { checkDataDir, finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
 import { createAgentBinaries } from "./nodes/agent-binary.ts";
 import { createHostOperations, openSshConnections } from "./host-operations.ts";
+import { installedCoordinatorWarning } from "./installed.ts";
 import { readUpOptions, UP_HELP, type UpOptions } from "./options.ts";
 import { createRecovery } from "./state-backups/recovery.ts";
 import { AuditLogController } from "./audit-log-controller.ts";
@@ -334,4 +335,6 @@ function logStartup(log: Log, options: UpOptions, state: State, epoch: number): 
     encryption: encryption ?? "wireguard",
     port: meshPort ?? DEFAULT_MESH_PORT,
   });
+  const warning = installedCoordinatorWarning(options.dataDir, existsSync);
+  if (warning !== undefined) log.warn(warning);
 }

@@ -18,3 +18,6 @@ export const UNIT_FILE = `/etc/systemd/system/${UNIT}`;
 export const SESSIONS_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
 export const CONTROL_SOCKET = "/run/davit/control.sock";
 export const BULK_SOCKET = "/run/davit/agent.sock";
+
+/** The data directory of a coordinator that `davit install` set up. */
+export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";

@@ -273,3 +273,13 @@ test("an update that cannot stop the old task because Docker does not answer is 
   model.planUntilIdle();
   expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
 });
+
+test("a service whose data is on a node that is confirmed dead is told to promote its second copy", () => {
+  const model = deployed({ volume: "data" });
+  model.run(12_000);
+  model.node("n2");
+  const node = model.state.node.get("n1") ?? expect.fail("no node");
+  model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
+  model.run(12_000);
+  expect(problemIn(model)?.hint).toContain("davit volume promote data");
+});

@@ -131,6 +131,32 @@ test("the status lists a user's own certificate as a problem from two weeks befo
   expect(await kinds()).toContain("certificate_expiring");
 });
 
+test("davit status warns that a cluster without problems has no nodes", async () => {
+  const { client, backend } = await serve();
+  const [empty, joined] = [new Harness({ client }), new Harness({ client })];
+  expect(await empty.run("status")).toBe(0);
+  expect(empty.stderr).toContain("this cluster has no nodes");
+  backend.model.node("n1");
+  backend.run(1_000);
+  expect(await joined.run("status")).toBe(0);
+  expect([joined.stdout, joined.stderr]).toEqual(["no problems\n", ""]);
+});
+
+test("the remedy for a job whose data is on a drained node names that node", async () => {
+  const { client, backend } = await serve();
+  const node = backend.model.node("n1");
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
+  await deploy(client, stackOf("shop", [store]));
+  backend.run(10_000);
+  backend.model.availability(node, "drain");
+  const dump = { ...serviceOf("shop", "dump", { mode, volume: "shop_data" }), job: JOB };
+  await deploy(client, stackOf("shop", [store, dump]));
+  backend.run(10_000);
+  const problem = (await client("GET /v1/status")).problems.find(({ kind }) => kind === "job_blocked");
+  expect(problem?.remedy).toContain("davit node activate n1");
+});
+
 test("a token for one stack sees only the problems of that stack, and no controllers", async () => {
   const { clientOf } = await serveWithProblems();
   const client = await clientOf("deployer", "shop");

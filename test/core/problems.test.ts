@@ -23,7 +23,7 @@ function day(number: number): string {
 }
 
 function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
-  return findProblems({ ...NOTHING, serviceRecords: [], runs: [], ...views }, 0);
+  return findProblems({ ...NOTHING, serviceRecords: [], runs: [], dataHintOf: () => undefined, ...views }, 0);
 }
 
 test.each([

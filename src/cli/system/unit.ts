@@ -2,6 +2,7 @@
 // files; packages ship them. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
+import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
 
 /** Options of `davit up`, keyed by flag. A flag without a value maps to "". */
 export type UpFlags = Readonly<Record<string, string>>;
@@ -12,7 +13,7 @@ export const PACKAGED_BINARY = "/usr/lib/davit/davit";
 /** The unit reads this file at each start. */
 export const OPTIONS_FILE = "/etc/default/davit";
 /** The default data directory. */
-export const DATA_DIR = "/var/lib/davit-coordinator";
+export const DATA_DIR = INSTALLED_DATA_DIR;
 const OPTIONS_VARIABLE = "DAVIT_OPTIONS";
 
 /**

@@ -28,6 +28,8 @@ export type ClusterViews = {
   /** Records with facts that the views of services and jobs leave out. */
   readonly serviceRecords: readonly Service[];
   readonly runs: readonly JobRun[];
+  /** Returns what to do if the task waits for the node with its volume's data. */
+  readonly dataHintOf: (taskId: string) => string | undefined;
 };
 
 export function findProblems(views: ClusterViews, nowMs: number): readonly ClusterProblem[] {
@@ -37,7 +39,9 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.nodes.flatMap(nodeProblems),
     ...views.services.flatMap(serviceProblems),
     ...views.serviceRecords.flatMap((service) => serviceWarnings(service, nowMs)),
-    ...views.jobs.flatMap((job) => jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [])),
+    ...views.jobs.flatMap((job) =>
+      jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.dataHintOf),
+    ),
     ...views.volumes.flatMap(volumeProblems),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.controllers.flatMap(controllerProblems),

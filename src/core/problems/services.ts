@@ -52,12 +52,16 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
       reason,
       remedy:
         label === undefined
-          ? `${hint.replace(/^./, (first) => first.toUpperCase())}.`
+          ? asSentence(hint)
           : `Give a node the label ${label} (davit node label NODE ${label}), or deploy the service without this constraint.`,
       cause,
       ...(taskId === undefined ? {} : { taskId }),
     }),
   ];
+}
+
+function asSentence(hint: string): string {
+  return `${hint.replace(/^./, (first) => first.toUpperCase())}.`;
 }
 
 function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
@@ -72,6 +76,7 @@ export function jobProblems(
   job: JobView,
   tasks: readonly TaskView[],
   runs: readonly JobRun[],
+  dataHintOf: (taskId: string) => string | undefined,
 ): readonly ClusterProblem[] {
   const { name, active } = job;
   // A run whose task cannot start may wait forever without failing.
@@ -84,7 +89,7 @@ export function jobProblems(
         severity: "warning",
         summary: "cannot start a task",
         reason,
-        remedy: "Correct the job, or give a node what it needs.",
+        remedy: asSentence(dataHintOf(taskId) ?? "correct the job, or give a node what it needs"),
         cause: state === "pending" ? "placement" : isImageFailure(reason) ? "image" : "container_start",
         taskId,
       }),
