@@ -2,6 +2,7 @@
 // limited to a stack sees only that stack's problems.
 
 import type * as contract from "../contract/status.ts";
+import { currentVersion } from "../core/commands/versions.ts";
 import { isPresent } from "../core/facts/tasks.ts";
 import { type ClusterViews, findProblems } from "../core/problems/find-problems.ts";
 import type { Handlers } from "./bind.ts";
@@ -41,7 +42,10 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
     })),
     controllers: deps.backend.controllers(),
-    serviceRecords: [...world.state.service.values()],
+    serviceRecords: [...world.state.service.values()].map((service) => ({
+      service,
+      version: currentVersion(world.state, service),
+    })),
     runs: [...world.state.run.values()],
     dataHintOf: (taskId) => taskDataHint(world, world.state.task.get(taskId)),
   };

@@ -44,6 +44,7 @@ const clusterProblemSchema = z
     problemVariant("node_disk_low", {}),
     problemVariant("service_degraded", { cause: failureCauseSchema, taskId: optional(text) }),
     problemVariant("service_rolled_back", {}),
+    problemVariant("service_adopted", {}),
     problemVariant("service_in_maintenance", {}),
     problemVariant("job_runs_skipped", { run: integer }),
     problemVariant("job_blocked", { cause: failureCauseSchema, taskId: text }),

@@ -7,6 +7,7 @@ import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
 import { createTransport } from "../../src/client/transport.ts";
 import { getStatus } from "../../src/contract/status.ts";
 import type { WatchState } from "../../src/contract/watch.ts";
+import { ADOPTION_REASON } from "../../src/core/restore/adopt-service.ts";
 import { Harness } from "../cli/harness.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -155,6 +156,19 @@ test("the remedy for a job whose data is on a drained node names that node", asy
   backend.run(10_000);
   const problem = (await client("GET /v1/status")).problems.find(({ kind }) => kind === "job_blocked");
   expect(problem?.remedy).toContain("davit node activate n1");
+});
+
+test("the status warns of a service that a restore found on the nodes, until it is deployed again", async () => {
+  const { client, backend } = await serve();
+  backend.model.node("n1");
+  await deploy(client, stackOf("shop", [serviceOf("shop", "web")]));
+  backend.run(20_000);
+  const { serviceVersion } = backend.model.state;
+  for (const record of serviceVersion.values()) serviceVersion.set(record.id, { ...record, reason: ADOPTION_REASON });
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "service_adopted" }]);
+  await deploy(client, stackOf("shop", [serviceOf("shop", "web", { labels: { new: "yes" } })]));
+  backend.run(20_000);
+  expect((await client("GET /v1/status")).problems).toEqual([]);
 });
 
 test("a token for one stack sees only the problems of that stack, and no controllers", async () => {

@@ -9,12 +9,11 @@ import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
-import type { Service } from "../model/records.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
 import { nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
-import { jobProblems, serviceProblems, serviceWarnings } from "./services.ts";
+import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { volumeProblems } from "./volumes.ts";
 
 export type ClusterViews = {
@@ -26,7 +25,7 @@ export type ClusterViews = {
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
   /** Records with facts that the views of services and jobs leave out. */
-  readonly serviceRecords: readonly Service[];
+  readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
   /** Returns what to do if the task waits for the node with its volume's data. */
   readonly dataHintOf: (taskId: string) => string | undefined;
@@ -38,7 +37,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
   return [
     ...views.nodes.flatMap(nodeProblems),
     ...views.services.flatMap(serviceProblems),
-    ...views.serviceRecords.flatMap((service) => serviceWarnings(service, nowMs)),
+    ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.jobs.flatMap((job) =>
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.dataHintOf),
     ),

@@ -6,7 +6,8 @@ import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { isImageFailure } from "../facts/tasks.ts";
 import type { JobRun } from "../model/job.ts";
-import type { Service } from "../model/records.ts";
+import type { Service, ServiceVersion } from "../model/records.ts";
+import { ADOPTION_REASON } from "../restore/adopt-service.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 /** A rollback is a past event, and a user may want to keep the old version, so its warning ends by itself. */
@@ -16,8 +17,10 @@ const MIN_SKIPPED_RUNS = 3;
 /** A rare job, such as a nightly backup, must not wait for three skipped runs. */
 const LONG_RUN_MS = 3_600_000;
 
+export type ServiceRecords = { readonly service: Service; readonly version: ServiceVersion };
+
 /** Warns that a service serves something other than the version that was deployed last. */
-export function serviceWarnings(service: Service, nowMs: number): readonly ClusterProblem[] {
+export function serviceWarnings({ service, version }: ServiceRecords, nowMs: number): readonly ClusterProblem[] {
   const { name, isAutoRollback, updatedAtMs, changeReason, maintenance } = service;
   const warnings: ProblemDetails[] = [];
   if (isAutoRollback === true && nowMs - updatedAtMs < ROLLBACK_WARNING_MS)
@@ -27,6 +30,14 @@ export function serviceWarnings(service: Service, nowMs: number): readonly Clust
       summary: "was rolled back after a failed update",
       reason: changeReason,
       remedy: `Find the cause with davit service ps --all ${name}, then deploy a corrected version.`,
+    });
+  if (version.reason === ADOPTION_REASON)
+    warnings.push({
+      kind: "service_adopted",
+      severity: "warning",
+      summary: "cannot move to other nodes",
+      reason: `its version was ${ADOPTION_REASON}, and is bound to those nodes`,
+      remedy: "Deploy its Compose file again.",
     });
   if (maintenance === true)
     warnings.push({

@@ -19,7 +19,7 @@ import type { AssignedTask } from "./reconstruct-container.ts";
 import { reconstructSpec, genericIdsOf } from "./reconstruct-spec.ts";
 import type { FoundTask } from "./reports.ts";
 
-const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
+export const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
   /** Tasks that are missing from the backup, or have another template there. */
