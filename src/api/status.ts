@@ -1,6 +1,7 @@
 // Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers. A token that is
 // limited to a stack sees only that stack's problems.
 
+import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { isPresent } from "../core/facts/tasks.ts";
@@ -42,6 +43,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,
     })),
     controllers: deps.backend.controllers(),
+    coordinatorVersion: packageJson.version,
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),

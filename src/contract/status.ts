@@ -38,6 +38,7 @@ const clusterProblemSchema = z
   .discriminatedUnion("kind", [
     problemVariant("node_down", { presence: z.enum(["silent", "lost", "confirmed dead"]) }),
     problemVariant("node_needs_upgrade", {}),
+    problemVariant("node_agent_outdated", {}),
     problemVariant("node_refuses_coordinator", {}),
     problemVariant("node_engine_down", {}),
     problemVariant("node_degraded", {}),

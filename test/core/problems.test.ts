@@ -23,13 +23,18 @@ function day(number: number): string {
 }
 
 function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
-  return findProblems({ ...NOTHING, serviceRecords: [], runs: [], dataHintOf: () => undefined, ...views }, 0);
+  return findProblems(
+    { ...NOTHING, serviceRecords: [], runs: [], coordinatorVersion: "0.1.0", dataHintOf: () => undefined, ...views },
+    0,
+  );
 }
 
 test.each([
   [{}, []],
   [{ presence: "joining", message: "not in contact yet" }, []],
   [{ availability: "drain" }, []],
+  [{ agentVersion: "0.0.9" }, ["warning node_agent_outdated"]],
+  [{ agentVersion: "0.10.0" }, []],
   [{ presence: "silent" }, ["warning node_down"]],
   [{ presence: "lost", measured: FULL_DISK }, ["error node_down"]],
   [{ presence: "confirmed dead" }, ["error node_down"]],

@@ -24,6 +24,7 @@ export type ClusterViews = {
   readonly volumes: readonly VolumeView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
+  readonly coordinatorVersion: string;
   /** Records with facts that the views of services and jobs leave out. */
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
@@ -35,7 +36,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
   const tasksByService = Map.groupBy(views.tasks, ({ serviceId }) => serviceId);
   const runsByJob = Map.groupBy(views.runs, ({ serviceId }): string => serviceId);
   return [
-    ...views.nodes.flatMap(nodeProblems),
+    ...views.nodes.flatMap((node) => nodeProblems(node, views.coordinatorVersion)),
     ...views.services.flatMap(serviceProblems),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.jobs.flatMap((job) =>

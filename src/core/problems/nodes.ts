@@ -7,9 +7,13 @@ import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 const LOW_DISK_FRACTION = 0.05;
 
 /** A node that is down gets only that problem, because its other reported data may be stale. */
-export function nodeProblems(node: NodeView): readonly ClusterProblem[] {
+export function nodeProblems(node: NodeView, coordinatorVersion: string): readonly ClusterProblem[] {
   const down = refusalProblem(node) ?? downProblem(node);
-  return (down === undefined ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node)] : [down])
+  return (
+    down === undefined
+      ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node), outdatedProblem(node, coordinatorVersion)]
+      : [down]
+  )
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subjectOf("node", node), details));
 }
@@ -71,5 +75,17 @@ function diskProblem({ measured }: NodeView): ProblemDetails | undefined {
     summary: "has a nearly full disk",
     reason: `less than ${LOW_DISK_FRACTION * 100} % are free`,
     remedy: "Delete data on the host, or enlarge its disk.",
+  };
+}
+
+function outdatedProblem({ presence, agentVersion }: NodeView, coordinatorVersion: string): ProblemDetails | undefined {
+  if (presence !== "ready" || agentVersion === "") return undefined;
+  if (agentVersion.localeCompare(coordinatorVersion, "en", { numeric: true }) >= 0) return undefined;
+  return {
+    kind: "node_agent_outdated",
+    severity: "warning",
+    summary: "has an old agent",
+    reason: `the agent of version ${agentVersion} lacks features of this coordinator, and may not report every outage`,
+    remedy: "Run davit upgrade.",
   };
 }
