@@ -48,6 +48,7 @@ const clusterProblemSchema = z
     problemVariant("service_adopted", {}),
     problemVariant("service_in_maintenance", {}),
     problemVariant("job_runs_skipped", { run: integer }),
+    problemVariant("job_runs_cancelled", {}),
     problemVariant("job_blocked", { cause: failureCauseSchema, taskId: text }),
     problemVariant("job_failed", { run: integer }),
     problemVariant("volume_node_removed", { nodes: z.array(text) }),

@@ -12,7 +12,7 @@ import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { State } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
-import { hasReleasedResources } from "../core/facts/tasks.ts";
+import { hasReleasedResources, isCompleted } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { Hasher } from "../ports/hasher.ts";
@@ -272,8 +272,9 @@ async function waitForDrain(
   let lastProgressMs = startedMs;
   report({ step: "drain", state: "started", message: "move its tasks to other nodes", elapsedMs: 0 });
   for (;;) {
+    // A completed task never moves to another node.
     const remaining = [...queue.state.task.values()].filter(
-      (task) => task.nodeId === node.id && !hasReleasedResources(queue.state, task),
+      (task) => task.nodeId === node.id && !hasReleasedResources(queue.state, task) && !isCompleted(queue.state, task),
     );
     const elapsedMs = clock.bootMs() - startedMs;
     if (remaining.length === 0)

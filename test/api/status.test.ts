@@ -85,6 +85,21 @@ test("the status lists a job whose run makes three later runs skip, and its fail
     backend.model.status(id, { state: "failed", reason: "exit code 3", exhausted: true });
   backend.model.planUntilIdle();
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
+  backend.run(22_000);
+  const { problems } = await client("GET /v1/status");
+  expect(problems, "while the next run is active").toMatchObject([{ kind: "job_failed", run: 1 }]);
+});
+
+test("the status lists a job whose last three runs were replaced before they ended", async () => {
+  const { client, backend } = await serve();
+  backend.model.node("n1");
+  const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
+  const job = { ...JOB, overlap: "replace", schedule: { cron: "*/10 * * * * *", timezone: "UTC" } } as const;
+  await deploy(client, stackOf("shop", [{ ...serviceOf("shop", "dump", { mode }), job }]));
+  backend.run(25_000);
+  expect((await client("GET /v1/status")).problems).toEqual([]);
+  backend.run(20_000);
+  expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_runs_cancelled" }]);
 });
 
 test("the status lists a job whose run has lasted over an hour at the first skipped run", async () => {

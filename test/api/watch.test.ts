@@ -69,7 +69,8 @@ test("a watch sends only changes, merges several into one event and sends usage 
   await clock.advance(11_000);
   await until(() => of("usage").length === 3);
   const services = { set: [expect.objectContaining({ name: "shop_web", maintenance: true })], removed: [] };
-  expect(states().slice(1)).toEqual([{ revision: serving.backend.revision(), services }]);
+  const problems = { set: [expect.objectContaining({ kind: "service_in_maintenance" })], removed: [] };
+  expect(states().slice(1)).toEqual([{ revision: serving.backend.revision(), services, problems }]);
   expect(of("usage")[0]).toEqual(await client("GET /v1/usage"));
 });
 

@@ -7,6 +7,7 @@ import { describe, expect, test } from "vitest";
 import { applyChanges } from "../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { deploy, serve, type Serving, until } from "../api/serving.ts";
+import { UNTIL_DONE } from "../fakes/world-model.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const SHOP = stackOf("shop", [
@@ -209,6 +210,17 @@ describe("commands that change the cluster", () => {
     cli.interrupt();
     expect(await done).toBe(130);
     expect(cli.stderr).toContain("the drain continues in the background");
+  });
+
+  test("node rm does not wait for a task that has completed", async () => {
+    const { backend, client } = await serve();
+    backend.model.node("n1");
+    await deploy(client, stackOf("shop", [serviceOf("shop", "seed", { template: { restart: UNTIL_DONE } })]));
+    backend.run(20_000);
+    for (const { id } of backend.model.state.task.values())
+      backend.model.status(id, { state: "complete", exhausted: true });
+    backend.run(1_000);
+    expect(await new Harness({ client }).run("node", "rm", "n1")).toBe(0);
   });
 
   test("node rm removes the node and prints each step", async () => {

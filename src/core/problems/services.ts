@@ -107,20 +107,36 @@ export function jobProblems(
     ];
   }
   const sortedRuns = runs.toSorted((a, b) => a.number - b.number);
-  const skipped = skippedRunsProblem(name, sortedRuns);
-  if (skipped !== undefined) return [problemOf(subjectOf("job", job), skipped)];
-  const lastRun = sortedRuns.findLast(({ state }) => state !== "skipped");
-  if (lastRun?.state !== "failed") return [];
-  return [
-    problemOf(subjectOf("job", job), {
-      kind: "job_failed",
-      severity: "warning",
-      summary: `failed in run ${lastRun.number}`,
-      reason: lastRun.message,
-      remedy: `Read the logs of the run (davit job logs ${name}), remove the cause, and run the job again.`,
-      run: lastRun.number,
-    }),
-  ];
+  return [failedRunProblem(name, sortedRuns), skippedRunsProblem(name, sortedRuns), cancelledRunsProblem(sortedRuns)]
+    .filter((details) => details !== undefined)
+    .map((details) => problemOf(subjectOf("job", job), details));
+}
+
+/** A failure stays a problem until a later run succeeds. */
+function failedRunProblem(name: string, runs: readonly JobRun[]): ProblemDetails | undefined {
+  const run = runs.findLast(({ state }) => state === "failed" || state === "succeeded");
+  if (run?.state !== "failed") return undefined;
+  return {
+    kind: "job_failed",
+    severity: "warning",
+    summary: `failed in run ${run.number}`,
+    reason: run.message,
+    remedy: `Read the logs of the run (davit job logs ${name} --run ${run.number}), remove the cause, and run the job again.`,
+    run: run.number,
+  };
+}
+
+function cancelledRunsProblem(runs: readonly JobRun[]): ProblemDetails | undefined {
+  const ended = runs.filter(({ state }) => state !== "running" && state !== "skipped").slice(-MIN_SKIPPED_RUNS);
+  if (ended.filter(({ state, cause }) => state === "cancelled" && cause === "scheduled").length < MIN_SKIPPED_RUNS)
+    return undefined;
+  return {
+    kind: "job_runs_cancelled",
+    severity: "warning",
+    summary: "does not finish its runs",
+    reason: `its last ${MIN_SKIPPED_RUNS} scheduled runs were cancelled before they ended`,
+    remedy: "Make the job faster, or give it a longer interval or another overlap rule, and deploy again.",
+  };
 }
 
 function skippedRunsProblem(name: string, runs: readonly JobRun[]): ProblemDetails | undefined {
