@@ -11,6 +11,7 @@ import {
   replicaStage,
   type ReplicaStage,
 } from "../../core/commands/volumes/volume-replicas.ts";
+import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
@@ -35,6 +36,8 @@ export class VolumeReplicaController extends Controller {
   readonly #input: VolumeReplicaControllerInput;
   /** The source nodes of running syncs. Each node serves one sync at a time. */
   readonly #busySourceNodes = new Set<string>();
+  /** The replicas whose node may have staged data. A promotion or a move can end a replica in the middle of a sync. */
+  readonly #knownReplicas = new Map<string, VolumeReplica>();
 
   constructor(context: ControllerContext, input: VolumeReplicaControllerInput) {
     super(context, { name: "volume-replicas", retryMs: CHECK_INTERVAL_MS });
@@ -45,6 +48,7 @@ export class VolumeReplicaController extends Controller {
     const { queue, worldOf, clock } = this.context;
     const world = worldOf(queue.state);
     if (planVolumeReplicas(world, clock.nowMs()).length > 0) this.jobs.run("records", () => this.#syncRecords());
+    this.#discardObsoleteStaging(world);
     for (const replica of world.state.volumeCopy.values()) this.#startJob(world, replica);
     return CHECK_INTERVAL_MS;
   }
@@ -72,14 +76,26 @@ export class VolumeReplicaController extends Controller {
   /** Creates and deletes replica records to match the volumes' settings. */
   async #syncRecords(): Promise<undefined> {
     const { queue, worldOf, clock } = this.context;
-    const { hosts } = this.#input;
-    const before = queue.state;
-    const previousReplicas = [...before.volumeCopy.values()];
     await queue.commit((state) => ({ changes: planVolumeReplicas(worldOf(state), clock.nowMs()), result: undefined }));
-    for (const { id: replicaId, nodeId, volumeIds } of previousReplicas) {
-      const to = before.node.get(nodeId);
-      const isObsolete = queue.state.volumeCopy.get(replicaId)?.nodeId !== nodeId;
-      if (isObsolete && to !== undefined) for (const id of volumeIds) await hosts.discard(to, id);
+  }
+
+  /** Deletes the staged data of replicas that have ended or changed their node. */
+  #discardObsoleteStaging({ state, presence }: World): void {
+    for (const replica of state.volumeCopy.values())
+      this.#knownReplicas.set(`${replica.id} ${replica.nodeId}`, replica);
+    for (const [key, { id, nodeId, volumeIds }] of this.#knownReplicas) {
+      const node = state.node.get(nodeId);
+      if (node === undefined) this.#knownReplicas.delete(key);
+      if (node === undefined || presence.get(nodeId) !== "ready" || state.volumeCopy.get(id)?.nodeId === nodeId)
+        continue;
+      // The job has the replica's key, so that it never runs together with a sync.
+      this.jobs.run(id, async () => {
+        for (const volumeId of volumeIds)
+          if (volumeReplicaOf(this.context.queue.state, volumeId)?.nodeId !== nodeId)
+            await this.#input.hosts.discard(node, volumeId);
+        this.#knownReplicas.delete(key);
+        return undefined;
+      });
     }
   }
 

@@ -63,7 +63,7 @@ class Hosts {
         }
         await this.#call("place");
       },
-      discard: async () => undefined,
+      discard: async () => void (this.staged = undefined),
     };
   }
 }
@@ -242,4 +242,16 @@ describe("loss of the node with a volume's data", () => {
       story.stop();
     },
   );
+});
+
+test("the staged data of an interrupted sync is deleted after a promotion", async () => {
+  const story = new Scenario();
+  const { shop, hosts } = story;
+  await story.wait(10_000);
+  shop.world.lose(shop.dataNode);
+  hosts.staged = { version: 9, isMixed: true };
+  shop.run(promoteVolumeReplica("data", story.worldOf));
+  await story.wait(10_000);
+  expect(hosts.staged).toBeUndefined();
+  story.stop();
 });
