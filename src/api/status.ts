@@ -15,6 +15,7 @@ import { nodeViews } from "./nodes.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { serviceViews } from "./services.ts";
 import { taskView } from "./tasks.ts";
+import { volumeDeletionViews } from "./volumes/volume-views.ts";
 import { volumeViews } from "./volumes/volumes.ts";
 
 export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -38,6 +39,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
       .map((task) => taskView(world, task)),
     jobs: jobViews(world),
     volumes: volumeViews(world.state),
+    volumeDeletions: volumeDeletionViews(world),
     certificates: certificateViews(deps).map((view) => ({
       ...view,
       notAfterMs: world.state.certificate.get(view.name)?.notAfterMs,

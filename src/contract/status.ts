@@ -54,6 +54,7 @@ const clusterProblemSchema = z
     problemVariant("volume_node_removed", { nodes: z.array(text) }),
     problemVariant("volume_move_failed", {}),
     problemVariant("volume_copy_failed", {}),
+    problemVariant("volume_deletion_failed", {}),
     problemVariant("volume_backup_failed", { operation: backupOperationSchema }),
     problemVariant("volume_backup_overdue", { operation: backupOperationSchema }),
     problemVariant("certificate_not_issued", {}),

@@ -106,6 +106,8 @@ const volumeDeletionSchema = z
         node: text,
         /** Why the deletion is delayed. Empty while it is in progress. */
         message: text,
+        /** Why the last attempt failed. Absent if none has failed. */
+        failure: optional(text),
       }),
     ),
   })

@@ -300,3 +300,33 @@ test("volume ls shows a move and why it fails", async () => {
   expect(cli.stdout).toContain("n1, n2 (move failing)");
   expect(cli.stderr).toContain("the last try to move shop_data to n2 failed: ./big: Read error");
 });
+
+test("volume prune keeps the old copies and the replaced data of a volume whose node is down", async () => {
+  const { backend, client } = await serveShop();
+  const other = join(backend, "n2");
+  const { volume, volumePin, volumeDeletion } = backend.model.state;
+  const [data = expect.fail("no volume")] = volume.values();
+  const [home = other] = volumePin.get(data.id)?.nodeIds ?? [];
+  volumePin.set(data.id, { id: data.id, nodeIds: [home], old: [other] });
+  const id = asId<"volume">("replaced");
+  volume.set(id, { ...data, id, name: "shop_data.replaced-1", replacedIn: "shop_data" });
+  backend.model.lose(home);
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "prune", "--yes", "--detach")).toBe(0);
+  expect(cli.stderr).toContain("keeping the old data of shop_data: its current data is on n1, which does not answer");
+  expect([volumeDeletion.size, volume.size]).toEqual([0, 2]);
+});
+
+test("status reports a deletion of volume data that fails, but not one that waits for its node", async () => {
+  const { backend, client } = await serveShop();
+  const nodeId = join(backend, "n2");
+  const kindsWith = async (fields: { readonly failure?: string }): Promise<readonly string[]> => {
+    const copies = [{ nodeId, wasUsed: true as const, ...fields }];
+    backend.model.state.volumeDeletion.set("old", { id: "old", askedAtMs: 0, copies });
+    const { problems } = await client("GET /v1/status");
+    return problems.filter(({ subject }) => subject.kind === "volume").map(({ kind, reason }) => `${kind} ${reason}`);
+  };
+  expect(await kindsWith({ failure: "container x has it" })).toEqual(["volume_deletion_failed container x has it"]);
+  backend.model.lose(nodeId);
+  expect(await kindsWith({})).toEqual([]);
+});

@@ -6,7 +6,16 @@ import type { VolumeView } from "../../src/contract/volumes.ts";
 import { type ClusterViews, findProblems } from "../../src/core/problems/find-problems.ts";
 import { nodeView } from "../cli/views.ts";
 
-const NOTHING = { nodes: [], services: [], tasks: [], jobs: [], volumes: [], certificates: [], controllers: [] };
+const NOTHING = {
+  nodes: [],
+  services: [],
+  tasks: [],
+  jobs: [],
+  volumes: [],
+  volumeDeletions: [],
+  certificates: [],
+  controllers: [],
+};
 const VOLUME: VolumeView = {
   id: "v",
   name: "data",

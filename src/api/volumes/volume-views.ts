@@ -110,6 +110,7 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
       const nodes = relevantTargets.map((target) => ({
         node: nodeName(world.state, target.nodeId),
         message: deletionDelayReason(world, volume, target),
+        ...optionalField("failure", target.failure),
       }));
       if (nodes.length === 0) return [];
       const keptField = volumeExists(world.state, volume) ? ({ isKept: true } as const) : {};

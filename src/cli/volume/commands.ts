@@ -147,6 +147,26 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
 
 type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly yes: boolean };
 
+type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", readonly VolumeView[]>>;
+
+/** `kept` are the volumes whose old copies and replaced data stay, because their current data is out of reach. */
+function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
+  const candidates = volumes.filter(
+    ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
+  );
+  const isOutOfReach = ({ nodes, removedNodes = [] }: VolumeView): boolean =>
+    nodes.length + removedNodes.length > 0 && nodes.every((node) => downNodes.includes(node));
+  const hasOldData = ({ name, oldOn }: VolumeView): boolean =>
+    oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === name);
+  const remaining = volumes.filter((volume) => !candidates.includes(volume));
+  const kept = remaining.filter((volume) => isOutOfReach(volume) && hasOldData(volume));
+  return {
+    unused: candidates.filter(({ replaced }) => !kept.some(({ name }) => name === replaced?.volume)),
+    withStaleData: remaining.filter((volume) => volume.oldOn !== undefined && !kept.includes(volume)),
+    kept,
+  };
+}
+
 /** davit volume prune */
 const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   docs: {
@@ -166,14 +186,23 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   async func({ all, yes, detach, timeout }) {
     const client = await this.client();
     const volumes = await client("GET /v1/volumes");
-    const unused = volumes.filter(
-      ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
-    );
-    const withStaleData = volumes.filter((volume) => volume.oldOn !== undefined && !unused.includes(volume));
+    const nodeViews = await client("GET /v1/nodes");
+    const downNodes = nodeViews.filter(({ presence }) => presence !== "ready").map(({ name }) => name);
+    const { unused, withStaleData, kept } = selectForPrune(volumes, all, downNodes);
+    for (const { name, nodes, removedNodes = [] } of kept)
+      printInfo(
+        this,
+        `keeping the old data of ${name}: its current data is on ${[...nodes, ...removedNodes].join(", ")}, which does not answer, so the old data may be all that is left\n  to use an old copy: davit volume forget ${name} --node NODE`,
+      );
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
     const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
     for (const { name, oldOn = [] } of withStaleData)
-      for (const node of oldOn) printResult(this, `old copy of ${name} on ${node}: ${renderSize(sizes, name, node)}`);
+      for (const node of oldOn) {
+        const note = downNodes.includes(node)
+          ? " (the node is down; the copy may have writes that no other node has)"
+          : "";
+        printResult(this, `old copy of ${name} on ${node}: ${renderSize(sizes, name, node)}${note}`);
+      }
     for (const { name, nodes } of unused) {
       const locations = nodes.map((node) => `${renderSize(sizes, name, node)} on ${node}`);
       printResult(this, `volume ${name}: ${locations.join(", ") || "no data"}`);

@@ -7,14 +7,14 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
 import { nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
-import { volumeProblems } from "./volumes.ts";
+import { deletionProblems, volumeProblems } from "./volumes.ts";
 
 export type ClusterViews = {
   readonly nodes: readonly NodeView[];
@@ -22,6 +22,7 @@ export type ClusterViews = {
   readonly tasks: readonly TaskView[];
   readonly jobs: readonly JobView[];
   readonly volumes: readonly VolumeView[];
+  readonly volumeDeletions: readonly VolumeDeletionView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
   readonly coordinatorVersion: string;
@@ -43,6 +44,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
       jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.dataHintOf),
     ),
     ...views.volumes.flatMap(volumeProblems),
+    ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
     ...views.certificates.flatMap((certificate) => certificateProblems(certificate, nowMs)),
     ...views.controllers.flatMap(controllerProblems),
   ].sort(compareProblems);

@@ -1,7 +1,8 @@
-// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs and backups. Pure.
+// Finds the problems of a volume: data on a removed node, and failures of moves, replica syncs, backups and
+// deletions. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
-import type { VolumeView } from "../../contract/volumes.ts";
+import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
@@ -11,6 +12,26 @@ export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
   return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
+}
+
+/** A volume that was removed has no ID any more, so its name stands for it. */
+export function deletionProblems(
+  { volume: name, stack, nodes }: VolumeDeletionView,
+  volumes: readonly VolumeView[],
+): readonly ClusterProblem[] {
+  const removedVolume = { id: name, name, ...(stack === undefined ? {} : { stack }) };
+  const subject = subjectOf("volume", volumes.find((volume) => volume.name === name) ?? removedVolume);
+  return nodes.flatMap(({ node, failure }) => {
+    if (failure === undefined) return [];
+    const details: ProblemDetails = {
+      kind: "volume_deletion_failed",
+      severity: "warning",
+      summary: `has old data on ${node} that cannot be deleted`,
+      reason: failure,
+      remedy: "Remove the cause; davit tries again by itself.",
+    };
+    return [problemOf(subject, details, node)];
+  });
 }
 
 function removedNodeProblem({ name, removedNodes: nodes = [] }: VolumeView): ProblemDetails | undefined {

@@ -1,6 +1,7 @@
 // Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty. Data
 // that cannot be deleted now is retried later. Pure.
 
+import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
@@ -141,8 +142,35 @@ export function deletionBlocker(
 ): "removed" | "down" | "used" | undefined {
   if (!state.node.has(nodeId)) return "removed";
   if (presence.get(nodeId) !== "ready") return "down";
-  for (const task of state.task.values()) if (task.nodeId === nodeId && task.volumes.includes(volume)) return "used";
-  return undefined;
+  return isUsedByTask(state, volume, nodeId) ? "used" : undefined;
+}
+
+function isUsedByTask(state: State, volume: string, nodeId: NodeId): boolean {
+  return [...state.task.values()].some((task) => task.nodeId === nodeId && task.volumes.includes(volume));
+}
+
+/** Throws `conflict` if the volume's data on this node is to be deleted, because new data there would be deleted too. */
+export function checkNoPendingDeletion(state: State, volume: string, nodeId: NodeId, prefix: string): void {
+  if (state.volumeDeletion.get(volume)?.copies.some((target) => target.nodeId === nodeId) !== true) return;
+  throw new DavitError("conflict", `${prefix}: its old data on ${nodeName(state, nodeId)} is being deleted`, {
+    hint: "try again when davit volume ls no longer lists the deletion",
+  });
+}
+
+/**
+ * Cancels the deletion of a volume's data on a node, if it still waits for the node or for a task. Throws `conflict` if
+ * it may be running.
+ */
+export function cancelDeletionOn(
+  state: State,
+  volume: string,
+  { nodeId, isConnected }: { readonly nodeId: NodeId; readonly isConnected: boolean },
+  prefix: string,
+): readonly Change[] {
+  const deletion = state.volumeDeletion.get(volume);
+  if (deletion === undefined) return [];
+  if (isConnected && !isUsedByTask(state, volume, nodeId)) checkNoPendingDeletion(state, volume, nodeId, prefix);
+  return removeNodeFromDeletion(deletion, nodeId);
 }
 
 export function nodeName(state: State, id: NodeId): string {

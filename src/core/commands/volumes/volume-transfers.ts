@@ -18,7 +18,7 @@ import { ChangeSet } from "../change-set.ts";
 import { putPin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
+import { checkNoPendingDeletion, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 
 type WorldOf = (state: State) => World;
 
@@ -167,6 +167,7 @@ export function resolveImportTarget(
   const node =
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
   checkNodeCanCopy(worldOf(state), node, prefix);
+  checkNoPendingDeletion(state, volume.name, node.id, prefix);
   if (transferOf(state, volume.id) !== undefined)
     throw new DavitError("conflict", `${prefix}: other data of it is on its way`, { hint: "see davit volume ls" });
   const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};

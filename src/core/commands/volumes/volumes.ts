@@ -18,7 +18,7 @@ import { ChangeSet } from "../change-set.ts";
 import { putPin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
+import { cancelDeletionOn, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
@@ -145,7 +145,11 @@ export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Co
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
     const next = repin(pin, volume.external, node?.id);
-    if (deepEqual(putPin(pin), putPin(next))) return unchanged(volume);
+    const cancellations =
+      node === undefined
+        ? []
+        : cancelDeletionOn(state, volume.name, { nodeId: node.id, isConnected: isConnected(node.id) }, prefix);
+    if (cancellations.length === 0 && deepEqual(putPin(pin), putPin(next))) return unchanged(volume);
     const activeTask = findTaskOnOtherNode(state, volume, node?.id, isConnected);
     if (activeTask !== undefined) {
       const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
@@ -154,14 +158,14 @@ export function forgetData({ ref, node: nodeRef, isConnected }: ForgetInput): Co
       });
     }
     const changeSet = new ChangeSet();
-    changeSet.change(putPin(next));
+    for (const change of [putPin(next), ...cancellations]) changeSet.change(change);
     stopTasksOnOtherNodes(state, changeSet, volume, node?.id, nowMs);
     const consequence =
       node === undefined ? "its services start with an empty volume" : `it is used on ${node.name} from now on`;
     changeSet.event({
       type: "volume.forgotten",
       subject: { kind: "volume", id: volume.id, name: volume.name },
-      message: `data of volume ${volume.name} given up: ${consequence}`,
+      message: `data of volume ${volume.name} given up: ${consequence}${cancellations.length === 0 ? "" : "; the deletion there is cancelled"}`,
     });
     return changeSet.finish(volume);
   };

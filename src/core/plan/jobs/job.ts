@@ -44,6 +44,11 @@ function planRunHistory(context: JobContext): void {
     for (const task of runTasks) if (task.hasEnded) pruneTask(builder, task);
     if (runTasks.length === 0) builder.steps.push({ kind: "forgetRun", run });
   }
+  // The container of an ended task would block the deletion of volume data for as long as its run is kept.
+  for (const task of snapshot.tasks) {
+    if (!task.hasEnded || !builder.view.usesVolumePendingDeletion(task.record)) continue;
+    if (ended.some((run) => run.number === task.record.run && !excess.includes(run))) pruneTask(builder, task);
+  }
   // A task may have been created just before its run ended.
   for (const run of ended) stopRunTasks(context, run, "its run is over");
 }

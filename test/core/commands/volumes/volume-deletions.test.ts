@@ -14,6 +14,7 @@ import { recoverData } from "../../../../src/core/commands/volumes/node-data.ts"
 import { applyChanges } from "../../../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { removeStaleData, removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
+import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { Shop } from "../shop-with-data.ts";
 
 const REMOVE = removeStack({ name: "shop", volumes: true });
@@ -164,4 +165,34 @@ test("an unused volume can be removed with or without its data", () => {
     expect(shop.world.state.volume.size).toBe(0);
     expect(copiesOf(shop)).toEqual(withData ? [{ nodeId: shop.dataNode, wasUsed: true }, { nodeId: shop.other }] : []);
   }
+});
+
+/** Requests the deletion of the stale data on the first node, which is down. */
+function shopWithPendingDeletion(): Shop {
+  const shop = new Shop();
+  shop.world.lose(shop.dataNode);
+  shop.world.lose(shop.other);
+  shop.forget();
+  shop.run(removeStaleData("data"));
+  return shop;
+}
+
+test("choosing a node for a volume cancels the deletion that waits there", () => {
+  const shop = shopWithPendingDeletion();
+  shop.forget(shop.dataNode);
+  expect(copiesOf(shop)).toEqual([]);
+  shop.world.reconnect(shop.dataNode);
+  shop.settle();
+  expect(shop.place).toBe(shop.dataNode);
+});
+
+test("a node on which a volume's data is being deleted cannot be chosen for it, and takes no import", () => {
+  const shop = shopWithPendingDeletion();
+  shop.world.reconnect(shop.dataNode);
+  shop.settle();
+  shop.settle();
+  const reason = `its old data on ${shop.dataNode} is being deleted`;
+  expect(() => shop.forget(shop.dataNode)).toThrow(reason);
+  const upload = importVolume({ ref: "data", node: shop.dataNode, worldOf: () => shop.world.world() });
+  expect(() => shop.run(upload)).toThrow(reason);
 });

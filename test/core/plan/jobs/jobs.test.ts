@@ -253,3 +253,18 @@ describe("job history", () => {
     expect([jobs.runs("seed").length, jobs.state.job.size, jobs.tasks("seed").length]).toEqual([0, 0, 0]);
   });
 });
+
+test("the task of an ended job run is removed when its container blocks the deletion of volume data", () => {
+  const jobs = new Jobs();
+  jobs.job("seed");
+  jobs.endAll("seed");
+  const [task] = jobs.tasks("seed");
+  if (task?.nodeId === undefined) expect.fail("the job has no task");
+  jobs.state.task.set(task.id, { ...task, volumes: ["data"] });
+  jobs.advance(MINUTE_MS);
+  expect(jobs.state.task.get(task.id)?.desired).not.toBe("remove");
+  jobs.state.volumeDeletion.set("data", { id: "data", copies: [{ nodeId: task.nodeId }], askedAtMs: 0 });
+  jobs.advance(MINUTE_MS);
+  expect(jobs.state.task.get(task.id)?.desired).toBe("remove");
+  expect(jobs.states("seed")).toEqual(["1 succeeded"]);
+});
