@@ -2,6 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 import { recordBackup, recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { deploy, serve, type Serving } from "../api/serving.ts";
@@ -72,4 +73,23 @@ test("volume snapshots lists backups, and volume restore asks for confirmation b
   expect(cli.stderr).toContain("nothing was changed");
   expect(await cli.run("volume", "restore", "shop_data", "--snapshot", "1a2b3c4d", "--detach"), cli.stderr).toBe(0);
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ kind: "restore", snapshot: "1a2b3c4d" });
+});
+
+test("volume snapshots lists the other volumes if one repository cannot be read, and names that volume", async () => {
+  const { backend, client } = await shop();
+  const { volume, volumeBackup } = backend.model.state;
+  const [data = expect.fail("no volume")] = volume.values();
+  const id = asId<"volume">("a");
+  volume.set(id, { ...data, id, name: "a_data" });
+  const last = { atMs: backend.model.nowMs, snapshot: "1a2b3c4d", bytes: 5 };
+  for (const one of volume.values()) volumeBackup.set(one.id, { id: one.id, repository: "/mnt/nas", last });
+  let calls = 0;
+  backend.snapshotsOf = () => {
+    if (calls++ === 0) throw new DavitError("unavailable", "unable to open config file");
+    return [{ id: "1a2b3c4d", atMs: 0 }];
+  };
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "snapshots")).toBe(5);
+  expect(cli.stdout).toMatch(/shop_data +1a2b3c4d/);
+  expect(cli.stderr).toContain("cannot list the backups of a_data: unable to open config file");
 });

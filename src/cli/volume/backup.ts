@@ -2,7 +2,8 @@
 // backups, and restore one.
 
 import { buildCommand } from "@stricli/core";
-import type { VolumeBackupView } from "../../contract/backups.ts";
+import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
+import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
@@ -106,8 +107,10 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     const client = await this.client();
     const body = { ...(snapshot === undefined ? {} : { snapshot }), ...(node === undefined ? {} : { node }) };
     const requested = await client("POST /v1/volumes/{ref}/restore", { ref, body });
-    if (await waitForRun(this, ref, requested, flags))
-      await waitForTransfer(this, await client("GET /v1/volumes/{ref}", { ref }), flags);
+    if (!(await waitForRun(this, ref, requested, flags))) return;
+    const volume = await client("GET /v1/volumes/{ref}", { ref });
+    await printRestoredSnapshot(this, volume.id);
+    await waitForTransfer(this, volume, flags);
   },
 });
 
@@ -127,23 +130,49 @@ export const volumeSnapshots = buildCommand<{ readonly json: boolean }, [string?
       ref === undefined
         ? (await client("GET /v1/volumes")).filter(({ backup }) => backup?.lastAt !== undefined)
         : [await client("GET /v1/volumes/{ref}", { ref })];
-    const snapshots = [];
-    for (const { id, name } of volumes)
-      for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id }))
-        snapshots.push({ volume: name, ...snapshot });
-    if (json) return printJson(this, snapshots);
-    if (snapshots.length === 0)
-      return printResult(this, "there are no backups yet: make one with davit volume backup VOLUME");
-    const nowMs = this.nowMs();
-    const tableRows = snapshots.map(({ volume, id, at, isIncomplete }) => [
-      volume,
-      id,
-      at.replace(/\.\d+Z$/, "Z"),
-      `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
-    ]);
-    printResult(this, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], tableRows));
+    const snapshots: NamedSnapshot[] = [];
+    const errors: DavitError[] = [];
+    for (const { id, name } of volumes) {
+      try {
+        for (const snapshot of await client("GET /v1/volumes/{ref}/snapshots", { ref: id }))
+          snapshots.push({ volume: name, ...snapshot });
+      } catch (error) {
+        if (!(error instanceof DavitError)) throw error;
+        const hint = error.hint === undefined ? {} : { hint: error.hint };
+        errors.push(new DavitError(error.code, `cannot list the backups of ${name}: ${error.message}`, hint));
+      }
+    }
+    const lastError = errors.pop();
+    if (lastError === undefined || (snapshots.length > 0 && !json)) printSnapshots(this, snapshots, json);
+    for (const { message } of errors) printInfo(this, message);
+    if (lastError !== undefined) throw lastError;
   },
 });
+
+type NamedSnapshot = SnapshotView & { readonly volume: string };
+
+function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[], json: boolean): void {
+  if (json) return printJson(context, snapshots);
+  if (snapshots.length === 0)
+    return printResult(context, "there are no backups yet: make one with davit volume backup VOLUME");
+  const nowMs = context.nowMs();
+  const tableRows = snapshots.map(({ volume, id, at, isIncomplete }) => [
+    volume,
+    id,
+    at.replace(/\.\d+Z$/, "Z"),
+    `${formatAge(at, nowMs)} ago${isIncomplete === true ? " (incomplete)" : ""}`,
+  ]);
+  printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], tableRows));
+}
+
+/** Prints the event that names the snapshot which a restore has used. */
+async function printRestoredSnapshot(context: CliContext, volumeId: string): Promise<void> {
+  const client = await context.client();
+  let message: string | undefined;
+  for await (const event of client.events({ past: true, type: "volume.restoring" }))
+    if (event.subject.id === volumeId) message = event.message;
+  if (message !== undefined) printInfo(context, message);
+}
 
 /**
  * Waits until the requested backup, verification or restore has ended, and throws if it failed. Returns false if it
@@ -175,13 +204,15 @@ async function waitForRun(
       hint: `it continues in the background: davit volume inspect ${ref}`,
     });
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
-  if (failure !== undefined) throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`);
-  return true;
+  if (failure === undefined) return true;
+  const advice = isRepositoryDamage(failure.message) ? { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` } : {};
+  throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`, advice);
 }
 
 /** Formats a table cell with the age of the last backup and any problem. */
-export function renderBackup({ lastAt, failures = [], run }: VolumeBackupView, nowMs: number): string {
-  const [failure] = failures;
+export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
+  const { lastAt, failures = [], run } = backup;
+  const failure = failures.find((candidate) => isCurrentFailure(candidate, backup, nowMs));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next one waits"}`;
   return failure === undefined

@@ -1,9 +1,11 @@
 // Runs restic on nodes to back up, verify and restore volumes. If the repository is on another node, restic is piped to
 // an SFTP server there.
 
+import { failedSnapshotIds } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
+import type { FailedBackups } from "../../core/model/volume-backup.ts";
 import { readAsText } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { installPackages } from "../../ssh/bootstrap/engine.ts";
@@ -38,6 +40,7 @@ export type BackupTarget = {
   readonly repositoryNode?: Node | undefined;
   /** Environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
+  readonly failedBackups?: FailedBackups;
 };
 
 export type Snapshot = {
@@ -59,6 +62,8 @@ export type BackupOutcome = {
   readonly addedBytes: number;
   /** The reason why old backups could not be removed. Empty if there was no error. */
   readonly note: string;
+  /** The IDs of incomplete snapshots that still lack their mark. */
+  readonly unmarked?: readonly string[];
 };
 
 export type VerifyOutcome = { readonly files: number; readonly bytes: number };
@@ -69,8 +74,8 @@ export type ResticClient = {
   /** Returns the newest repository format that all these nodes can read. */
   readonly newFormat: (nodes: readonly Node[]) => Promise<number>;
   readonly snapshots: (target: BackupTarget) => Promise<readonly Snapshot[]>;
-  /** Restores a snapshot into a staging volume, and resolves once it is on disk. `bytes` is the estimated size. */
-  readonly restore: (target: BackupTarget, snapshot: string, bytes: number) => Promise<void>;
+  /** Restores a snapshot into a staging volume, and resolves with its ID once it is on disk. `bytes` is the estimated size. */
+  readonly restore: (target: BackupTarget, snapshot: string, bytes: number) => Promise<string>;
   /** Restores the newest backup temporarily, compares it with the volume, and deletes the restored data. */
   readonly verify: (target: BackupTarget, bytes: number) => Promise<VerifyOutcome>;
 };
@@ -131,6 +136,7 @@ export function createResticClient(input: VolumeClientInput): ResticClient {
       const into = incomingVolumeName(target.volume.id);
       const snapshot = requested === "latest" ? (await newestComplete(runner, target)).id : requested;
       await discardOutput(run(target, (location) => restoreArgv(location, { into, clusterId, snapshot, bytes })));
+      return snapshot;
     },
     verify: (target, bytes) => verify(runner, target, bytes),
   };
@@ -153,14 +159,39 @@ async function backUp(runner: Runner, target: BackupTarget, options: BackupReque
     );
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const note =
-    options.keep.length === 0
-      ? ""
-      : await discardOutput(run(target, (location) => forgetBackupsArgv(location, options.keep))).then(
-          () => "",
-          (error: unknown) => `old backups were not removed: ${reasonOf(error)}`,
-        );
-  return { snapshot, bytes: summary.total_bytes_processed, addedBytes: summary.data_added, note };
+  const sizes = { bytes: summary.total_bytes_processed, addedBytes: summary.data_added };
+  return { snapshot, ...sizes, ...(await removeOldBackups(runner, target, snapshot, options.keep)) };
+}
+
+/** First marks the snapshots of earlier failed backups, because they would otherwise displace complete ones. */
+async function removeOldBackups(
+  runner: Runner,
+  target: BackupTarget,
+  newSnapshot: string,
+  keep: readonly string[],
+): Promise<Pick<BackupOutcome, "note" | "unmarked">> {
+  const { failedBackups = { unmarked: [] } } = target;
+  const unmarked = new Set(failedBackups.unmarked);
+  try {
+    if (failedBackups.span !== undefined || unmarked.size > 0) {
+      const stored = await readSnapshots(runner, target);
+      const failedIds = failedSnapshotIds(stored, failedBackups);
+      unmarked.clear();
+      for (const { id, isIncomplete } of stored)
+        if (failedIds.includes(id) && id !== newSnapshot && isIncomplete !== true) unmarked.add(id);
+    }
+    for (const id of unmarked) {
+      await discardOutput(runner.run(target, (location) => markIncompleteArgv(location, id)));
+      unmarked.delete(id);
+    }
+    if (keep.length > 0) await discardOutput(runner.run(target, (location) => forgetBackupsArgv(location, keep)));
+    return { note: "" };
+  } catch (error) {
+    return {
+      note: keep.length === 0 ? "" : `old backups were not removed: ${reasonOf(error)}`,
+      unmarked: [...unmarked],
+    };
+  }
 }
 
 /**
@@ -310,8 +341,14 @@ type Summary = {
 
 type ListedSnapshot = { readonly short_id: string; readonly time: string; readonly tags?: readonly string[] };
 
-/** Lists the snapshots, oldest first. */
-async function listSnapshots({ run }: Runner, target: BackupTarget): Promise<readonly Snapshot[]> {
+/** Lists the snapshots, oldest first. Those of failed backups are incomplete even if they lack their mark. */
+async function listSnapshots(runner: Runner, target: BackupTarget): Promise<readonly Snapshot[]> {
+  const stored = await readSnapshots(runner, target);
+  const failedIds = failedSnapshotIds(stored, target.failedBackups ?? { unmarked: [] });
+  return stored.map((snapshot) => (failedIds.includes(snapshot.id) ? { ...snapshot, isIncomplete: true } : snapshot));
+}
+
+async function readSnapshots({ run }: Runner, target: BackupTarget): Promise<readonly Snapshot[]> {
   const snapshots = JSON.parse(await readAsText(run(target, snapshotsArgv))) as readonly ListedSnapshot[] | null;
   return (snapshots ?? [])
     .map(({ short_id: id, time, tags = [] }): Snapshot => ({

@@ -9,6 +9,7 @@ import {
 } from "../../core/commands/volumes/backup-secrets.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
 import {
+  readStages,
   repositoryStage,
   type BackupStage,
   nextDueMs,
@@ -24,6 +25,7 @@ import {
   recordWaitReason,
   recordVerification,
 } from "../../core/commands/volumes/volume-backups.ts";
+import { failedSpanOf } from "../../core/facts/volume-backups.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
@@ -76,7 +78,7 @@ export class VolumeBackupController extends Controller {
     const { hosts } = this.#input;
     const stage = repositoryStage(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
     if (stage.kind !== "go") throw new DavitError("unavailable", `list the backups: ${stage.reason}`);
-    return await hosts.snapshots(this.#targetOf(stage));
+    return await hosts.snapshots(await this.#readTargetOf(stage));
   }
 
   /** Starts at most one run per volume, because parallel runs would block each other anyway. */
@@ -117,7 +119,7 @@ export class VolumeBackupController extends Controller {
       const value = newPassword(PASSWORD_SECRET);
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
-    const target = this.#targetOf(stage);
+    const target = run.kind === "backup" ? this.#targetOf(stage) : await this.#readTargetOf(stage);
     const runEnd = (): { id: VolumeId; runId: BackupRun["id"]; nowMs: number } => {
       return { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
     };
@@ -126,9 +128,9 @@ export class VolumeBackupController extends Controller {
       const verified = await hosts.verify(target, bytes);
       await queue.commit(recordVerification({ ...runEnd(), ...verified }));
     } else if (run.kind === "restore") {
-      await hosts.restore(target, run.snapshot ?? "latest", bytes);
+      const snapshot = await hosts.restore(target, run.snapshot ?? "latest", bytes);
       const isConnected = (id: NodeId): boolean => worldOf(queue.state).presence.get(id) === "ready";
-      await queue.commit(recordRestoreStaged(runEnd(), { isConnected, worldOf }, commandContext()));
+      await queue.commit(recordRestoreStaged({ ...runEnd(), snapshot }, { isConnected, worldOf }, commandContext()));
     } else {
       const repository = repositoryOf(volume, record) ?? "";
       const isNew = record.used?.repository !== repository;
@@ -146,10 +148,40 @@ export class VolumeBackupController extends Controller {
     }
   }
 
+  /** If the backups may be in two repositories, returns the first one that has any. */
+  async #readTargetOf(stage: Extract<BackupStage, { kind: "go" }>): Promise<BackupTarget> {
+    const { queue, worldOf } = this.context;
+    const volume = queue.state.volume.get(stage.volume.id) ?? stage.volume;
+    const candidates = readStages(worldOf(queue.state), backupOf(queue.state, volume.id), stage.node.id, volume);
+    if (candidates.length === 1) return this.#targetOf(stage);
+    const reasons: string[] = [];
+    for (const { name, stage: candidate } of candidates) {
+      try {
+        if (candidate.kind !== "go") throw new Error(candidate.reason);
+        const target = this.#targetOf(candidate);
+        if ((await this.#input.hosts.snapshots(target)).length > 0) return target;
+        reasons.push(`${name}: it has no backups`);
+      } catch (error) {
+        reasons.push(`${name}: ${reasonOf(error)}`);
+      }
+    }
+    throw new DavitError("unavailable", reasons.join("; "));
+  }
+
   #targetOf({ node, volume, repository, repositoryNode }: Extract<BackupStage, { kind: "go" }>): BackupTarget {
     const { queue } = this.context;
     const { unseal } = this.#input;
-    return { node, volume, repository, repositoryNode, secrets: backupSecrets(queue.state, volume, unseal) };
+    const record = backupOf(queue.state, volume.id);
+    const { last, unmarked = [] } = record;
+    const failedBackups = { lastGood: last?.snapshot, span: failedSpanOf(record, volume.createdAtMs), unmarked };
+    return {
+      node,
+      volume,
+      repository,
+      repositoryNode,
+      failedBackups,
+      secrets: backupSecrets(queue.state, volume, unseal),
+    };
   }
 }
 

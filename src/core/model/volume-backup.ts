@@ -29,6 +29,18 @@ export type BackupRun = {
 /** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
 export type NextScheduledRun = { readonly schedule: string; readonly atMs?: number };
 
+export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
+
+/** What davit knows about snapshots of failed backups that may lack their mark in the repository. */
+export type FailedBackups = {
+  /** The ID of the last complete snapshot. */
+  readonly lastGood?: string | undefined;
+  /** When backups have failed since then. */
+  readonly span?: TimeSpan | undefined;
+  /** The IDs of earlier incomplete snapshots. */
+  readonly unmarked: readonly string[];
+};
+
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
   readonly id: VolumeId;
@@ -41,6 +53,10 @@ export type VolumeBackup = {
   readonly used?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
   readonly last?: { readonly atMs: number; readonly snapshot: string; readonly bytes: number };
+  /** From the start of the first to the end of the last backup try that has failed since `last`. */
+  readonly failedSpan?: TimeSpan;
+  /** The IDs of incomplete snapshots before `last` that could not be marked, for example because of a lock. */
+  readonly unmarked?: readonly string[];
   /** The last successful test restore. */
   readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */

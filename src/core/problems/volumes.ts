@@ -3,13 +3,14 @@
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
+import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../facts/volume-backups.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
-export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
+export function volumeProblems(volume: VolumeView, nowMs: number): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
-  return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
+  return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume, nowMs)]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
 }
@@ -71,16 +72,21 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
   };
 }
 
-function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const failureProblems = (backup?.failures ?? []).map(({ kind: operation, message }): ProblemDetails => ({
+function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, message: string): string {
+  if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
+  if (operation === "restore")
+    return "The data of the volume is unchanged. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
+  return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
+}
+
+function backupProblems({ name, backup }: VolumeView, nowMs: number): readonly ProblemDetails[] {
+  const failures = backup?.failures?.filter((failure) => isCurrentFailure(failure, backup, nowMs)) ?? [];
+  const failureProblems = failures.map(({ kind: operation, message }): ProblemDetails => ({
     kind: "volume_backup_failed",
     severity: "warning",
     summary: `has a failed ${OPERATION_NOUNS[operation]}`,
     reason: message,
-    remedy:
-      operation === "restore"
-        ? "Remove the cause, then repeat the command davit volume restore."
-        : `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`,
+    remedy: backupRemedy(name, operation, message),
     operation,
   }));
   if (backup?.run?.isOverdue !== true) return failureProblems;

@@ -30,7 +30,7 @@ case $1 in
     (cd ${DATA}; sh ${host.root}/during-backup)
     echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":1,"data_added":1}'
     [ ! -s errors ] || { cat errors >&2; exit 3; } ;;
-  tag) echo '"'$3'"' >repo/$last/tags ;;
+  tag) [ ! -e locked ] || { echo "repository is locked" >&2; exit 1; }; echo '"'$3'"' >repo/$last/tags ;;
   forget) touch forgot ;;
   snapshots) for id in $(ls repo); do echo '{"short_id":"'$id'","time":"'$(cat repo/$id/time)'","tags":['$(cat repo/$id/tags 2>/dev/null)']}'; done | paste -sd, | sed 's/.*/[&]/' ;;
   restore) cp -a repo/$2/_data $last; cd $last/_data; sh ${host.root}/after-restore ;;
@@ -98,6 +98,28 @@ test("the snapshot of a failed backup is listed as incomplete, and can be restor
   await expect(backUp(errors)).rejects.toThrow("top (input/output error)");
   expect((await restic.snapshots(place)).map(({ isIncomplete }) => isIncomplete)).toEqual([true, undefined, true]);
   expect([await restored("latest"), await restored("00000002")]).toEqual(["1", "2"]);
+});
+
+test("a snapshot of a failed backup that a lock kept unmarked is not restored, and is marked before old backups are removed", async () => {
+  const { snapshot: lastGood } = await backUp();
+  host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
+  await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
+  const afterFailure = { ...place, failedBackups: { lastGood, span: { fromMs: 0, untilMs: Infinity }, unmarked: [] } };
+  await restic.restore(afterFailure, "latest", 0);
+  expect(host.sh("cat volumes/davit-incoming-v1/_data/top; : >errors")).toBe("1");
+  const { unmarked = [] } = await restic.backUp(afterFailure, { keep: ["--keep-last=1"] });
+  expect([unmarked, hasForgotten()]).toEqual([["00000001"], false]);
+  host.sh("rm locked");
+  await restic.backUp({ ...place, failedBackups: { unmarked } }, { keep: ["--keep-last=1"] });
+  const marks = (await restic.snapshots(place)).map(({ isIncomplete }) => isIncomplete === true);
+  expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
+});
+
+test("a snapshot that is newer than the last known backup is restored if no backup failed at its time", async () => {
+  const { snapshot: lastGood } = await backUp();
+  await backUp();
+  const failedBackups = { lastGood, span: { fromMs: 0, untilMs: 1 }, unmarked: [] };
+  expect(await restic.restore({ ...place, failedBackups }, "latest", 0)).toBe("00000001");
 });
 
 /**

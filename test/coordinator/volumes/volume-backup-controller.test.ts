@@ -5,7 +5,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createSecretSealer } from "../../../src/auth/secret-values.ts";
 import { unseal } from "../../../src/auth/seal.ts";
-import { repositoryFormat } from "../../../src/coordinator/volumes/restic-client.ts";
+import { type BackupTarget, repositoryFormat } from "../../../src/coordinator/volumes/restic-client.ts";
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
 import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
@@ -24,6 +24,9 @@ class Scenario {
   readonly clock = new FakeClock();
   readonly done: string[] = [];
   readonly passwords = new Set<string | undefined>();
+  /** The folders in which a repository exists, and what the last restore has read. */
+  readonly repositories = new Set<string>();
+  restoredFrom: BackupTarget | undefined;
   readonly #fates: CallOutcome[];
   readonly context = controllerContext(this.clock, this.shop.world);
   #part: VolumeBackupController;
@@ -53,9 +56,16 @@ class Scenario {
           await call(newFormat === undefined ? "again" : "first", secrets);
           return { snapshot: "aa", bytes: 5, addedBytes: 5, note: "" };
         },
-        restore: ({ secrets }) => call("restore", secrets),
+        restore: async (target) => {
+          this.restoredFrom = target;
+          await call("restore", target.secrets);
+          return "aa";
+        },
         newFormat: async () => 1,
-        snapshots: async () => [],
+        snapshots: async ({ repository }) => {
+          if (repository.kind === "directory" && this.repositories.has(repository.path)) return [{ id: "aa", atMs: 0 }];
+          throw new Error("unable to open config file");
+        },
         verify: async () => ({ files: 1, bytes: 5 }),
       },
     });
@@ -99,4 +109,51 @@ test("a killed coordinator repeats the interrupted backup or restore with the sa
     }),
     { seed: 5, numRuns: 20 },
   );
+});
+
+/** Makes a backup to /old, changes the volume's repository to `configured`, and restores. */
+async function restoreAfterChange(configured: string, existing: readonly string[]): Promise<Scenario> {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  shop.run(backUpVolume({ ref: "data", repository: "/old", worldOf }));
+  await story.run();
+  const { volume } = shop.world.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: configured } });
+  for (const path of existing) story.repositories.add(path);
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  expect(await story.run()).toBe(true);
+  return story;
+}
+
+test.each([
+  ["/new", ["/old"], "/old"],
+  ["typo:/new", ["/old"], "/old"],
+  ["/new", ["/old", "/new"], "/old"],
+  ["/new", ["/new"], "/new"],
+])(
+  "after a change of the repository to %s, with backups in %j, a restore reads %s",
+  async (configured, existing, path) => {
+    const { restoredFrom, context } = await restoreAfterChange(configured, existing);
+    expect(restoredFrom?.repository).toMatchObject({ path });
+    expect(context.events.map(({ message }) => message).join()).toContain("backup aa of volume data has arrived");
+  },
+);
+
+test("a restore names both repositories if neither the last one nor the new one can be read", async () => {
+  const { context } = await restoreAfterChange("/new", []);
+  expect(context.events.at(-1)?.message).toMatch(/\/old \(has the last backup\): unable .*; \/new: unable/);
+});
+
+test("a restore is told when backups failed, also if 0.2.0 recorded the failure", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf } = story;
+  shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf }));
+  await story.run();
+  const { volumeBackup } = shop.world.state;
+  const [record = expect.fail("no record")] = volumeBackup.values();
+  volumeBackup.set(record.id, { ...record, failed: { backup: { atMs: 77, message: "unreadable" } } });
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+  await story.run();
+  const span = { fromMs: record.last?.atMs, untilMs: 77 };
+  expect(story.restoredFrom?.failedBackups).toMatchObject({ lastGood: "aa", span });
 });

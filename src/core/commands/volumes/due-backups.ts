@@ -142,14 +142,42 @@ export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun
 
 /** Decides whether a node can access a volume's backup repository now. */
 export function repositoryStage(
-  { state, presence }: World,
+  world: World,
   record: VolumeBackup,
   nodeId: NodeId,
   access: "read" | "write",
 ): BackupStage {
-  const stored = state.volume.get(record.id);
-  if (stored === undefined) return fail("the volume was removed");
-  const volume = access === "read" ? withReadSettings(stored, record) : stored;
+  const volume = world.state.volume.get(record.id);
+  if (volume === undefined) return fail("the volume was removed");
+  if (access === "write") return accessStage(world, record, nodeId, volume);
+  const stages = readStages(world, record, nodeId, volume).map(({ stage }) => stage);
+  const stageOfKind = (kind: BackupStage["kind"]): BackupStage | undefined =>
+    stages.find((stage) => stage.kind === kind);
+  return (
+    stageOfKind("go") ?? stageOfKind("wait") ?? accessStage(world, record, nodeId, withReadSettings(volume, record))
+  );
+}
+
+/**
+ * Returns the repositories that may have a volume's backups. After a change in the Compose file there are two: first
+ * that of the last backup, then the new one, to which the user may have moved the backups.
+ */
+export function readStages(
+  world: World,
+  record: VolumeBackup,
+  nodeId: NodeId,
+  volume: Volume,
+): readonly { readonly name: string; readonly stage: BackupStage }[] {
+  const configured = withReadSettings(volume, record);
+  const name = repositoryOf(configured, record) ?? "";
+  const current = { name, stage: accessStage(world, record, nodeId, configured) };
+  const { used } = record;
+  if (used === undefined || used.repository === name) return [current];
+  const stage = accessStage(world, record, nodeId, { ...volume, backup: used });
+  return [{ name: `${used.repository} (has the last backup)`, stage }, current];
+}
+
+function accessStage({ state, presence }: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupStage {
   const node = state.node.get(nodeId);
   if (node === undefined) return fail("the node with its data was removed");
   const repositoryText = repositoryOf(volume, record);

@@ -1,6 +1,7 @@
 // Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
+import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage } from "../../facts/volume-backups.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -184,15 +185,39 @@ export type CompletedBackup = RunEnd & {
   readonly bytes: number;
   /** A summary for the event, like "2 MiB of 10 MiB were new". */
   readonly description: string;
+  /** The IDs of incomplete snapshots that still lack their mark. */
+  readonly unmarked?: readonly string[];
 };
 
 /** Records a completed backup, even if another run was requested meanwhile. */
-export function recordBackup({ id, runId, nowMs, used, snapshot, bytes, description }: CompletedBackup): Update {
+export function recordBackup(backup: CompletedBackup): Update {
+  const { id, runId, nowMs, used, snapshot, bytes, description, unmarked = [] } = backup;
   return (state) => {
-    const before = withoutRun(backupOf(state, id), runId, "backup");
-    const record = { ...before, used, last: { atMs: nowMs, snapshot, bytes } };
-    return saveWithEvent(state, record, "volume.backed_up", (name) => `volume ${name} is backed up: ${description}`);
+    const { failedSpan: _span, unmarked: _unmarked, ...rest } = withoutRun(backupOf(state, id), runId, "backup");
+    const before = rest.used?.repository === used.repository ? rest : withoutDamage(rest);
+    const record = {
+      ...before,
+      used,
+      last: { atMs: nowMs, snapshot, bytes },
+      ...(unmarked.length === 0 ? {} : { unmarked }),
+    };
+    const isDamaged = Object.values(before.failed ?? {}).some(
+      ({ atMs, message }) => isRepositoryDamage(message) && atMs >= (before.verified?.atMs ?? 0),
+    );
+    const warning = isDamaged ? `; warning: the repository is damaged, and ${DAMAGE_ADVICE}` : "";
+    return saveWithEvent(
+      state,
+      record,
+      "volume.backed_up",
+      (name) => `volume ${name} is backed up: ${description}${warning}`,
+    );
   };
+}
+
+/** Returns the record without the failures that a damaged repository caused. */
+function withoutDamage({ failed = {}, ...rest }: VolumeBackup): VolumeBackup {
+  const others = Object.entries(failed).filter(([, { message }]) => !isRepositoryDamage(message));
+  return others.length === 0 ? rest : { ...rest, failed: Object.fromEntries(others) };
 }
 
 export type CompletedVerification = RunEnd & { readonly files: number; readonly bytes: number };
@@ -210,7 +235,7 @@ export function recordVerification({ id, runId, nowMs, files, bytes }: Completed
  * Records that the restored data is in the staging volume. The volume's services then stop until the data is in place.
  */
 export function recordRestoreStaged(
-  { id, runId }: RunEnd,
+  { id, runId, snapshot }: RunEnd & { readonly snapshot?: string },
   input: Pick<RestoreInput, "isConnected" | "worldOf">,
   context: CommandContext,
 ): Update {
@@ -223,7 +248,7 @@ export function recordRestoreStaged(
     const abandoned = abandonOtherData(state, volume, run.nodeId, input, context);
     const imported = importVolume({ ref: id, node: run.nodeId, worldOf })(abandoned.state, context);
     const finished = saveWithEvent(state, withoutRun(before, runId, "restore"), "volume.restoring", (name) => {
-      return `backup ${run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
+      return `backup ${snapshot ?? run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
     });
     return {
       ...finished,
@@ -247,9 +272,11 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
 /** Records a failed attempt. `isPermanent` means that a retry would fail in the same way. */
 export function recordRunFailure({ id, runId, nowMs }: RunEnd, message: string, isPermanent: boolean): Update {
   return (state) => {
-    const before = backupOf(state, id);
-    const { run } = before;
+    const stored = backupOf(state, id);
+    const { run } = stored;
     if (run?.id !== runId) return unchanged(undefined);
+    const fromMs = failedSpanOf(stored, state.volume.get(id)?.createdAtMs ?? run.sinceMs)?.fromMs ?? run.sinceMs;
+    const before = run.kind === "backup" ? { ...stored, failedSpan: { fromMs, untilMs: nowMs } } : stored;
     const failures = (run.failures ?? 0) + 1;
     if (!isPermanent && failures < MAX_FAILURES) {
       const changeSet = new ChangeSet();

@@ -199,3 +199,31 @@ test("backup commands are rejected with a clear message if the repository is mis
     "its Compose file says that backups go to",
   );
 });
+
+test("the time of a failed try is kept until a backup succeeds, even if the run has not ended", () => {
+  const shop = new ShopWithBackups();
+  shop.backUp();
+  const fromMs = shop.world.nowMs;
+  shop.run(recordRunFailure({ ...shop.currentRun, nowMs: fromMs + 5 }, "unreadable", false));
+  expect(shop.record.failedSpan).toEqual({ fromMs, untilMs: fromMs + 5 });
+  shop.completeBackup("aa");
+  expect(shop.record.failedSpan).toBeUndefined();
+});
+
+test("a backup to a damaged repository warns about the damage, and a backup to another one ends the warning", () => {
+  const shop = new ShopWithBackups();
+  shop.backUp();
+  shop.completeBackup("aa");
+  shop.run(verifyBackup({ ref: "data", worldOf: shop.worldOf }));
+  shop.run(recordRunFailure(shop.currentRun, "ciphertext verification failed", true));
+  const backUpTo = (repository: string): string | undefined => {
+    shop.backUp();
+    const made = { used: { repository, password: "x" }, snapshot: "bb", bytes: 5, description: "done" };
+    const record = recordBackup({ ...shop.currentRun, ...made });
+    const [event] = record(shop.world.state).events;
+    shop.run(record);
+    return event?.message;
+  };
+  expect(backUpTo("x")).toMatch(/done; warning: the repository is damaged.*restic check --read-data/);
+  expect([backUpTo("y"), shop.record.failed]).toEqual(["volume data is backed up: done", undefined]);
+});

@@ -1,0 +1,58 @@
+// Derives facts from the failures of a volume's backups: which snapshots are incomplete, whether the repository is
+// damaged, and which failures still need attention. Pure.
+
+import type { FailedBackups, TimeSpan, VolumeBackup } from "../model/volume-backup.ts";
+
+/** Snapshots have the time of their node, and failures the time of the coordinator. */
+const CLOCK_TOLERANCE_MS = 60_000;
+/** After this time, a user who has not repeated a failed restore has decided to continue with the present data. */
+const FAILED_RESTORE_RETENTION_MS = 86_400_000;
+
+/** restic's errors for stored data that fails its checksum. */
+const DAMAGE_PATTERN = /ciphertext verification failed|(invalid|wrong) data returned/i;
+
+export const DAMAGE_ADVICE =
+  "new backups in it can share the damage, because restic does not store the same data twice. Back up to another place (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
+
+export function isRepositoryDamage(message: string): boolean {
+  return DAMAGE_PATTERN.test(message);
+}
+
+/** Returns when backups have failed since the last good one. 0.2.0 recorded only the end of that time. */
+export function failedSpanOf({ failedSpan, failed, last }: VolumeBackup, createdAtMs: number): TimeSpan | undefined {
+  if (failedSpan !== undefined || failed?.backup === undefined) return failedSpan;
+  return { fromMs: last?.atMs ?? createdAtMs, untilMs: failed.backup.atMs };
+}
+
+/**
+ * Returns the IDs of the snapshots that failed backups have left. `snapshots` are sorted, oldest first. Being newer than
+ * the last good snapshot is not enough, because a restored coordinator does not know the latest good backups.
+ */
+export function failedSnapshotIds(
+  snapshots: readonly { readonly id: string; readonly atMs: number }[],
+  { lastGood, span, unmarked }: FailedBackups,
+): readonly string[] {
+  const lastGoodIndex = snapshots.findIndex(({ id }) => id === lastGood);
+  const isInSpan = (atMs: number): boolean =>
+    span !== undefined && atMs >= span.fromMs - CLOCK_TOLERANCE_MS && atMs <= span.untilMs + CLOCK_TOLERANCE_MS;
+  return snapshots
+    .filter(({ id, atMs }, index) => unmarked.includes(id) || (index > lastGoodIndex && isInSpan(atMs)))
+    .map(({ id }) => id);
+}
+
+type Failure = { readonly kind: string; readonly at: string; readonly message: string };
+type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
+
+/**
+ * Whether a failure still needs attention. A failed restore changes no data, so it expires with the next backup or
+ * after a day. If it has shown damage, it lasts until a trial restore succeeds.
+ */
+export function isCurrentFailure(
+  { kind, at, message }: Failure,
+  { lastAt = "", verifiedAt = "" }: BackupResults,
+  nowMs: number,
+): boolean {
+  if (kind !== "restore") return true;
+  if (isRepositoryDamage(message)) return verifiedAt <= at;
+  return lastAt <= at && nowMs - Date.parse(at) < FAILED_RESTORE_RETENTION_MS;
+}
