@@ -46,6 +46,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
     })),
     controllers: deps.backend.controllers(),
     coordinatorVersion: packageJson.version,
+    isFailoverSuspended: world.failoverSuspended,
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),

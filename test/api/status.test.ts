@@ -186,6 +186,15 @@ test("the status warns of a service that a restore found on the nodes, until it 
   expect((await client("GET /v1/status")).problems).toEqual([]);
 });
 
+test("a silent node is an error while failover is suspended", async () => {
+  const { client, backend } = await serve();
+  backend.model.presence.set(backend.model.node("n1"), "silent");
+  backend.model.failoverSuspended = true;
+  expect((await client("GET /v1/status")).problems).toMatchObject([
+    { kind: "node_down", severity: "error", summary: "is silent, and failover is suspended" },
+  ]);
+});
+
 test("a token for one stack sees only the problems of that stack, and no controllers", async () => {
   const { clientOf } = await serveWithProblems();
   const client = await clientOf("deployer", "shop");

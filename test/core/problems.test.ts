@@ -33,7 +33,15 @@ function day(number: number): string {
 
 function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
   return findProblems(
-    { ...NOTHING, serviceRecords: [], runs: [], coordinatorVersion: "0.1.0", dataHintOf: () => undefined, ...views },
+    {
+      ...NOTHING,
+      serviceRecords: [],
+      runs: [],
+      coordinatorVersion: "0.1.0",
+      isFailoverSuspended: false,
+      dataHintOf: () => undefined,
+      ...views,
+    },
     0,
   );
 }

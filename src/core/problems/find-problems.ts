@@ -11,12 +11,12 @@ import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
 import type { JobRun } from "../model/job.ts";
 import { certificateProblems, type CertificateWithExpiry } from "./certificates.ts";
 import { controllerProblems } from "./controllers.ts";
-import { nodeProblems } from "./nodes.ts";
+import { type CoordinatorFacts, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { jobProblems, serviceProblems, type ServiceRecords, serviceWarnings } from "./services.ts";
 import { deletionProblems, volumeProblems } from "./volumes.ts";
 
-export type ClusterViews = {
+export type ClusterViews = CoordinatorFacts & {
   readonly nodes: readonly NodeView[];
   readonly services: readonly ServiceView[];
   readonly tasks: readonly TaskView[];
@@ -25,7 +25,6 @@ export type ClusterViews = {
   readonly volumeDeletions: readonly VolumeDeletionView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
-  readonly coordinatorVersion: string;
   /** Records with facts that the views of services and jobs leave out. */
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
@@ -37,7 +36,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
   const tasksByService = Map.groupBy(views.tasks, ({ serviceId }) => serviceId);
   const runsByJob = Map.groupBy(views.runs, ({ serviceId }): string => serviceId);
   return [
-    ...views.nodes.flatMap((node) => nodeProblems(node, views.coordinatorVersion)),
+    ...views.nodes.flatMap((node) => nodeProblems(node, views)),
     ...views.services.flatMap(serviceProblems),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.jobs.flatMap((job) =>

@@ -4,11 +4,16 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
+export type CoordinatorFacts = { readonly coordinatorVersion: string; readonly isFailoverSuspended: boolean };
+
 const LOW_DISK_FRACTION = 0.05;
 
 /** A node that is down gets only that problem, because its other reported data may be stale. */
-export function nodeProblems(node: NodeView, coordinatorVersion: string): readonly ClusterProblem[] {
-  const down = refusalProblem(node) ?? downProblem(node);
+export function nodeProblems(
+  node: NodeView,
+  { coordinatorVersion, isFailoverSuspended }: CoordinatorFacts,
+): readonly ClusterProblem[] {
+  const down = refusalProblem(node) ?? downProblem(node, isFailoverSuspended);
   return (
     down === undefined
       ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node), outdatedProblem(node, coordinatorVersion)]
@@ -30,7 +35,10 @@ function refusalProblem({ refusal }: NodeView): ProblemDetails | undefined {
   };
 }
 
-function downProblem({ name, presence, message, needsUpgrade }: NodeView): ProblemDetails | undefined {
+function downProblem(
+  { name, presence, message, needsUpgrade }: NodeView,
+  isFailoverSuspended: boolean,
+): ProblemDetails | undefined {
   if (presence === "ready" || presence === "joining") return undefined;
   const common = {
     severity: presence === "silent" ? "warning" : "error",
@@ -42,7 +50,17 @@ function downProblem({ name, presence, message, needsUpgrade }: NodeView): Probl
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
       : `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it is gone for good, run davit node confirm-dead ${name}.`;
-  return { kind: "node_down", ...common, remedy, presence };
+  if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...common, remedy, presence };
+  const effect =
+    "too many nodes are silent, so its tasks are not replaced. They may be down although they show as healthy";
+  return {
+    kind: "node_down",
+    severity: "error",
+    summary: "is silent, and failover is suspended",
+    reason: message === "" ? effect : `${message}; ${effect}`,
+    remedy,
+    presence,
+  };
 }
 
 function engineProblem({ engineTrouble, message }: NodeView): ProblemDetails | undefined {
