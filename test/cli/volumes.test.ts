@@ -330,3 +330,44 @@ test("status reports a deletion of volume data that fails, but not one that wait
   backend.model.lose(nodeId);
   expect(await kindsWith({})).toEqual([]);
 });
+
+test("volume forget warns if the named node has no known data of the volume, and names the way back", async () => {
+  const { backend, client } = await serveShop();
+  join(backend, "n2");
+  backend.model.lose(asId("n1"));
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "forget", "shop_data", "--node", "n2")).toBe(0);
+  expect(cli.stderr).toMatch(/no data of shop_data on n2.*EMPTY.*\n.*davit volume forget shop_data --node n1/);
+  const known = new Harness({ client });
+  expect(await known.run("volume", "forget", "shop_data", "--node", "n2")).toBe(0);
+  expect(known.stderr).toBe("");
+});
+
+test("the hint for an import into a volume with data on several nodes names --node", async () => {
+  const { backend, client } = await serveShop();
+  const { volume, volumePin } = backend.model.state;
+  const nodeIds = [asId<"node">("n1"), join(backend, "n2")];
+  for (const { id } of volume.values()) volumePin.set(id, { id, nodeIds });
+  const cli = new Harness({ client, stdin: tarOf("touch a").toString("latin1") });
+  expect(await cli.run("volume", "import", "shop_data")).not.toBe(0);
+  expect(cli.stderr).toContain("--node");
+});
+
+test("the progress of a move does not say that a sleeping service runs", async () => {
+  const { backend, client } = await serveMove();
+  const { service } = backend.model.state;
+  for (const one of service.values()) service.set(one.id, { ...one, asleep: 1 });
+  const cli = new Harness({ client });
+  await cli.run("volume", "move", "shop_data", "n2", "--timeout", "1s");
+  expect(cli.stderr).toContain("shop_data: copying from n1 to n2\n");
+});
+
+test("volume ls says that a first copy fails", async () => {
+  const { backend, client } = await serveShop();
+  const { volume, volumeCopy } = backend.model.state;
+  const nodeId = join(backend, "n2");
+  for (const { id } of volume.values()) volumeCopy.set(id, { id, volumeIds: [id], nodeId, failure: "disk full" });
+  const cli = new Harness({ client });
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toContain("n2 (first copy failing)");
+});

@@ -82,7 +82,8 @@ function renderTransferTarget({ from, to, message }: NonNullable<VolumeView["tra
 }
 
 function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {
-  return replica?.at === undefined ? "first copy under way" : `copy, ${formatAge(replica.at, nowMs)} old`;
+  if (replica?.at !== undefined) return `copy, ${formatAge(replica.at, nowMs)} old`;
+  return replica?.message === undefined ? "first copy under way" : "first copy failing";
 }
 
 function renderSize(sizes: readonly VolumeSizeView[], volume: string, node: string): string {
@@ -243,7 +244,13 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
   },
   async func({ node }, ref) {
     const client = await this.client();
-    const { name } = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
+    const before = await client("GET /v1/volumes/{ref}", { ref });
+    const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
+    const { name, nodes } = await client("POST /v1/volumes/{ref}/forget", {
+      ref,
+      body: node === undefined ? {} : { node },
+    });
+    for (const target of nodes) warnIfNoKnownData(this, before, deletions, target);
     printResult(
       this,
       node === undefined
@@ -252,6 +259,26 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
     );
   },
 });
+
+/** Only a warning, because the node may have data that a user has put there. */
+function warnIfNoKnownData(
+  context: CliContext,
+  { name, nodes, oldOn = [], copy }: VolumeView,
+  deletions: readonly VolumeDeletionView[],
+  target: string,
+): void {
+  const pending = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
+  if ([...nodes, ...oldOn, ...pending, copy?.node].includes(target)) return;
+  const [previous] = nodes;
+  const wayBack =
+    previous === undefined
+      ? ""
+      : `\n  to go back, stop its services and run: davit volume forget ${name} --node ${previous}`;
+  printInfo(
+    context,
+    `warning: davit knows of no data of ${name} on ${target}: unless you have put some there, the volume is EMPTY${wayBack}`,
+  );
+}
 
 /** Returns one line for each node that still has data waiting for deletion. */
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {

@@ -169,11 +169,14 @@ export async function waitForTransfer(
     return false;
   }
   const client = await context.client();
+  const sleeping = (await client("GET /v1/services"))
+    .filter(({ asleep }) => asleep === true)
+    .map((service) => service.name);
   const hasFailedRepeatedly = createFailureCounter();
   const transferred = await waitForChange(context, {
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
     isDone: ({ transfer }) => transfer === undefined || hasFailedRepeatedly(transfer),
-    describe: describeTransfer,
+    describe: (volume) => describeTransfer(volume, sleeping),
     timeoutMs: flags.timeout ?? Infinity,
     operation: "this",
     progressCommand: `davit volume inspect ${name}`,
@@ -225,13 +228,13 @@ function unfinishedTransferError(
   return new DavitError("timeout", `${subject} has not finished after ${formatDuration(timeoutMs)}${reason}`, { hint });
 }
 
-function describeTransfer({ name, services = [], transfer }: VolumeView): string {
-  const serviceList = services.join(", ") || "nothing";
+function describeTransfer({ name, services = [], transfer }: VolumeView, sleeping: readonly string[]): string {
+  const serviceList = services.filter((service) => !sleeping.includes(service)).join(", ");
   const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
   const status =
     transfer?.isHeld === true
-      ? `${name}: ${serviceList} stopped until the data is in place ${route}`
-      : `${name}: copying ${route} while ${serviceList} runs`;
+      ? `${name}: ${serviceList === "" ? "waiting" : `${serviceList} stopped`} until the data is in place ${route}`
+      : `${name}: copying ${route}${serviceList === "" ? "" : ` while ${serviceList} runs`}`;
   return transfer?.message === undefined ? status : `${status}; the last try failed: ${transfer.message}`;
 }
 

@@ -39,7 +39,8 @@ export function createHostStream(client: AgentClient): HostStream {
       signal?.throwIfAborted();
       for await (const { type, payload } of readFrames(socket)) {
         if (type === EXEC_FRAME.stdout) yield payload;
-        else if (type === EXEC_FRAME.exit) return checkExit(action, payload);
+        else if (type === EXEC_FRAME.exit)
+          return checkExit(argv[0] === "bash" || argv[0] === "sh" ? `on ${node.name}` : action, payload);
       }
       throw new DavitError("unavailable", `${action}: the connection ended before the program did`);
     } catch (error) {
@@ -105,5 +106,7 @@ function checkExit(action: string, payload: Uint8Array): void {
   const { exitCode, said: errorOutput } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
   if (exitCode === 0) return;
   const lines = errorOutput.split("\n").slice(-4).join("; ");
-  throw new DavitError("unavailable", `${action}: ${lines === "" ? `exit code ${exitCode}` : lines}`);
+  // tar reports a full disk only as a short write.
+  const cause = /^tar: .*: Wrote only \d+ of \d+ bytes/m.test(errorOutput) ? "the disk is full: " : "";
+  throw new DavitError("unavailable", `${action}: ${cause}${lines === "" ? `exit code ${exitCode}` : lines}`);
 }

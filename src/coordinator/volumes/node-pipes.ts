@@ -40,7 +40,10 @@ export function createNodePipe({ stream, clock, log, newKey }: NodePipeInput): N
       if (failure === undefined) return;
       avoidedUntilMs.set(pair, clock.bootMs() + AVOID_DIRECT_MS);
       const fields = { from: from.node.name, to: to.node.name, reason: reasonOf(failure.error) };
-      log.info("a direct copy between two nodes failed: their data passes through the coordinator for now", fields);
+      const outcome = failure.hasStarted
+        ? "a copy between two nodes failed after it had started, perhaps not because of the connection"
+        : "a direct copy between two nodes failed";
+      log.info(`${outcome}: their data passes through the coordinator for now`, fields);
       if (failure.hasStarted) throw failure.error;
     }
     await relayThroughCoordinator(stream, from, to);

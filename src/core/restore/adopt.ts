@@ -2,6 +2,7 @@
 // those missing from the backup are adopted with their service. Tasks that their nodes no longer have are deleted, so
 // the planner refills their slots. Pure.
 
+import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
@@ -37,6 +38,7 @@ export function adopt(backup: State, reports: NodeReports, context: AdoptionCont
     adoptService(draft, id, { newer: tasks, all }, routes);
   }
   cancelRuns(draft, backup, ended);
+  cancelDeletions(draft, backup);
   reportEmptySlots(draft, ended);
   reportNodeChanges(draft, routes);
   return { changes: draft.changes, notes: draft.notes };
@@ -70,6 +72,21 @@ function cancelRuns(draft: AdoptionDraft, backup: State, ended: readonly Task[])
       continue;
     const message = "it ended after the backup was made, and its result is not known";
     draft.apply({ op: "put", kind: "run", record: { ...run, state: "cancelled", endedAtMs: nowMs, message } });
+  }
+}
+
+/**
+ * Cancels the pending deletions of volume data. They may have run since the backup, and the node may now have new data
+ * under the same name.
+ */
+function cancelDeletions(draft: AdoptionDraft, backup: State): void {
+  for (const { id: volume, copies } of backup.volumeDeletion.values()) {
+    draft.apply({ op: "delete", kind: "volumeDeletion", id: volume });
+    const nodes = copies.filter(({ wasUsed }) => wasUsed === true).map(({ nodeId }) => nodeName(backup, nodeId));
+    if (nodes.length === 0) continue;
+    draft.addNote(
+      `the deletion of volume ${volume} on ${nodes.join(", ")} is cancelled, because newer data may be there now. If the data is still there and you do not need it, run docker volume rm ${volume} on the host`,
+    );
   }
 }
 

@@ -6,13 +6,14 @@ import { createServer, type IncomingMessage, type Server } from "node:http";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Duplex } from "node:stream";
+import { Duplex } from "node:stream";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { createAgentCalls } from "../../../src/coordinator/agent-client/agent-calls.ts";
 import { createAgentShell } from "../../../src/coordinator/agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "../../../src/coordinator/agent-client/client.ts";
 import { createHostStream, discardOutput } from "../../../src/coordinator/agent-client/host-stream.ts";
 import { matchAgentRoute } from "../../../src/core/protocol/agent-api.ts";
+import { encodeExecFrame, EXEC_FRAME } from "../../../src/core/protocol/exec-frames.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
 const world = new WorldModel();
@@ -137,4 +138,15 @@ test("an agent request whose body cannot be read fails with the read error, not 
   await expect(client.json(node, "loadImage", { query: { reference: "a" }, bytes: bytes() })).rejects.toMatchObject({
     message: "the layer's file is missing",
   });
+});
+
+test.each([
+  ["tar: ./a: Read error", "on n1: tar: ./a: Read error"],
+  ["tar: ./b: Wrote only 1024 of 10240 bytes", "on n1: the disk is full: tar: ./b: Wrote only 1024 of 10240 bytes"],
+])("the error of a script on a node names the node and the cause, not the shell: %s", async (said, message) => {
+  const exit = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: 2, said })));
+  const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
+  socket.push(exit);
+  const stream = createHostStream({ ...client, frames: async () => socket });
+  await expect(discardOutput(stream(node, ["bash", "-c", "script"]))).rejects.toMatchObject({ message });
 });

@@ -253,3 +253,12 @@ test("a restored coordinator stops no running task, whatever random changes happ
     expectUntouched(now, restored(now, backup));
   }
 });
+
+test("a restore cancels the deletions of volume data that wait in the backup, and says so", () => {
+  const now = clusterOf(2);
+  const backup = copyState(now.state);
+  backup.volumeDeletion.set("data", { id: "data", askedAtMs: 0, copies: [{ nodeId: asId("n2"), wasUsed: true }] });
+  const { world, notes } = restored(now, backup);
+  expect(world.state.volumeDeletion.size).toBe(0);
+  expect(notes).toEqual([expect.stringContaining("the deletion of volume data on n2 is cancelled")]);
+});

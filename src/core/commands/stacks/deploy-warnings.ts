@@ -11,7 +11,7 @@ import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
   const orphaned = volumesWithData(state).filter(
-    (volume) => volume.stack === spec.name && !names.has(declaredName(volume)),
+    (volume) => volume.stack === spec.name && volume.replacedIn === undefined && !names.has(declaredName(volume)),
   );
   return [
     ...orphaned.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),

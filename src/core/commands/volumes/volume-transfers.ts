@@ -90,7 +90,7 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
   const [id, ...others] = nodeIds;
   if (others.length > 0)
     throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
-      hint: "the volumes of a global service stay on their nodes",
+      hint: "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move",
     });
   const node = id === undefined ? undefined : state.node.get(id);
   if (node !== undefined) return node;

@@ -158,6 +158,13 @@ describe("stack deploy", () => {
     expect(result.warnings).toEqual(["volume shop_data is no longer in the stack; its data stays"]);
     expect(state.volume.size).toBe(1);
   });
+
+  test("a deploy does not warn about the data that an import has replaced", () => {
+    const state = initialState();
+    run(state, deployStack(stackOf("shop", [serviceOf("shop", "store", { volume: "shop_data" })])));
+    for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, replacedIn: "shop_other" });
+    expect(run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")]))).result.warnings).toEqual([]);
+  });
 });
 
 describe("deploy validation", () => {
