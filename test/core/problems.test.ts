@@ -136,12 +136,12 @@ test("a controller is a problem from its third failure in a row", () => {
   ]);
 });
 
-test("a failed restore is a problem until the next backup or for one day, and its remedy says that the data is unchanged", () => {
+test("a failed restore is a problem until the next backup, and its remedy says that the data is unchanged", () => {
   const problemsOf = (at: number, lastAt: number, message = "no room"): readonly ClusterProblem[] =>
     problemsIn({
       volumes: [{ ...VOLUME, backup: { lastAt: day(lastAt), failures: [{ kind: "restore", at: day(at), message }] } }],
     });
   expect(problemsOf(-0.5, -3)[0]?.remedy).toContain("The data of the volume is unchanged");
-  expect([problemsOf(-0.5, -0.25), problemsOf(-2, -3)]).toEqual([[], []]);
+  expect(problemsOf(-0.5, -0.25)).toEqual([]);
   expect(problemsOf(-2, -1, "ciphertext verification failed")[0]?.remedy).toContain("The repository is damaged");
 });

@@ -212,7 +212,7 @@ async function waitForRun(
 /** Formats a table cell with the age of the last backup and any problem. */
 export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
   const { lastAt, failures = [], run } = backup;
-  const failure = failures.find((candidate) => isCurrentFailure(candidate, backup, nowMs));
+  const failure = failures.find((candidate) => isCurrentFailure(candidate, backup));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next one waits"}`;
   return failure === undefined

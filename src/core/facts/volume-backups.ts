@@ -44,15 +44,20 @@ type Failure = { readonly kind: string; readonly at: string; readonly message: s
 type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
 
 /**
- * Whether a failure still needs attention. A failed restore changes no data, so it expires with the next backup or
- * after a day. If it has shown damage, it lasts until a trial restore succeeds.
+ * Whether a failure still needs attention. A failed restore changes no data, so it ends with the next backup. If it has
+ * shown damage, it lasts until a trial restore succeeds.
  */
 export function isCurrentFailure(
   { kind, at, message }: Failure,
   { lastAt = "", verifiedAt = "" }: BackupResults,
-  nowMs: number,
 ): boolean {
-  if (kind !== "restore") return true;
-  if (isRepositoryDamage(message)) return verifiedAt <= at;
-  return lastAt <= at && nowMs - Date.parse(at) < FAILED_RESTORE_RETENTION_MS;
+  return kind !== "restore" || (isRepositoryDamage(message) ? verifiedAt : lastAt) <= at;
+}
+
+/** Returns the record without a failed restore that has expired. Returns the same record if there is none. */
+export function withoutExpiredFailure(record: VolumeBackup, nowMs: number): VolumeBackup {
+  const { failed: { restore, ...others } = {}, ...rest } = record;
+  if (restore === undefined || isRepositoryDamage(restore.message)) return record;
+  if (nowMs - restore.atMs < FAILED_RESTORE_RETENTION_MS) return record;
+  return Object.keys(others).length === 0 ? rest : { ...rest, failed: others };
 }

@@ -8,9 +8,9 @@ import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
-export function volumeProblems(volume: VolumeView, nowMs: number): readonly ClusterProblem[] {
+export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
-  return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume, nowMs)]
+  return [removedNodeProblem(volume), moveProblem(volume), replicaProblem(volume), ...backupProblems(volume)]
     .filter((details) => details !== undefined)
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
 }
@@ -79,8 +79,8 @@ function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, mes
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
 }
 
-function backupProblems({ name, backup }: VolumeView, nowMs: number): readonly ProblemDetails[] {
-  const failures = backup?.failures?.filter((failure) => isCurrentFailure(failure, backup, nowMs)) ?? [];
+function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
+  const failures = backup?.failures?.filter((failure) => isCurrentFailure(failure, backup)) ?? [];
   const failureProblems = failures.map(({ kind: operation, message }): ProblemDetails => ({
     kind: "volume_backup_failed",
     severity: "warning",

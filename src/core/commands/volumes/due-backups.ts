@@ -1,6 +1,7 @@
 // Starts scheduled volume backups when they are due, and decides whether a run can proceed now. A run and the
 // schedule's next time are saved in one transaction. Of several missed times, only the newest causes a run. Pure.
 
+import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
 import type { IdSource, NodeId } from "../../model/ids.ts";
@@ -50,7 +51,11 @@ export function startDueBackups(input: DueBackupsInput): (state: State) => Comma
       // Skip the template of per-replica volumes: the individual volumes hold the data.
       if (volume.perReplica === true) continue;
       const before = backupOf(state, volume.id);
-      const next = markIfOverdue(input, state, advanceSchedules(input, volume, before));
+      const next = markIfOverdue(
+        input,
+        state,
+        advanceSchedules(input, volume, withoutExpiredFailure(before, input.nowMs)),
+      );
       if (next === before) continue;
       changeSet.change({ op: "put", kind: "volumeBackup", record: next });
       if (next.run?.isOverdue === true && before.run?.isOverdue !== true)

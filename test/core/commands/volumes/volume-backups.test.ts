@@ -227,3 +227,16 @@ test("a backup to a damaged repository warns about the damage, and a backup to a
   expect(backUpTo("x")).toMatch(/done; warning: the repository is damaged.*restic check --read-data/);
   expect([backUpTo("y"), shop.record.failed]).toEqual(["volume data is backed up: done", undefined]);
 });
+
+test.each([
+  ["no room", false],
+  ["ciphertext verification failed", true],
+])("a restore that failed with '%s' is still reported after a day: %s", (message, isKept) => {
+  const shop = new ShopWithBackups();
+  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf: shop.worldOf, isConnected: shop.isInContact }));
+  shop.run(recordRunFailure(shop.currentRun, message, true));
+  shop.startDue(23 * HOUR_MS);
+  expect(shop.record.failed?.restore).toBeDefined();
+  shop.startDue(HOUR_MS);
+  expect(shop.record.failed !== undefined).toBe(isKept);
+});
