@@ -145,6 +145,8 @@ export interface Backend {
    * omitted.
    */
   volumeSizes(id: NodeId, names: readonly string[]): Promise<ReadonlyMap<string, number>>;
+  /** Returns those of the named volumes that a node does not have. */
+  missingVolumes(id: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Reads the data of a volume on a node as a tar archive. */
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   /**

@@ -40,7 +40,7 @@ export type BackendInput = {
   readonly joins: Pick<NodeJoiner, "join" | "inProgress">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
-  readonly volumes: Pick<VolumeClient, "sizes" | "read" | "receive" | "discard">;
+  readonly volumes: Pick<VolumeClient, "sizes" | "missing" | "read" | "receive" | "discard">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly backups: Pick<VolumeBackupController, "snapshots">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
@@ -149,12 +149,13 @@ function sealCertificate(
 
 type VolumeCalls = Pick<
   Backend,
-  "volumeSizes" | "volumeSnapshots" | "readVolume" | "receiveVolume" | "discardVolume" | "checkMove"
+  "volumeSizes" | "missingVolumes" | "volumeSnapshots" | "readVolume" | "receiveVolume" | "discardVolume" | "checkMove"
 >;
 
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
+    missingVolumes: (id, names) => input.volumes.missing(nodeOf(input, id), names),
     volumeSnapshots: (volume, through) => input.backups.snapshots(volume.id, through),
     readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
     receiveVolume: (id, volume, archive) => input.volumes.receive(nodeOf(input, id), volume, archive),

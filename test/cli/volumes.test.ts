@@ -371,3 +371,16 @@ test("volume ls says that a first copy fails", async () => {
   await cli.run("volume", "ls");
   expect(cli.stdout).toContain("n2 (first copy failing)");
 });
+
+test("volume promote refuses a copy that was deleted on its node", async () => {
+  const { backend, client } = await serveShop();
+  const { volume, volumeCopy, volumePin } = backend.model.state;
+  const [{ id } = expect.fail("no volume")] = volume.values();
+  volumeCopy.set(id, { id, volumeIds: [id], nodeId: join(backend, "n2"), atMs: 0 });
+  backend.model.lose(asId("n1"));
+  backend.goneVolumes = ["shop_data"];
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "promote", "shop_data", "--yes")).toBe(4);
+  expect(cli.stderr).toContain("cannot promote the copy of shop_data: n2 no longer has shop_data");
+  expect(volumePin.get(id)?.nodeIds).toEqual(["n1"]);
+});

@@ -73,6 +73,8 @@ class FakeCluster {
   readonly archives = new Map<string, Uint8Array>();
   /** Returns the size in bytes of a volume on a node. May throw. */
   sizeOf: (node: string, volume: string) => number = () => 4_096;
+  /** The volumes that were deleted on their nodes without davit. */
+  goneVolumes: readonly string[] = [];
   /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
@@ -195,6 +197,7 @@ class FakeCluster {
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumes: {
+        missing: async (_node, names) => names.filter((name) => this.goneVolumes.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
         read: async function* (this: void, node, { name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);

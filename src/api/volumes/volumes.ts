@@ -5,6 +5,10 @@ import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import { volumesWithData } from "../../core/facts/per-replica-volumes.ts";
 import { forgetData, removeStaleData, removeVolume } from "../../core/commands/volumes/volumes.ts";
+import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { primaryNodeOf, volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import type { Volume } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type * as contract from "../../contract/volumes.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
@@ -64,6 +68,7 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "POST /v1/volumes/{ref}/promote": async ({ params, actor, ifMatch }) => {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.promote", stack);
+      await checkReplicaExists(deps, { id, name });
       const promote = promoteVolumeReplica(id, (state) => ({ ...backend.world(), state }));
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), promote);
       const { result } = await mutate(deps, actor, "volume.promote", command);
@@ -73,4 +78,28 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/volume-deletions": () => volumeDeletionViews(backend.world()),
     "GET /v1/networks": () => [...backend.world().state.network.values()].map(networkView).sort(byName),
   };
+}
+
+/**
+ * Throws `conflict` if the replica's node no longer has its data. No container uses a replica, so `docker volume prune`
+ * deletes it. The promotion itself reports all other obstacles.
+ */
+async function checkReplicaExists(
+  { backend }: ApiDependencies,
+  { id, name }: Pick<Volume, "id" | "name">,
+): Promise<void> {
+  const { state, presence } = backend.world();
+  const replica = volumeReplicaOf(state, id);
+  if (replica?.atMs === undefined || replica.arrivedAtMs !== undefined || presence.get(replica.nodeId) !== "ready")
+    return;
+  const primaryNodeId = primaryNodeOf(state, replica);
+  if (primaryNodeId !== undefined && presence.get(primaryNodeId) === "ready") return;
+  const names = replica.volumeIds.flatMap((volumeId) => state.volume.get(volumeId)?.name ?? []);
+  const missing = await backend.missingVolumes(replica.nodeId, names);
+  // The replicas of 0.2.0 lack the volumes that are empty.
+  if (missing.length === 0 || (replica.hasEmptyVolumes !== true && missing.length < names.length)) return;
+  const reason = `${nodeName(state, replica.nodeId)} no longer has ${missing.join(", ")}`;
+  throw new DavitError("conflict", `cannot promote the copy of ${name}: ${reason}`, {
+    hint: `wait for the node with the data, or restore a backup: davit volume restore ${name} --node NODE`,
+  });
 }

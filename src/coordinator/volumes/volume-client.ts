@@ -7,7 +7,7 @@ import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
 import { readAsText } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { checkMove, type MoveCheck } from "../../ssh/volumes/check-move.ts";
-import { volumeSizes } from "../../ssh/volumes/host-volumes.ts";
+import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import {
   completePassArgv,
@@ -34,6 +34,8 @@ export type VolumeClient = {
    * a few seconds.
    */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
+  /** Returns those of the named volumes that the node does not have. */
+  readonly missing: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. */
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
@@ -79,6 +81,10 @@ export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeCli
   };
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
+    missing: async (node, names) => {
+      const existing = await listVolumes(shell(node));
+      return names.filter((name) => !existing.has(name));
+    },
     read: (node, { name }) => withholdEndUntilSuccess(stream(node, exportArgv(name))),
     receive: async (node, volume, archive) => {
       if (importsInProgress.has(volume.id))
