@@ -145,3 +145,8 @@ test("a failed restore is a problem until the next backup, and its remedy says t
   expect(problemsOf(-0.5, -0.25)).toEqual([]);
   expect(problemsOf(-2, -1, "ciphertext verification failed")[0]?.remedy).toContain("The repository is damaged");
 });
+
+test("the remedy for a backup whose repository is gone says how to start a new one", () => {
+  const failures = [{ kind: "backup", at: day(0), message: "Fatal: unable to open config file" }] as const;
+  expect(problemsIn({ volumes: [{ ...VOLUME, backup: { failures } }] })[0]?.remedy).toContain("name another path");
+});

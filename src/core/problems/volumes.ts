@@ -74,6 +74,8 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
 
 function backupRemedy(name: string, operation: keyof typeof OPERATION_NOUNS, message: string): string {
   if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
+  if (operation === "backup" && message.includes("unable to open config file"))
+    return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
   if (operation === "restore")
     return "The data of the volume is unchanged. To keep it, do nothing: this warning ends with the next backup, or after a day. To replace it, remove the cause and repeat davit volume restore.";
   return `Remove the cause, then run davit volume backup ${operation === "verify" ? "--verify " : ""}${name}.`;
