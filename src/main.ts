@@ -34,5 +34,5 @@ async function main(argv: readonly string[]): Promise<number> {
 }
 
 // Top-level await is avoided because bytecode does not support it, and bytecode cuts start-up time to a quarter. The
-// explicit exit keeps libraries' open handles from blocking a finished command.
+// explicit exit is needed because libraries may leave handles open after a command has finished.
 void main(process.argv.slice(2)).then((code) => process.exit(code));

@@ -56,13 +56,13 @@ describe("import rules", () => {
     expect(violations({ path, text: HEADER + importOf(path, other) })).toHaveLength(1);
   });
 
-  test("a package import in core is reported", () => {
+  test("the import check reports a package import in src/core", () => {
     const text = `${HEADER}import { readFileSync } from "node:fs";\nimport { z } from "zod";\n`;
     expect(violations({ path: "src/core/planted.ts", text })).toHaveLength(2);
     expect(violations({ path: "src/core/model/planted.ts", text })).toHaveLength(2);
   });
 
-  test("an adapter import outside the composition roots is reported", () => {
+  test("the import check reports an adapter that is imported outside the composition roots", () => {
     const system = `${HEADER}import { createSystemClock } from "../system/clock.ts";\n`;
     const store = `${HEADER}import { openStore } from "../store/open.ts";\n`;
     expect(violations({ path: "src/coordinator/planted.ts", text: system })).toHaveLength(1);
@@ -70,7 +70,7 @@ describe("import rules", () => {
     expect(violations({ path: "src/coordinator/main.ts", text: system + store })).toEqual([]);
   });
 
-  test("an import of the issuer's signer in the agent is reported", () => {
+  test("the import check reports agent code that imports the token signer", () => {
     const text = `${HEADER}import { createSigner } from "../../src/auth/signer.ts";\n`;
     expect(violations({ path: "workers/agent/planted.ts", text })).toHaveLength(1);
   });
@@ -87,7 +87,7 @@ describe("import rules", () => {
     );
   });
 
-  test("a module that the import rules do not list is reported", () => {
+  test("the import check reports a module that is missing from the import rules", () => {
     expect(violations({ path: "src/helpers/planted.ts", text: HEADER })).toHaveLength(1);
   });
 });
@@ -260,7 +260,7 @@ describe("test titles and the fault table", () => {
     expect(faultTableFaults(rows, titles)).toEqual([]);
   });
 
-  test("a row of the fault table whose test is missing or skipped is reported", () => {
+  test("a row in test/faults.md is reported if its test is missing or skipped", () => {
     const rows = [
       { fault: "fire", titles: ["no such test"] },
       { fault: "water", titles: ["a skipped one"] },

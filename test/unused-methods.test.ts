@@ -25,7 +25,7 @@ const FILES = {
   "test/shell.ts": `import { Shell } from "../src/shell.ts"; new Shell().upload();`,
 };
 
-test("the unused-methods script reports a method that only a test calls, and no other", { timeout: 60_000 }, () => {
+test("the unused-methods script reports only methods that are called by tests alone", { timeout: 60_000 }, () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-unused-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   for (const [path, text] of Object.entries(FILES)) {

@@ -144,8 +144,8 @@ async function authenticate(
     find: (id) => state.userToken.get(id),
   });
   backend.recordTokenUse(record.id);
-  // The audit log must not confuse a token with the socket's owner. Token names cannot contain parentheses, so the
-  // suffix is unambiguous.
+  // Adds a suffix to a token named "socket", so that the audit log does not confuse it with the socket's owner. Token
+  // names cannot contain parentheses, so the suffix is unambiguous.
   const name = record.name === SOCKET_OWNER.name ? `${record.name} (token)` : record.name;
   return { id: record.id, name, scopes: scopesOfRole(record.role, record.stack) };
 }

@@ -54,8 +54,8 @@ export type NodeRemovalOptions = { readonly force: boolean; readonly volumes: bo
 
 export interface Backend {
   /**
-   * Returns the committed records and the current measurements. Its maps can change, so do not keep them across an
-   * await.
+   * Returns the committed records and the current measurements. The returned maps can change, so do not use them across
+   * an await.
    */
   world(): World;
   /** Returns the revision of the last commit. */
@@ -151,7 +151,7 @@ export interface Backend {
   readVolume(id: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void>;
   /**
    * Unpacks an archive on a node into a staging area beside the volume, and cleans up on failure. Returns the number of
-   * files that the volume currently has.
+   * files currently in the volume.
    */
   receiveVolume(id: NodeId, volume: Volume, archive: AsyncIterable<Uint8Array>): Promise<number>;
   /** Deletes the data that `receiveVolume` staged. */

@@ -29,18 +29,18 @@ type HandlerInput<Params, Query, Body> = {
 };
 type Handler<Params, Query, Body, Result> = (input: HandlerInput<Params, Query, Body>) => Result | Promise<Result>;
 /**
- * One handler for each endpoint of a contract module. Handlers of non-JSON endpoints, such as streams and WebSockets,
- * return a Response themselves.
+ * One handler for each endpoint of a contract module. The handler returns the type of the endpoint's response schema
+ * (`answer`). Handlers of non-JSON endpoints (`sends`), such as streams and WebSockets, return a Response themselves.
  */
-export type Handlers<Noun> = {
+export type Handlers<Module> = {
   readonly [
-    Name in keyof Noun as Noun[Name] extends AnyEndpoint ? Noun[Name]["route"] : never
-  ]: Noun[Name] extends AnyEndpoint
+    Name in keyof Module as Module[Name] extends AnyEndpoint ? Module[Name]["route"] : never
+  ]: Module[Name] extends AnyEndpoint
     ? Handler<
-        ParamsOf<Noun[Name]["route"]>,
-        Infer<Noun[Name]["query"]>,
-        Noun[Name]["body"] extends z.ZodType ? Infer<Noun[Name]["body"]> : undefined,
-        Noun[Name]["sends"] extends undefined ? Infer<Noun[Name]["answer"]> : Response
+        ParamsOf<Module[Name]["route"]>,
+        Infer<Module[Name]["query"]>,
+        Module[Name]["body"] extends z.ZodType ? Infer<Module[Name]["body"]> : undefined,
+        Module[Name]["sends"] extends undefined ? Infer<Module[Name]["answer"]> : Response
       >
     : never;
 };
@@ -48,7 +48,10 @@ type AnyHandler = Handler<unknown, unknown, unknown, unknown>;
 
 type BindContext = { readonly app: OpenAPIHono<ApiEnv>; readonly cache: ViewCache; readonly deps: ApiDependencies };
 
-/** Registers an endpoint and its handler with the application. */
+/**
+ * Registers an endpoint and its handler with the application. An endpoint's `takes` and `sends` are the formats of its
+ * request and response bodies, if these are not JSON.
+ */
 export function bindEndpoint(api: BindContext, name: string, endpoint: AnyEndpoint, handle: AnyHandler): void {
   const { access } = endpoint;
   const route = openapiRoute(name, endpoint);

@@ -53,7 +53,7 @@ export function eventStream(
           const isOverCallerLimit = bufferedBytes() > GUARANTEED_BUFFER_BYTES && deps.streams.isOverBufferLimit(actor);
           if (bufferedBytes() <= maxBufferedBytes && !isOverCallerLimit) return;
           cleanUp();
-          controller.error(new Error("the reader does not keep up"));
+          controller.error(new Error("the client reads too slowly"));
         };
         keepAliveTimer = setInterval(() => write(": alive\n\n"), deps.options.keepAliveMs ?? KEEP_ALIVE_INTERVAL_MS);
         write(": open\n\n");

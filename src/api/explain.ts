@@ -8,7 +8,10 @@ import type { World } from "../core/model/world.ts";
 import { explainService } from "../core/plan/explain.ts";
 import { optionalField } from "./view-helpers.ts";
 
-/** Evaluates every node for the service's waiting task, or for one additional task if none is waiting. */
+/**
+ * Evaluates every node for the service's waiting task, or for one additional task if none is waiting. `takes` means
+ * that the node can run the task.
+ */
 export function explainView(world: World, nowMs: number, service: Service): ServiceExplainView {
   const { checkedTask, waiting, nodes } = explainService(world, nowMs, service);
   const task = checkedTask === undefined ? undefined : taskName(checkedTask, world.state);

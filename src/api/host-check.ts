@@ -14,7 +14,7 @@ export function isLoopback(host: string): boolean {
 export function checkHost(header: string | undefined): void {
   const host = (header ?? "").toLowerCase().replace(/:\d+$/, "");
   if (isLoopback(host)) return;
-  throw new DavitError("forbidden", "the name in the Host header is not one of this server", {
+  throw new DavitError("forbidden", "the Host header does not name this server", {
     hint: "use 127.0.0.1",
   });
 }

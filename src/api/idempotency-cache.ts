@@ -11,8 +11,8 @@ import { problemResponse } from "./errors.ts";
 const TTL_MS = 600_000;
 const MAX_KEY_LENGTH = 255;
 /**
- * Size limit of the whole cache, including a fixed overhead per entry. Most responses are under 1 KiB; that of a large
- * deploy has a few hundred KiB.
+ * Size limit of the whole cache, including a fixed overhead per entry. Most responses are under 1 KiB; the response to
+ * a large deploy is a few hundred KiB.
  */
 const MAX_CACHE_BYTES = 32 * 1_048_576;
 const ENTRY_OVERHEAD_BYTES = 1_024;
@@ -52,8 +52,8 @@ export class IdempotencyCache {
     const bodyHash = createHash("sha256").update(body).digest("hex");
     this.#evictExpired();
     const caller = c.get("actor").id;
-    // If the first request fails with a transient error, one of the waiting requests runs instead, and the others wait
-    // for that one.
+    // If the first request fails with a transient error, the next waiting request runs instead, and the remaining
+    // requests wait for its response.
     for (let existing = this.#find(caller, id); existing !== undefined; existing = this.#find(caller, id)) {
       if (existing.bodyHash !== bodyHash) return keyConflictResponse();
       const cached = await existing.response;

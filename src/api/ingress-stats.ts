@@ -10,7 +10,7 @@ import type { State } from "../core/model/world.ts";
 import type { Backend } from "./backend.ts";
 
 /** The result for one node: its traffic statistics, or a string that explains why they are missing. */
-export type NodeStatsResult = { readonly node: Node; readonly figures: NodeTrafficStats | string };
+export type NodeStatsResult = { readonly node: Node; readonly stats: NodeTrafficStats | string };
 
 /**
  * Queries all connected nodes and returns the results sorted by node name. Never rejects. Disconnected nodes get a
@@ -22,17 +22,20 @@ export async function collectTrafficStats(backend: Backend): Promise<readonly No
   return await Promise.all(
     nodes.map(async (node): Promise<NodeStatsResult> => {
       const nodePresence = presence.get(node.id);
-      if (nodePresence !== "ready") return { node, figures: `it is ${nodePresence ?? "unknown"}` };
+      if (nodePresence !== "ready") return { node, stats: `it is ${nodePresence ?? "unknown"}` };
       try {
-        return { node, figures: await backend.ingressStats(node.id) };
+        return { node, stats: await backend.ingressStats(node.id) };
       } catch (error) {
-        return { node, figures: reasonOf(error) };
+        return { node, stats: reasonOf(error) };
       }
     }),
   );
 }
 
-/** Groups the statistics by service. With `onlyServiceId`, the view has only that service. */
+/**
+ * Groups the statistics by service. With `onlyServiceId`, the view has only that service. `figures` is the API's field
+ * name for traffic statistics.
+ */
 export function ingressStatsView(
   state: State,
   nodeResults: readonly NodeStatsResult[],
@@ -41,18 +44,18 @@ export function ingressStatsView(
   const services = [...state.service.values()]
     .filter(({ id }) => onlyServiceId === undefined || id === onlyServiceId)
     .flatMap(({ id, name }) => {
-      const nodes = nodeResults.flatMap(({ node, figures }) => {
+      const nodes = nodeResults.flatMap(({ node, stats: figures }) => {
         const serviceStats =
           typeof figures === "string" ? undefined : figures.find(({ serviceId }) => serviceId === id);
         return serviceStats === undefined ? [] : [{ node: node.name, figures: serviceStats.figures }];
       });
       return nodes.length === 0
         ? []
-        : [{ service: name, total: sumTrafficStats(nodes.map(({ figures }) => figures)), nodes }];
+        : [{ service: name, total: sumTrafficStats(nodes.map(({ figures: stats }) => stats)), nodes }];
     });
   return {
     services: services.sort((a, b) => (a.service < b.service ? -1 : 1)),
-    missing: nodeResults.flatMap(({ node, figures }) =>
+    missing: nodeResults.flatMap(({ node, stats: figures }) =>
       typeof figures === "string" ? [{ node: node.name, reason: figures }] : [],
     ),
   };

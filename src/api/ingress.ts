@@ -97,7 +97,10 @@ function trafficHandlers(deps: ApiDependencies) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** Returns all ingress routes, sorted by host, then path. */
+/**
+ * Returns all ingress routes, sorted by host, then path. `trouble` is the last error in obtaining the route's
+ * certificate.
+ */
 function ingressRouteViews(state: State): readonly IngressRouteView[] {
   const views = [...state.service.values()].flatMap((service) => {
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
@@ -130,7 +133,7 @@ export function certificateViews({ backend }: ApiDependencies): readonly Certifi
 
 /** `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time. */
 function certificateView(record: Certificate, jitterOf: (name: string) => number): CertificateView {
-  const { id, source, hosts, issuer, notBeforeMs, notAfterMs, trouble, nextTryAtMs, index } = record;
+  const { id, source, hosts, issuer, notBeforeMs, notAfterMs, trouble: lastError, nextTryAtMs, index } = record;
   const renewsAtMs =
     source === "own" || notBeforeMs === undefined || notAfterMs === undefined
       ? undefined
@@ -144,7 +147,7 @@ function certificateView(record: Certificate, jitterOf: (name: string) => number
     ...optionalField("notBefore", notBeforeMs === undefined ? undefined : iso(notBeforeMs)),
     ...optionalField("notAfter", notAfterMs === undefined ? undefined : iso(notAfterMs)),
     ...optionalField("renewsAt", renewsAtMs === undefined ? undefined : iso(Math.round(renewsAtMs))),
-    ...optionalField("trouble", trouble),
+    ...optionalField("trouble", lastError),
     ...optionalField("nextTryAt", nextTryAtMs === undefined ? undefined : iso(nextTryAtMs)),
     index,
   };

@@ -105,6 +105,10 @@ function jobDetailView(world: World, service: Service): JobDetailView {
   return { ...jobView(world, service), runs: runs.map((run) => runView(world, run)), spec: job };
 }
 
+/**
+ * Builds the view of one run. `wanted` is the number of tasks that must complete; `missed` counts missed scheduled
+ * times.
+ */
 function runView(world: World, run: JobRun): RunView {
   const { state } = world;
   const mode = state.serviceVersion.get(versionKey(run.serviceId, run.specVersion))?.spec.mode;
@@ -146,10 +150,10 @@ export function jobProgress(world: World, service: Service, tasks: readonly Task
   const lastRun = runToReport(runsOf(world, service));
   if (lastRun === undefined || isAutomaticRun(lastRun))
     return { ...ZERO_COUNTS, state: "converged", done: true, ok: true, message: describeNextRun(world, service) };
-  const { completed, wanted } = runView(world, lastRun);
-  const counts = { desired: wanted, healthy: completed, updated: completed };
+  const { completed, wanted: requiredCompletions } = runView(world, lastRun);
+  const counts = { desired: requiredCompletions, healthy: completed, updated: completed };
   if (lastRun.state === "running")
-    return { ...counts, ...activeRunProgress(world, lastRun, tasks, `${completed} of ${wanted}`) };
+    return { ...counts, ...activeRunProgress(world, lastRun, tasks, `${completed} of ${requiredCompletions}`) };
   const ok = lastRun.state === "succeeded";
   const message = `run ${lastRun.number} ${lastRun.state}${lastRun.message === "" ? "" : `: ${lastRun.message}`}`;
   return { ...counts, state: "converged", done: true, ok, message };
@@ -167,7 +171,10 @@ function isAutomaticRun({ cause }: JobRun): boolean {
   return cause === "scheduled" || cause === "after";
 }
 
-/** Whether a manual request or a deploy calls for a run that the control loop has not created yet. */
+/**
+ * Whether a manual request or a deploy needs a run that the control loop has not created yet. `requested` counts manual
+ * requests; `made` identifies the last deployment that started a run.
+ */
 function isRunPending(world: World, service: Service): boolean {
   const { state } = world;
   const version = currentVersion(state, service);
@@ -184,9 +191,9 @@ function activeRunProgress(
   tasks: readonly Task[],
   completedText: string,
 ): Pick<JobProgress, "state" | "done" | "ok" | "message"> {
-  const live = tasks.filter((task) => task.run === run.number && task.desired === "running");
-  const unscheduledTask = live.find((task) => task.nodeId === undefined && task.waiting !== undefined);
-  const hasPlacedTask = live.some((task) => task.nodeId !== undefined);
+  const liveTasks = tasks.filter((task) => task.run === run.number && task.desired === "running");
+  const unscheduledTask = liveTasks.find((task) => task.nodeId === undefined && task.waiting !== undefined);
+  const hasPlacedTask = liveTasks.some((task) => task.nodeId !== undefined);
   if (unscheduledTask !== undefined && !hasPlacedTask)
     return {
       state: "unplaceable",
@@ -194,7 +201,7 @@ function activeRunProgress(
       ok: false,
       message: `${taskName(unscheduledTask, world.state)}: ${unscheduledTask.waiting}`,
     };
-  const taskWithReason = live.find((task) => (world.state.taskStatus.get(task.id)?.reason ?? "") !== "");
+  const taskWithReason = liveTasks.find((task) => (world.state.taskStatus.get(task.id)?.reason ?? "") !== "");
   const reason = taskWithReason === undefined ? "" : world.state.taskStatus.get(taskWithReason.id)?.reason;
   const reasonSuffix = taskWithReason === undefined ? "" : `; ${taskName(taskWithReason, world.state)}: ${reason}`;
   return {

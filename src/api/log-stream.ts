@@ -121,14 +121,17 @@ class LogReader {
   }
 }
 
-/** Present tasks that have a node; where there is none, the last one of each slot. */
+/**
+ * Selects the current tasks that are assigned to a node. For a slot without a current task, selects its newest ended
+ * task.
+ */
 function selectTasks(world: World, isSelected: (task: Task) => boolean): readonly Task[] {
-  const placed = [...world.state.task.values()].filter(
+  const assignedTasks = [...world.state.task.values()].filter(
     (task) => isSelected(task) && task.nodeId !== undefined && world.state.taskStatus.has(task.id),
   );
-  const bySlot = Map.groupBy(placed, (task) => (task.slot === 0 ? `node ${task.nodeId}` : `slot ${task.slot}`));
+  const bySlot = Map.groupBy(assignedTasks, (task) => (task.slot === 0 ? `node ${task.nodeId}` : `slot ${task.slot}`));
   return [...bySlot.values()].flatMap((tasks) => {
-    const present = tasks.filter((task) => isPresent(world.state, task));
-    return present.length > 0 ? present : tasks.toSorted((a, b) => b.createdAtMs - a.createdAtMs).slice(0, 1);
+    const currentTasks = tasks.filter((task) => isPresent(world.state, task));
+    return currentTasks.length > 0 ? currentTasks : tasks.toSorted((a, b) => b.createdAtMs - a.createdAtMs).slice(0, 1);
   });
 }

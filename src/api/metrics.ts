@@ -16,27 +16,31 @@ type MetricFamily = {
   readonly name: string;
   readonly type: "counter" | "gauge";
   readonly help: string;
-  readonly getValue: (figures: TrafficStats) => number;
+  readonly getValue: (stats: TrafficStats) => number;
 };
 
 const INGRESS_FAMILIES: readonly MetricFamily[] = [
-  counter("requests", "Requests that were routed to the service; connections, for routes by SNI", (f) => f.requests),
-  counter("received_bytes", "Bytes from clients", (f) => f.bytesIn),
-  counter("sent_bytes", "Bytes to clients", (f) => f.bytesOut),
-  counter("rejected", "Requests that an option of the route rejected", (f) => f.rejected),
-  counter("retries", "Further attempts to connect to a container after the first one of a request", (f) => f.retries),
-  counter("unreached", "Requests for which no container could be reached", (f) => f.unreached),
-  counter("broken", "Responses of containers that were incomplete or not HTTP", (f) => f.broken),
-  gauge("open", "Open requests or connections", (f) => f.open),
+  counter(
+    "requests",
+    "Requests that were routed to the service; connections, for routes by SNI",
+    (stats) => stats.requests,
+  ),
+  counter("received_bytes", "Bytes from clients", (stats) => stats.bytesIn),
+  counter("sent_bytes", "Bytes to clients", (stats) => stats.bytesOut),
+  counter("rejected", "Requests that an option of the route rejected", (stats) => stats.rejected),
+  counter("retries", "Retries of connections to containers", (stats) => stats.retries),
+  counter("unreached", "Requests for which no container could be reached", (stats) => stats.unreached),
+  counter("broken", "Responses of containers that were incomplete or not HTTP", (stats) => stats.broken),
+  gauge("open", "Open requests or connections", (stats) => stats.open),
   gauge(
     "first_byte_seconds",
     "Time until the first byte of the response, mean of the last 1024 requests",
-    (f) => f.firstByteMs / 1_000,
+    (stats) => stats.firstByteMs / 1_000,
   ),
   gauge(
     "duration_seconds",
     "Time until the end of the response, mean of the last 1024 requests",
-    (f) => f.tookMs / 1_000,
+    (stats) => stats.tookMs / 1_000,
   ),
 ];
 
@@ -48,7 +52,10 @@ const USAGE_FAMILIES = [
   ["sentBytes", "network_sent_bytes_total", "counter", "Bytes sent"],
 ] as const;
 
-/** Renders all metrics. */
+/**
+ * Renders all metrics. In the ingress view, `figures` are the traffic statistics and `answers` are the response counts
+ * by status class.
+ */
 export function renderMetrics(
   world: World,
   nodeResults: readonly NodeStatsResult[],
@@ -56,7 +63,7 @@ export function renderMetrics(
 ): string {
   const { services } = ingressStatsView(world.state, nodeResults);
   const rows = services.flatMap(({ service, nodes }) =>
-    nodes.map(({ node, figures }) => ({ figures, labels: { service, node } })),
+    nodes.map(({ node, figures: stats }) => ({ figures: stats, labels: { service, node } })),
   );
   const lines = [
     ...headerLines(
@@ -71,7 +78,7 @@ export function renderMetrics(
         world.presence.get(node.id) === "ready" && engineCondition(world.state, node.id) === undefined ? 1 : 0,
       ),
     ),
-    ...headerLines("davit_node_condition", "gauge", "1 if the node reported this problem last"),
+    ...headerLines("davit_node_condition", "gauge", "1 if the node's latest report includes this problem"),
     ...nodeResults.flatMap(({ node }) =>
       CONDITION_NAMES.map((condition) =>
         sampleLine(
@@ -84,24 +91,27 @@ export function renderMetrics(
     ...backupLines(world),
     ...usageLines(world, readings),
     ...headerLines("davit_ingress_scraped", "gauge", "1 if these metrics include the ingress proxy of the node"),
-    ...nodeResults.map(({ node, figures }) =>
+    ...nodeResults.map(({ node, stats: figures }) =>
       sampleLine("davit_ingress_scraped", { node: node.name }, typeof figures === "string" ? 0 : 1),
     ),
     ...headerLines("davit_ingress_responses_total", "counter", "Responses by status class"),
-    ...rows.flatMap(({ figures, labels }) =>
-      Object.entries(figures.answers).map(([digit, value]) =>
+    ...rows.flatMap(({ figures: stats, labels }) =>
+      Object.entries(stats.answers).map(([digit, value]) =>
         sampleLine("davit_ingress_responses_total", { ...labels, code: `${digit}xx` }, value),
       ),
     ),
     ...INGRESS_FAMILIES.flatMap(({ name, type, help, getValue }) => [
       ...headerLines(name, type, help),
-      ...rows.map(({ figures, labels }) => sampleLine(name, labels, getValue(figures))),
+      ...rows.map(({ figures: stats, labels }) => sampleLine(name, labels, getValue(stats))),
     ]),
   ];
   return `${lines.join("\n")}\n`;
 }
 
-/** Tasks have their ID as a label, because two of them have the same name during an update. */
+/**
+ * Renders the usage metrics of nodes and tasks. Tasks have their ID as a label, because two tasks have the same name
+ * during an update.
+ */
 function usageLines({ state }: World, readings: readonly NodeReading[]): readonly string[] {
   const successfulReadings = readings.flatMap(({ node, reading }) =>
     typeof reading === "string" ? [] : [{ node, reading }],

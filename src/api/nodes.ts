@@ -18,7 +18,7 @@ import type { ResourceAmounts } from "../core/model/service-spec.ts";
 import { type State, versionKey, type World } from "../core/model/world.ts";
 import { countOf } from "../core/place/node-usage.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
-import { meshRoutesOf } from "../core/routes/cluster-routes.ts";
+import { meshNodeOf } from "../core/routes/cluster-routes.ts";
 import type { JoiningHost, NodeContact } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
@@ -178,9 +178,12 @@ function progressStream(
 
 const NO_RESOURCES: ResourceAmounts = { cpus: 0, memoryBytes: 0, generic: {} };
 
-/** Builds the view of a connection check between two nodes: the measurements and their evaluation. */
+/**
+ * Builds the view of a connection check between two nodes: the measurements and their evaluation. For each ping size,
+ * `back` counts the replies. `wayOut` is the old API name of `hint`.
+ */
 function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): PeerCheckView {
-  const { small, full, bitsPerSecond } = measurement;
+  const { small: smallPings, full: fullSizePings, bitsPerSecond } = measurement;
   const evaluation = evaluatePeer(from.name, measurement);
   return {
     from: from.name,
@@ -188,10 +191,10 @@ function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): Peer
     endpoint: measurement.endpoint,
     ...evaluation,
     wayOut: evaluation.hint,
-    loss: 1 - small.back / small.sent,
-    mtu: full.bytes,
-    carriesFullPackets: full.back > 0,
-    ...(small.medianMs === undefined ? {} : { latencyMs: small.medianMs }),
+    loss: 1 - smallPings.back / smallPings.sent,
+    mtu: fullSizePings.bytes,
+    carriesFullPackets: fullSizePings.back > 0,
+    ...(smallPings.medianMs === undefined ? {} : { latencyMs: smallPings.medianMs }),
     ...(bitsPerSecond === undefined ? {} : { bitsPerSecond }),
   };
 }
@@ -203,12 +206,15 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
   return groups;
 }
 
-/** Builds the view of one node. `tasks` are the tasks that should run on it. */
+/**
+ * Builds the view of one node. `tasks` are the tasks that should run on it. The fields `engineTrouble` and
+ * `networkTrouble` hold error messages.
+ */
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
-  const mesh = meshRoutesOf(world.state, node);
-  const engine = world.presence.get(node.id) === "ready" ? status?.conditions?.engine : undefined;
-  const engineError = engine === undefined ? undefined : describeCondition("engine", engine);
+  const mesh = meshNodeOf(world.state, node);
+  const engineFailure = world.presence.get(node.id) === "ready" ? status?.conditions?.engine : undefined;
+  const engineError = engineFailure === undefined ? undefined : describeCondition("engine", engineFailure);
   const routesStale = contact.routesBehindMs > DEREGISTRATION_TIMEOUT_MS;
   const reservations = tasks
     .filter((task) => !hasTerminated(world.state.taskStatus.get(task.id)))
@@ -273,11 +279,11 @@ function statusMessage(
   networkError: string | undefined,
   isLeaving: boolean,
 ): string {
-  if (isLeaving) return message === "" ? "its host shuts down" : `its host was shut down: ${message}`;
+  if (isLeaving) return message === "" ? "its host is shutting down" : `its host was shut down: ${message}`;
   if (message !== "") return message;
   const stale =
     routesBehindMs > DEREGISTRATION_TIMEOUT_MS
-      ? `routes stale: it has not applied those of ${Math.round(routesBehindMs / 1_000)} s ago`
+      ? `routes stale: it has not applied the routes from ${Math.round(routesBehindMs / 1_000)} s ago`
       : undefined;
   const network = networkError === undefined ? undefined : `network: ${networkError}`;
   return [stale, network].filter((text) => text !== undefined).join("; ");
@@ -315,7 +321,10 @@ function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): Jo
   };
 }
 
-/** `message` is the reason why the last attempt to clean up the host failed. */
+/**
+ * Builds the view of a removed node. `message` is the error of the last attempt to clean up the host. `cleanup.givenUp`
+ * is the reason why the cleanup was abandoned.
+ */
 function removedNodeView(state: State, removed: RemovedNode, message: string): RemovedNodeView {
   const { id, name, address, removedAtMs, cleanup } = removed;
   const volumes = [...state.volume.values()].filter(({ id: volume }) =>

@@ -33,9 +33,10 @@ export function generateOpenApiDocument(
 
 const ACCESS_DESCRIPTIONS: Readonly<Record<Access, string>> = {
   none: "Needs no token.",
-  read: "Role viewer or more.",
-  deploy: "Role deployer (for a bound one: of its stack), or admin.",
-  admin: "Role admin.",
+  read: "Requires the viewer role or higher.",
+  deploy:
+    "Requires the deployer or admin role. A deployer token that is limited to a stack can change only that stack.",
+  admin: "Requires the admin role.",
 };
 const TAR_CONTENT_TYPE = "application/x-tar";
 const CONTENT_TYPES: Readonly<Record<ResponseFormat, string>> = {
@@ -46,18 +47,29 @@ const CONTENT_TYPES: Readonly<Record<ResponseFormat, string>> = {
   socket: "application/json",
 };
 
-/**
- * Converts an endpoint of the contract to the route definition that is used for routing and for the OpenAPI document.
- */
+/** Converts an endpoint of the contract to a route definition, for routing and for the OpenAPI document. */
 export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<typeof createRoute> {
-  const { method, path, summary, access, params, query, body, takes, answer, status, sends, ifMatch } = endpoint;
+  const {
+    method,
+    path,
+    summary,
+    access,
+    params,
+    query,
+    body,
+    takes: requestFormat,
+    answer: responseSchema,
+    status,
+    sends: responseFormat,
+    ifMatch,
+  } = endpoint;
   const headers = {
-    ...((method === "POST" || method === "PUT") && takes === undefined
+    ...((method === "POST" || method === "PUT") && requestFormat === undefined
       ? { "idempotency-key": z.string().optional() }
       : {}),
     ...(ifMatch ? { "if-match": z.string().optional() } : {}),
   };
-  const contentType = sends === undefined ? "application/json" : CONTENT_TYPES[sends];
+  const contentType = responseFormat === undefined ? "application/json" : CONTENT_TYPES[responseFormat];
   return createRoute({
     method: method.toLowerCase() as "get",
     path,
@@ -70,7 +82,7 @@ export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<ty
       query: query as never,
       ...(Object.keys(headers).length === 0 ? {} : { headers: z.object(headers) }),
       ...(body === undefined ? {} : { body: { content: { "application/json": { schema: body } }, required: true } }),
-      ...(takes === undefined
+      ...(requestFormat === undefined
         ? {}
         : {
             body: {
@@ -81,8 +93,8 @@ export function openapiRoute(name: string, endpoint: AnyEndpoint): ReturnType<ty
     },
     responses: {
       [status]: {
-        description: sends === "events" ? "a stream of events" : "done",
-        ...(status === 204 ? {} : { content: { [contentType]: { schema: answer } } }),
+        description: responseFormat === "events" ? "a stream of events" : "done",
+        ...(status === 204 ? {} : { content: { [contentType]: { schema: responseSchema } } }),
       },
       default: {
         description: "the error, with a hint",

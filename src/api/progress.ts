@@ -64,15 +64,15 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
   const settledTasks = summary.live.filter(
     (task) => (summary.healthy.includes(task) && !isResizing(state, task)) || isCompleted(state, task),
   );
-  const updated = settledTasks.filter((task) => isCurrent(state, service, summary.version, task));
-  const outcome = serviceOutcome(world, summary, updated.length, tasks, waitMonitor);
+  const updatedTasks = settledTasks.filter((task) => isCurrent(state, service, summary.version, task));
+  const outcome = serviceOutcome(world, summary, updatedTasks.length, tasks, waitMonitor);
   return {
     service: service.name,
     serviceId,
     ...outcome,
     desired: summary.desired,
     healthy: summary.healthy.length,
-    updated: updated.length,
+    updated: updatedTasks.length,
     tasks: views,
   };
 }
@@ -83,14 +83,14 @@ function removedServiceName(state: State, serviceId: string): string {
 }
 
 function removalOutcome(world: World, tasks: readonly Task[]): Outcome {
-  const remaining = tasks.filter((task) => mayHaveContainer(world, task));
-  const unreachable = remaining.filter((task) => cannotBeStopped(world, task));
-  if (remaining.length === unreachable.length) {
-    const suffix = unreachable.length === 0 ? "" : `; ${deferredRemovalMessage(unreachable.length)}`;
+  const remainingTasks = tasks.filter((task) => mayHaveContainer(world, task));
+  const unreachableTasks = remainingTasks.filter((task) => cannotBeStopped(world, task));
+  if (remainingTasks.length === unreachableTasks.length) {
+    const suffix = unreachableTasks.length === 0 ? "" : `; ${deferredRemovalMessage(unreachableTasks.length)}`;
     return { state: "removed", done: true, ok: true, message: `removed${suffix}` };
   }
-  const stopping = remaining.length - unreachable.length;
-  const message = stopping === 1 ? "1 task is stopping" : `${stopping} tasks are stopping`;
+  const stoppingCount = remainingTasks.length - unreachableTasks.length;
+  const message = stoppingCount === 1 ? "1 task is stopping" : `${stoppingCount} tasks are stopping`;
   return { state: "removing", done: false, ok: true, message };
 }
 
@@ -122,7 +122,7 @@ function mayHaveContainer(world: World, task: Task): boolean {
 function serviceOutcome(
   world: World,
   summary: ServiceSummary,
-  updated: number,
+  updatedCount: number,
   tasks: readonly Task[],
   waitMonitor: boolean,
 ): Outcome {
@@ -135,7 +135,7 @@ function serviceOutcome(
     : undefined;
   if (rolloutOutcome !== undefined) return rolloutOutcome;
   const hasAllDesiredTasks =
-    updated >= desired &&
+    updatedCount >= desired &&
     live.length === desired &&
     !tasks.some((task) => isStopping(task) && mayHaveContainer(world, task) && !cannotBeStopped(world, task));
   const hasRolloutEnded = isCurrentRollout && ["watching", "completed", "rolled_back"].includes(rollout.state);
@@ -160,7 +160,7 @@ function serviceOutcome(
     state: isRollingBack ? "rolling_back" : "converging",
     done: false,
     ok: !isRollingBack || service.isAutoRollback !== true,
-    message: waitingMessage(world, summary, updated),
+    message: waitingMessage(world, summary, updatedCount),
   };
 }
 
@@ -184,14 +184,17 @@ function dependencyOutcome(
 function pausedOutcome({ service }: ServiceSummary, rollout: Rollout): Outcome | undefined {
   if (!isPaused(rollout)) return undefined;
   if (isResumePending(service, rollout))
-    return { state: "converging", done: false, ok: true, message: "it goes on in a moment" };
+    return { state: "converging", done: false, ok: true, message: "the rollout is about to resume" };
   return { state: "paused", done: true, ok: false, message: rollout.message };
 }
 
-/** Whether a paused rollout was asked to resume and has not resumed yet. */
-function isResumePending({ asked }: Service, rollout: Rollout): boolean {
-  if (asked?.paused === true) return false;
-  return rollout.paused?.byHand === true || (asked?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
+/**
+ * Whether a paused rollout has a pending resume request. `service.asked` holds the user's requests, `rollout.answered`
+ * counts the handled requests, and `byHand` marks a manual pause.
+ */
+function isResumePending({ asked: requests }: Service, rollout: Rollout): boolean {
+  if (requests?.paused === true) return false;
+  return rollout.paused?.byHand === true || (requests?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
 }
 
 /**
@@ -246,12 +249,12 @@ function persistentFailureOutcome(world: World, summary: ServiceSummary, rollout
   const { service, live, healthy, desired } = summary;
   const statusOf = ({ id }: Task): TaskStatus | undefined => world.state.taskStatus.get(id);
   const isLatestChange = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
-  const failing = live.filter((task) => !healthy.includes(task) && hasFailed(statusOf(task)));
-  if (!isLatestChange || failing.length === 0 || healthy.length + failing.length < desired) return undefined;
+  const failingTasks = live.filter((task) => !healthy.includes(task) && hasFailed(statusOf(task)));
+  if (!isLatestChange || failingTasks.length === 0 || healthy.length + failingTasks.length < desired) return undefined;
   const isPersistent = (task: Task): boolean =>
     statusOf(task)?.exhausted === true || failedAttempts(statusOf(task)) >= PERSISTENT_FAILURE_ATTEMPTS;
-  if (rollout.unhealthy === undefined && !failing.some(isPersistent)) return undefined;
-  return { state: "converged", done: true, ok: false, message: describeUnhealthy(failing.length, desired) };
+  if (rollout.unhealthy === undefined && !failingTasks.some(isPersistent)) return undefined;
+  return { state: "converged", done: true, ok: false, message: describeUnhealthy(failingTasks.length, desired) };
 }
 
 /**
@@ -316,7 +319,11 @@ function hasStartingTask(world: World, { live, healthy }: ServiceSummary): boole
   );
 }
 
-function waitingMessage(world: World, { service, version, live, desired }: ServiceSummary, updated: number): string {
+function waitingMessage(
+  world: World,
+  { service, version, live, desired }: ServiceSummary,
+  updatedCount: number,
+): string {
   for (const task of live) {
     const status = world.state.taskStatus.get(task.id);
     if (hasFailed(status) && status !== undefined && status.reason !== "")
@@ -324,8 +331,8 @@ function waitingMessage(world: World, { service, version, live, desired }: Servi
   }
   const rollout = world.state.rollout.get(service.id);
   if (rollout?.state === "trial" && rollout.toVersion === service.version)
-    return `${updated} new tasks are healthy beside the old ones`;
-  if (updated >= desired) return "waiting for old tasks to stop";
+    return `${updatedCount} new tasks are healthy beside the old ones`;
+  if (updatedCount >= desired) return "waiting for old tasks to stop";
   const hasOutdatedTasks = live.some((task) => !isCurrent(world.state, service, version, task));
-  return `${updated} of ${desired} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;
+  return `${updatedCount} of ${desired} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;
 }

@@ -12,7 +12,7 @@ import { PerCallerLimit, MAX_BUFFERED_BODY_BYTES } from "./limits.ts";
  * a connection that stalls for a few seconds.
  */
 export const PROGRESS_INTERVAL_MS = 30_000;
-/** Equals 137 bytes per second, which is slower than any real connection. */
+/** Minimum bytes per period. This equals 137 bytes per second, which is slower than any real connection. */
 export const MIN_PROGRESS_BYTES = 4_096;
 
 /** The initial size of a body's buffer. It doubles when it is full. */
@@ -63,7 +63,7 @@ export class RequestBodyReader {
         }
         buffer.set(value, offset);
       }
-      if (progress.isLate) throw timeoutError(progress.size);
+      if (progress.hasStalled) throw timeoutError(progress.size);
       return { bytes: buffer.subarray(0, progress.size), release };
     } catch (error) {
       release();
@@ -75,11 +75,11 @@ export class RequestBodyReader {
   }
 
   /** Calls `onStall` once, after the first period in which too few bytes arrived. */
-  #watchProgress(onStall: () => void): { size: number; isLate: boolean; stop: () => void } {
+  #watchProgress(onStall: () => void): { size: number; hasStalled: boolean; stop: () => void } {
     let previousSize = 0;
     const checkProgress = (): void => {
       if (progress.size - previousSize < MIN_PROGRESS_BYTES) {
-        progress.isLate = true;
+        progress.hasStalled = true;
         onStall();
         return;
       }
@@ -87,7 +87,7 @@ export class RequestBodyReader {
       timer = this.#clock.after(PROGRESS_INTERVAL_MS, checkProgress);
     };
     let timer = this.#clock.after(PROGRESS_INTERVAL_MS, checkProgress);
-    const progress = { size: 0, isLate: false, stop: () => timer.cancel() };
+    const progress = { size: 0, hasStalled: false, stop: () => timer.cancel() };
     return progress;
   }
 }

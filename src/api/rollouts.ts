@@ -91,6 +91,7 @@ function rolloutViewOf(state: State, service: Service): RolloutView | undefined 
   };
 }
 
+/** Returns the progress of an unfinished rollout: `done` is the number of updated slots, and `of` is the total. */
 function progressOf({ progress, state }: Rollout): RolloutView["progress"] {
   if (progress === undefined || progress.of === 0 || state === "completed" || state === "rolled_back") return undefined;
   return { done: progress.done, of: progress.of };
@@ -99,7 +100,7 @@ function progressOf({ progress, state }: Rollout): RolloutView["progress"] {
 function versionView(
   service: Service,
   version: ServiceVersion,
-  previous: ServiceVersion | undefined,
+  previousVersion: ServiceVersion | undefined,
 ): VersionHistoryView {
   const { outcome } = version;
   return {
@@ -114,7 +115,7 @@ function versionView(
       "outcome",
       outcome === undefined ? undefined : { state: outcome.state, message: outcome.message, at: iso(outcome.atMs) },
     ),
-    ...optionalField("comparedTo", previous?.version),
-    changes: previous === undefined ? [] : describeSpecChange(previous.spec, version.spec),
+    ...optionalField("comparedTo", previousVersion?.version),
+    changes: previousVersion === undefined ? [] : describeSpecChange(previousVersion.spec, version.spec),
   };
 }

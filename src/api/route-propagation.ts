@@ -7,7 +7,7 @@ import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 
-/** Route propagation usually takes less than this, so shorter waits are not mentioned in the message. */
+/** Minimum wait for routes that the message mentions. Route propagation usually takes less time. */
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
 
 /**
@@ -51,7 +51,7 @@ export class RoutePropagation {
     if (waitedMs >= DEREGISTRATION_TIMEOUT_MS)
       return {
         ...view,
-        message: `${view.message}; ${names} did not take over the routes to it in ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`,
+        message: `${view.message}; ${names} did not apply the new routes within ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`,
       };
     this.#isWaiting = true;
     const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for the routes of ${names}`;

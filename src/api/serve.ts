@@ -11,7 +11,10 @@ import { isLoopback } from "./host-check.ts";
 import type { ApiOptions } from "./dependencies.ts";
 import { type SocketHandlers, webSocketHandler } from "./websocket.ts";
 
-/** Idle event streams send a comment every 15 s, so a connection that is silent for this long is dead. */
+/**
+ * Idle timeout of a connection. Event streams send a comment every 15 s, so a connection that is silent for this long
+ * is dead.
+ */
 const IDLE_TIMEOUT_S = 120;
 
 export type ApiServer = {

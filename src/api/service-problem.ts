@@ -48,8 +48,8 @@ type Rule = {
 };
 
 /**
- * The first matching rule wins. A new attempt keeps the failure reason of the previous one until it runs. The rules
- * also match on the reason, so that the hint always fits it.
+ * The first matching rule wins. A new attempt keeps the previous attempt's failure reason until its container runs. The
+ * rules also match on the reason, so that the hint always fits the reason.
  */
 const RULES: readonly Rule[] = [
   {
@@ -96,15 +96,15 @@ const RULES: readonly Rule[] = [
 ];
 
 /**
- * Returns the service's problem, if any. `live` are its tasks that should run. Jobs never have a problem here, because
- * their runs report failures.
+ * Returns the service's problem, if any. `liveTasks` are its tasks that should run. Jobs never have a problem here,
+ * because their runs report failures.
  */
-export function serviceProblem(world: World, service: Service, live: readonly Task[]): ServiceView["problem"] {
+export function serviceProblem(world: World, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
   if (isJobMode(service.mode)) return undefined;
   const { state } = world;
   const rollout = state.rollout.get(service.id);
   const isUpdateHalted = rollout?.fromVersion !== undefined && isPausedByFailure(rollout);
-  const problemTasks = live.filter((task) => hasProblem(world, task, live));
+  const problemTasks = liveTasks.filter((task) => hasProblem(world, task, liveTasks));
   for (const { applies, cause, hint: generalHint } of RULES) {
     const task = problemTasks.find((candidate) => applies(candidate, state.taskStatus.get(candidate.id), world));
     if (task === undefined) continue;
@@ -155,11 +155,11 @@ export function exitProblem(
   world: World,
   nowMs: number,
   service: Service,
-  live: readonly Task[],
+  liveTasks: readonly Task[],
 ): ServiceView["problem"] {
   if (isJobMode(service.mode)) return undefined;
   const { state } = world;
-  const ended = live.find((task) => hasEndedEarly(state, task));
+  const ended = liveTasks.find((task) => hasEndedEarly(state, task));
   if (ended !== undefined) {
     const { name, reason } = taskView(world, ended);
     return {
@@ -169,7 +169,7 @@ export function exitProblem(
       taskId: ended.id,
     };
   }
-  const looping = live.find(({ id }) => isInCrashLoop(state.taskStatus.get(id), nowMs));
+  const looping = liveTasks.find(({ id }) => isInCrashLoop(state.taskStatus.get(id), nowMs));
   if (looping === undefined) return undefined;
   const { name, attempt } = taskView(world, looping);
   const reason = `${name}: it has ended repeatedly, and attempt ${attempt} has run for less than ${RECOVERY_MS / 60_000} minutes`;
@@ -217,9 +217,9 @@ function missingLabel({ state }: World, template: TaskTemplate | undefined): Nod
  * Whether a task may indicate a problem. A task on a lost node counts only until its slot has a replacement; after
  * that, the replacement counts.
  */
-function hasProblem(world: World, task: Task, live: readonly Task[]): boolean {
+function hasProblem(world: World, task: Task, liveTasks: readonly Task[]): boolean {
   if (isOnLostNode(world, task))
-    return !live.some(
+    return !liveTasks.some(
       (other) => other.slot === task.slot && other.waitsFor === undefined && !isOnLostNode(world, other),
     );
   return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isCompleted(world.state, task);
@@ -231,7 +231,7 @@ function hasWarning(status: TaskStatus | undefined): boolean {
 }
 
 /**
- * Follows depends_on to the first service that is not waiting for another one, and returns whether that service has
+ * Follows depends_on to the first service that is not waiting for a dependency, and returns whether that service has
  * failed.
  */
 function hasFailedDependency(world: World, dependent: Service): boolean {
@@ -251,6 +251,6 @@ function hasFailedDependency(world: World, dependent: Service): boolean {
 
 function isServiceFailing(world: World, service: Service, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return runsOf(world, service).at(-1)?.state === "failed";
-  const live = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
-  return serviceProblem(world, service, live) !== undefined;
+  const liveTasks = tasks.filter(({ desired, waitsFor }) => desired === "running" && waitsFor !== "service");
+  return serviceProblem(world, service, liveTasks) !== undefined;
 }

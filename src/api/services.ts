@@ -26,7 +26,7 @@ import type { State, World } from "../core/model/world.ts";
 import { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, runsPlatform } from "../core/place/constraint.ts";
 import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
-import { serviceRoutes } from "../core/routes/service-routes.ts";
+import { buildServiceSection } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
@@ -112,7 +112,8 @@ function writeHandlers(deps: ApiDependencies) {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
       return toView(
         deps,
-        (await mutate(deps, actor, "service.rollback", rollbackService({ ref, ifMatch, to: body.to }))).result,
+        (await mutate(deps, actor, "service.rollback", rollbackService({ ref, ifMatch, targetVersion: body.to })))
+          .result,
       );
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {
@@ -216,7 +217,7 @@ function countGlobalNodes(world: World, version: ServiceVersion, live: readonly 
   return count;
 }
 
-/** Builds the view of a service as it appears in lists. */
+/** Builds the view of a service as it appears in lists. `asleep` means that the service is scaled to zero. */
 export function serviceView(
   world: World,
   nowMs: number,
@@ -313,8 +314,9 @@ export function serviceViews(world: World, nowMs: number, stack?: string): reado
     .map((service) => serviceView(world, nowMs, summarizeService(world, service, tasks.get(service.id) ?? []), usage));
 }
 
+/** Builds the view of a service's endpoints. `standing` is an endpoint's load-balancing state. */
 function endpointsView(state: State, service: Service, tasks: readonly Task[]): EndpointsView {
-  const routes = serviceRoutes(state, service.id, tasks);
+  const routes = buildServiceSection(state, service.id, tasks);
   const taskNames = new Map(tasks.map((task) => [task.id, taskName(task, state)]));
   return {
     service: service.name,

@@ -20,13 +20,16 @@ import { iso, optionalField } from "./view-helpers.ts";
 const EVENT_PAGE_SIZE = 500;
 const MAX_AUDIT_ENTRIES = 1_000;
 /**
- * Changes within this time are sent as one update. A user notices no delay, and thirty starting tasks cause only one
- * evaluation.
+ * Throttle interval for progress updates: changes within this time are sent together. A user notices no delay, and
+ * thirty starting tasks cause only one evaluation.
  */
 const PROGRESS_THROTTLE_MS = 100;
-/** Progress is also polled, because the grace period below expires without any state change. */
+/** Interval for polling progress. Polling is needed because the grace period below expires without any state change. */
 const PROGRESS_POLL_INTERVAL_MS = 500;
-/** An unschedulable task may find a node a moment later, for example when a node returns or a port is released. */
+/**
+ * How long to wait before an unschedulable task counts as a failure. It may fit a moment later, for example when a node
+ * returns or a port is released.
+ */
 const UNSCHEDULABLE_GRACE_MS = 3_000;
 
 export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract> {
@@ -76,7 +79,7 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
           410,
         );
       }
-      return eventStream(deps, actor, (sink) => sendEvents(deps, sink, { since, past, type: query.type }));
+      return eventStream(deps, actor, (sink) => sendEvents(deps, sink, { since, pastOnly: past, type: query.type }));
     },
     "GET /v1/progress": ({ query, actor }) => {
       const ids = [...new Set(typeof query.service === "string" ? [query.service] : query.service)];
@@ -124,17 +127,17 @@ async function sendBackup(deps: ApiDependencies, actor: Actor): Promise<Response
 }
 
 /**
- * Sends past events, then new events as they occur, without gaps or duplicates. With `past`, the stream ends after the
- * past events.
+ * Sends past events, then new events as they occur, without gaps or duplicates. With `pastOnly`, the stream ends after
+ * the past events.
  */
 async function sendEvents(
   { backend }: ApiDependencies,
   sink: EventSink,
   {
     since,
-    past,
+    pastOnly,
     type,
-  }: { readonly since: number | undefined; readonly past: boolean; readonly type: string | undefined },
+  }: { readonly since: number | undefined; readonly pastOnly: boolean; readonly type: string | undefined },
 ): Promise<void> {
   let lastSentSeq = since ?? -1;
   const send = (events: readonly DavitEvent[]): void => {
@@ -155,7 +158,7 @@ async function sendEvents(
       if (events.length === EVENT_PAGE_SIZE) continue;
       send(pendingEvents);
       pendingEvents = undefined;
-      if (past) return;
+      if (pastOnly) return;
     }
     await waitForAbort(sink.signal);
   } finally {

@@ -1,5 +1,5 @@
-// Defines the interface through which the API reads resource usage from the coordinator. A node that does not answer
-// never makes a call fail.
+// Defines the interface through which the API reads resource usage from the coordinator. Calls succeed even if a node
+// does not respond.
 
 import type { UsageHistoryView, UsageView } from "../contract/usage.ts";
 import type { Node } from "../core/model/records.ts";
@@ -10,7 +10,7 @@ export type NodeReading = { readonly node: Node; readonly reading: UsageReading 
 
 export interface UsageBackend {
   /** Returns the average usage of the last few seconds. Takes a second if there was no recent call. */
-  readonly present: () => Promise<UsageView>;
+  readonly current: () => Promise<UsageView>;
   /** Returns the raw counters, for clients that calculate rates themselves. */
   readonly readings: () => Promise<readonly NodeReading[]>;
   /** Returns the usage history. `key` is the ID of a node or service, or WHOLE_CLUSTER. */

@@ -12,7 +12,7 @@ const DEFAULT_HISTORY_SECONDS = 3_600;
 
 export function usageHandlers({ backend }: ApiDependencies): Handlers<typeof contract> {
   return {
-    "GET /v1/usage": () => backend.usage.present(),
+    "GET /v1/usage": () => backend.usage.current(),
     "GET /v1/usage/history": ({ query: { service, node, seconds = DEFAULT_HISTORY_SECONDS } }) =>
       backend.usage.history(historyKeyOf(backend.world().state, service, node), seconds),
   };

@@ -3,7 +3,7 @@
 
 /** Maximum number of cached responses. It is enough for all dashboard pages and the commands of a busy team. */
 const MAX_ENTRIES = 256;
-/** Limits how stale a value that changes without a commit can be. */
+/** Maximum age of an entry. It limits the staleness of values that change without a commit. */
 const MAX_AGE_MS = 250;
 
 type Entry = { readonly text: string; readonly etag: string | undefined; readonly atMs: number };

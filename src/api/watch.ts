@@ -113,7 +113,7 @@ class WatchFeed {
   async #sendUsage(): Promise<number> {
     // Some fields change without a commit, such as a node's free disk space.
     this.#scheduleUpdate();
-    this.#usage = await this.#deps.backend.usage.present();
+    this.#usage = await this.#deps.backend.usage.current();
     for (const sink of this.#sinks.keys()) sink.send("usage", this.#usage);
     return USAGE_INTERVAL_MS;
   }
@@ -153,10 +153,12 @@ function changesSince(
   after: Readonly<Record<string, KeyedList>>,
 ): object {
   const changes = Object.entries(after).flatMap(([name, items]) => {
-    const previous = before?.[name];
-    const set = [...items].filter(([key, item]) => !Bun.deepEquals(previous?.get(key), item)).map(([, item]) => item);
-    const removed = [...(previous?.keys() ?? [])].filter((key) => !items.has(key));
-    return previous !== undefined && set.length + removed.length === 0 ? [] : [[name, { set, removed }] as const];
+    const previousItems = before?.[name];
+    const set = [...items]
+      .filter(([key, item]) => !Bun.deepEquals(previousItems?.get(key), item))
+      .map(([, item]) => item);
+    const removed = [...(previousItems?.keys() ?? [])].filter((key) => !items.has(key));
+    return previousItems !== undefined && set.length + removed.length === 0 ? [] : [[name, { set, removed }] as const];
   });
   return Object.fromEntries(changes);
 }

@@ -12,9 +12,9 @@ export type SocketHandlers = {
   readonly close: () => void;
 };
 
-/** One message holds one exec frame: a keystroke, or at most one chunk of piped input. */
+/** Maximum message size. One message holds one exec frame: a keystroke, or at most one chunk of piped input. */
 const MAX_MESSAGE_BYTES = 1024 * 1024;
-/** A terminal can be idle for a long time; pings keep its connection from timing out. */
+/** Idle timeout of a connection. Pings keep the connection of an idle terminal from timing out. */
 const IDLE_TIMEOUT_S = 120;
 
 /** The `websocket` option of Bun.serve. It forwards each callback to the connection's handlers. */

@@ -29,12 +29,12 @@ export function checkClaims(claims: Claims, expected: ExpectedClaims): void {
   if (expected.nowSeconds !== undefined && claims.exp + (expected.leewaySeconds ?? 0) <= expected.nowSeconds)
     throw unauthenticatedError("it has expired");
   if (expected.challenge !== undefined && claims.challenge !== expected.challenge)
-    throw unauthenticatedError("it answers another challenge");
+    throw unauthenticatedError("it was signed for another challenge");
   if (
     expected.epoch !== undefined &&
     (claims.epoch !== expected.epoch.epoch || claims.epochNonce !== expected.epoch.nonce)
   ) {
-    throw unauthenticatedError("it is of another epoch");
+    throw unauthenticatedError("it is from another epoch");
   }
   if (expected.scope !== undefined && !scopesOf(claims).includes(expected.scope)) {
     throw new DavitError("forbidden", `check token: it lacks the scope ${expected.scope}`);

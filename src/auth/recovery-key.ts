@@ -10,7 +10,7 @@ import type { Random } from "../ports/random.ts";
 /** Crockford's base 32. */
 const ALPHABET = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 const KEY_PATTERN = new RegExp(`^[${ALPHABET}]+$`);
-/** 25 characters of 5 bits each (125 bits), shown in groups of five. */
+/** The number of characters in a key. Each holds 5 bits (125 in total), and they are shown in groups of five. */
 const KEY_LENGTH = 25;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;

@@ -29,9 +29,13 @@ export function unseal(key: Uint8Array, sealed: string): string {
     decipher.setAuthTag(bytes.subarray(NONCE_BYTES, NONCE_BYTES + TAG_BYTES));
     return Buffer.concat([decipher.update(bytes.subarray(NONCE_BYTES + TAG_BYTES)), decipher.final()]).toString("utf8");
   } catch (cause) {
-    throw new DavitError("storage_failed", "cannot open sealed text: it was sealed with another key, or altered", {
-      hint: "put the secret.key back that belongs to this database",
-      cause,
-    });
+    throw new DavitError(
+      "storage_failed",
+      "cannot decrypt stored data: it was encrypted with another key, or was altered",
+      {
+        hint: "put the secret.key back that belongs to this database",
+        cause,
+      },
+    );
   }
 }

@@ -53,7 +53,7 @@ export class UserTokenCache {
   }
 
   /**
-   * Clears the cache. Call it when the signing keys change, because a signature is valid only as long as its key is.
+   * Clears the cache. Call it when the signing keys change, because a signature is valid only while its key is valid.
    */
   clear(): void {
     this.#claimsByToken.clear();

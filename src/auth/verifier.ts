@@ -7,7 +7,7 @@ import { DavitError } from "../core/model/errors.ts";
 import type { Claims, Verifier } from "../ports/signer.ts";
 import { ALGORITHM } from "./keys.ts";
 
-/** Longer tokens are rejected without parsing. davit's tokens are under 1 KiB. */
+/** The maximum length of a token. Longer tokens are rejected without parsing. davit's tokens are under 1 KiB. */
 const MAX_TOKEN_LENGTH = 4_096;
 
 /**

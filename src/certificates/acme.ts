@@ -9,7 +9,7 @@ import {
   type CertificateIssuer,
   IssueRefusedError,
   type IssueRequest,
-  type Proof,
+  type ChallengeResponse,
   type RenewalAdvice,
 } from "../ports/certificate-issuer.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -22,7 +22,10 @@ const POLL_TIMEOUT_MS = 120_000;
 const POLL_INTERVAL_MS = 1_000;
 /** How long renewal advice is valid if the server sends no Retry-After. Let's Encrypt uses the same value. */
 const DEFAULT_ADVICE_TTL_MS = 6 * 3_600_000;
-/** A server may reject a nonce at any time. The error response contains a new one. */
+/**
+ * Maximum attempts of a request whose nonce is rejected. A server may reject a nonce at any time; its error response
+ * contains a new nonce.
+ */
 const MAX_NONCE_ATTEMPTS = 4;
 
 export type AcmeSettings = {
@@ -31,7 +34,7 @@ export type AcmeSettings = {
   /** PEM of the CA that signed the ACME server's TLS certificate, if it is not a public CA. */
   readonly caPem?: string | undefined;
   /** Use DNS-01 challenges instead of HTTP-01. */
-  readonly byDns: boolean;
+  readonly useDnsChallenge: boolean;
 };
 
 type Directory = {
@@ -56,9 +59,9 @@ type AcmeResponse = { readonly headers: Headers; readonly text: string };
 export function createAcmeIssuer(settings: AcmeSettings, clock: Clock): CertificateIssuer {
   return {
     directoryUrl: settings.directoryUrl,
-    proofKind: () => (settings.byDns ? "dns" : "http"),
+    challengeKind: () => (settings.useDnsChallenge ? "dns" : "http"),
     issue: (request) => new CertificateOrder(settings, clock, request).run(),
-    renewal: (certificatePem) => fetchRenewalAdvice(settings, clock, certificatePem),
+    renewalAdvice: (certificatePem) => fetchRenewalAdvice(settings, clock, certificatePem),
   };
 }
 
@@ -78,8 +81,8 @@ async function fetchRenewalAdvice(
     readonly suggestedWindow?: { readonly start: string; readonly end: string };
   };
   const [fromMs, untilMs] = [Date.parse(window?.start ?? ""), Date.parse(window?.end ?? "")];
-  const goodForMs = retryAfterOf(response.headers, clock.nowMs()) ?? DEFAULT_ADVICE_TTL_MS;
-  return fromMs < untilMs ? { fromMs, untilMs, goodForMs } : undefined;
+  const ttlMs = retryAfterOf(response.headers, clock.nowMs()) ?? DEFAULT_ADVICE_TTL_MS;
+  return fromMs < untilMs ? { fromMs, untilMs, validForMs: ttlMs } : undefined;
 }
 
 function sendRequest({ caPem }: AcmeSettings, url: string, init: RequestInit = {}): Promise<Response> {
@@ -117,9 +120,9 @@ class CertificateOrder {
     const { host, keyPem } = this.#request;
     const directory = await this.#readDirectory();
     this.#directory = directory;
-    const created = await this.#createOrder(directory, host);
-    const orderUrl = created.headers.get("location") ?? "";
-    const order = JSON.parse(created.text) as Order;
+    const orderResponse = await this.#createOrder(directory, host);
+    const orderUrl = orderResponse.headers.get("location") ?? "";
+    const order = JSON.parse(orderResponse.text) as Order;
     for (const url of order.authorizations) await this.#authorize(url);
     await this.#waitForStatus(orderUrl, ["ready", "valid"]);
     const csr = Buffer.from(certificateRequest([host], keyPem)).toString("base64url");
@@ -161,8 +164,8 @@ class CertificateOrder {
   }
 
   /**
-   * Posts the order, registering the account first if needed. This is the first request that uses the account, so it
-   * also registers again if the server no longer has it.
+   * Posts the order, registering the account first if needed. If the server no longer has the account, registers a new
+   * account and retries.
    */
   async #postOrder(directory: Directory, payload: object): Promise<AcmeResponse> {
     const hasAccount = this.#accountUrl !== undefined;
@@ -184,21 +187,21 @@ class CertificateOrder {
     const contact = email === undefined ? {} : { contact: [`mailto:${email}`] };
     const response = await this.#post(directory.newAccount, { termsOfServiceAgreed: true, ...contact });
     const url = response.headers.get("location");
-    if (url === null) throw this.#failure("it gave no account");
-    await this.#request.account.registered(url);
+    if (url === null) throw this.#failure("it returned no account URL");
+    await this.#request.account.saveAccountUrl(url);
     this.#accountUrl = url;
   }
 
   async #authorize(url: string): Promise<void> {
     const authorization = JSON.parse((await this.#post(url)).text) as Authorization;
     if (authorization.status === "valid") return;
-    const type = this.#settings.byDns ? "dns-01" : "http-01";
+    const type = this.#settings.useDnsChallenge ? "dns-01" : "http-01";
     const challenge = authorization.challenges.find((each) => each.type === type);
     if (challenge === undefined) {
-      const offered = authorization.challenges.map((each) => each.type).join(", ");
-      throw this.#failure(`it offers no proof by ${type}, only ${offered}`);
+      const offeredTypes = authorization.challenges.map((each) => each.type).join(", ");
+      throw this.#failure(`it offers no ${type} challenge, only ${offeredTypes}`);
     }
-    await this.#request.prove(await this.#buildProof(challenge));
+    await this.#request.publishChallenge(await this.#buildProof(challenge));
     await this.#post(challenge.url, {});
     const deadlineMs = this.#clock.bootMs() + POLL_TIMEOUT_MS;
     for (;;) {
@@ -207,16 +210,16 @@ class CertificateOrder {
       if (status === "valid") return;
       if (status !== "pending")
         throw this.#failure(formatProblem(challenges.find(({ error }) => error !== undefined)?.error, status));
-      if (this.#clock.bootMs() > deadlineMs) throw this.#failure("it did not look at the proof in time");
+      if (this.#clock.bootMs() > deadlineMs) throw this.#failure("it did not validate the challenge in time");
       await this.#sleepBeforePoll(response, deadlineMs);
     }
   }
 
-  async #buildProof({ token }: Challenge): Promise<Proof> {
+  async #buildProof({ token }: Challenge): Promise<ChallengeResponse> {
     // Validate the token (RFC 8555, section 8.1), because every node's proxy reads it as part of a line.
     if (!/^[\w-]{1,512}$/.test(token)) throw this.#failure("its challenge has a token that is not base64url");
     const keyAuthorization = `${token}.${await calculateJwkThumbprint(await this.#publicJwk())}`;
-    if (!this.#settings.byDns) return { kind: "http", token, answer: keyAuthorization };
+    if (!this.#settings.useDnsChallenge) return { kind: "http", token, answer: keyAuthorization };
     const value = createHash("sha256").update(keyAuthorization).digest("base64url");
     return { kind: "dns", name: `_acme-challenge.${this.#request.host.replace(/^\*\./, "")}`, value };
   }
@@ -263,7 +266,7 @@ class CertificateOrder {
   async #newNonce(): Promise<string> {
     const url = this.#directory?.newNonce ?? "";
     await this.#fetch(url, { method: "HEAD" });
-    if (this.#nonce === undefined) throw this.#failure("it gave no nonce");
+    if (this.#nonce === undefined) throw this.#failure("it returned no nonce");
     return this.#nonce;
   }
 
@@ -312,7 +315,7 @@ function parseProblem(text: string, status: number): Problem {
 
 /** Formats a problem document, for example "DNS problem: NXDOMAIN looking up A for shop.example.com (dns)". */
 function formatProblem(problem: Problem | undefined, status: string): string {
-  if (problem === undefined) return `the proof is ${status}`;
+  if (problem === undefined) return `the challenge is ${status}`;
   const kind = problem.type?.replace("urn:ietf:params:acme:error:", "");
   return `${problem.detail ?? "no reason given"}${kind === undefined ? "" : ` (${kind})`}`;
 }

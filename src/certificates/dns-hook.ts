@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { DavitError } from "../core/model/errors.ts";
 import type { DnsHook } from "../ports/certificate-issuer.ts";
 
-/** The timeout is long because the hook itself waits for the records to propagate. */
+/** Timeout of the hook. It is long because the hook itself waits for the records to propagate. */
 const HOOK_TIMEOUT_MS = 300_000;
 
 /** Returns a hook that runs `PROGRAM present|cleanup NAME VALUE` and kills it after `timeoutMs`. */
@@ -23,7 +23,7 @@ export function createDnsHook(dnsHook: string, timeoutMs = HOOK_TIMEOUT_MS): Dns
         // A child process of the hook may survive and keep these pipes open, so close them instead of waiting for it.
         child.stdout.destroy();
         child.stderr.destroy();
-        fail(`no end within ${timeoutMs / 1_000} s: ${output.trim()}`);
+        fail(`timed out after ${timeoutMs / 1_000} s: ${output.trim()}`);
       }, timeoutMs);
       child.on("error", (error) => (clearTimeout(timer), fail(error.message)));
       child.on("close", (code, signal) => {

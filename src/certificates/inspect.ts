@@ -29,11 +29,11 @@ export function inspectCertificate(
 ): InspectedCertificate {
   const problems: ErrorDetail[] = [];
   const privateKey = readKey(key, problems);
-  const all = readCertificates(certificates, problems);
-  if (privateKey === undefined || all.length === 0) throw invalidCertificateError(name, problems);
-  const leaf = all.find((certificate) => certificate.checkPrivateKey(privateKey));
+  const allCertificates = readCertificates(certificates, problems);
+  if (privateKey === undefined || allCertificates.length === 0) throw invalidCertificateError(name, problems);
+  const leaf = allCertificates.find((certificate) => certificate.checkPrivateKey(privateKey));
   if (leaf === undefined) {
-    const subjects = all.map(subjectOf).join("; ");
+    const subjects = allCertificates.map(subjectOf).join("; ");
     problems.push({ where: "key", message: `belongs to none of the certificates (${subjects})` });
     throw invalidCertificateError(name, problems);
   }
@@ -44,8 +44,8 @@ export function inspectCertificate(
       message: "is for no host name: it has no DNS name in its subject alternative names",
     });
   if (Date.parse(leaf.validTo) <= nowMs) problems.push({ where: "certificate", message: `expired on ${leaf.validTo}` });
-  const chain = chainOf(leaf, all);
-  const unused = all.filter((certificate) => certificate !== leaf && !chain.includes(certificate));
+  const chain = chainOf(leaf, allCertificates);
+  const unused = allCertificates.filter((certificate) => certificate !== leaf && !chain.includes(certificate));
   if (unused.length > 0)
     problems.push({
       where: "chain",
@@ -109,7 +109,7 @@ function issuerAndValidity(
 function subjectOf(certificate: X509Certificate): string {
   const subject: string | undefined = certificate.subject;
   return subject === undefined || subject === ""
-    ? (certificate.subjectAltName ?? "one without a name")
+    ? (certificate.subjectAltName ?? "an unnamed certificate")
     : subject.replaceAll("\n", ", ");
 }
 
@@ -150,12 +150,12 @@ function namesOf(certificate: X509Certificate): readonly string[] {
     .sort();
 }
 
-/** Builds the chain upwards from the leaf, until no certificate in `all` is the next signer. */
-function chainOf(leaf: X509Certificate, all: readonly X509Certificate[]): readonly X509Certificate[] {
+/** Builds the chain upwards from the leaf, until the next signer is not in `allCertificates`. */
+function chainOf(leaf: X509Certificate, allCertificates: readonly X509Certificate[]): readonly X509Certificate[] {
   const chain: X509Certificate[] = [];
   let last = leaf;
   for (;;) {
-    const signer = all.find(
+    const signer = allCertificates.find(
       (candidate) =>
         candidate !== last &&
         !chain.includes(candidate) &&

@@ -23,7 +23,7 @@ const EXTENSION = {
 } as const;
 const SERVER_AUTH = "1.3.6.1.5.5.7.3.1";
 const EXTENSION_REQUEST = "1.2.840.113549.1.9.14";
-/** New certificates are backdated, so that a client whose clock is slightly behind accepts them. */
+/** How far new certificates are backdated, so that a client whose clock is slightly behind accepts them. */
 const BACKDATE_MS = 3_600_000;
 
 /** Generates a P-256 key and returns it as PKCS #8 PEM. */

@@ -95,12 +95,12 @@ export async function readCompose(
   flags: ComposeFlags,
   findVolumes?: FindVolumes,
 ): Promise<ComposeResult> {
-  const [loaded, { renderWarnings }] = await Promise.all([
+  const [loadResult, { renderWarnings }] = await Promise.all([
     loadCompose(context, flags, findVolumes),
     import("../compose/diagnostics.ts"),
   ]);
-  for (const warning of renderWarnings(loaded.warnings)) printInfo(context, `warning: ${warning}`);
-  const { stack, merged, builds, secrets = [], problems } = loaded;
+  for (const warning of renderWarnings(loadResult.warnings)) printInfo(context, `warning: ${warning}`);
+  const { stack, merged, builds, secrets = [], problems } = loadResult;
   if (stack !== undefined && merged !== undefined && builds !== undefined) return { stack, merged, builds, secrets };
   const files = flags.file ?? [];
   throw new DavitError(
@@ -150,12 +150,12 @@ export async function loadCompose(
     ...(flags.name === undefined ? {} : { name: flags.name }),
   };
   const bundles = new Map<string, BundleResult>();
-  let loaded = await loadWithBundles(context, input, bundles);
+  let loadResult = await loadWithBundles(context, input, bundles);
   // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
   // its volume already exists.
-  if (findVolumes !== undefined && loaded.problems.some(({ folder }) => folder !== undefined))
-    loaded = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
-  return { ...loaded, warnings: [...warnings, ...loaded.warnings] };
+  if (findVolumes !== undefined && loadResult.problems.some(({ folder }) => folder !== undefined))
+    loadResult = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
+  return { ...loadResult, warnings: [...warnings, ...loadResult.warnings] };
 }
 
 /**
@@ -168,12 +168,12 @@ export async function loadWithBundles(
   bundles: Map<string, BundleResult>,
 ): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
-  const missing = new Set<string>();
-  const bundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void missing.add(path);
-  const loaded = loadStack({ ...input, bundle });
-  if (missing.size === 0) return loaded;
+  const unbundledPaths = new Set<string>();
+  const bundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void unbundledPaths.add(path);
+  const loadResult = loadStack({ ...input, bundle });
+  if (unbundledPaths.size === 0) return loadResult;
   const { bundleFunction } = await import("./function/bundle.ts");
-  for (const path of missing) bundles.set(path, await bundleFunction(path, cwd));
+  for (const path of unbundledPaths) bundles.set(path, await bundleFunction(path, cwd));
   return loadStack({ ...input, bundle });
 }
 

@@ -45,7 +45,7 @@ export interface CliContext extends CommandContext {
   /** Whether each stream supports colours. */
   readonly hasColor: Readonly<Record<StreamName, boolean>>;
   /** True if the user can be prompted. */
-  readonly canAsk: boolean;
+  readonly canPrompt: boolean;
   readonly terminal: Terminal;
   readonly nowMs: () => number;
   /** Returns the function that calculates the next run time of a schedule. It is loaded on first use. */
@@ -102,7 +102,7 @@ export async function askYesNo(context: CliContext, question: string): Promise<b
  * Like `askYesNo`, for actions that require confirmation: without a terminal it throws an error with the given hint.
  */
 export async function askConfirmation(context: CliContext, question: string, hint: string): Promise<boolean> {
-  if (!context.canAsk)
+  if (!context.canPrompt)
     throw new DavitError("invalid_input", "cannot ask for confirmation: there is no terminal", { hint });
   return await askYesNo(context, question);
 }

@@ -5,7 +5,7 @@ import { renderWarnings } from "../compose/diagnostics.ts";
 import { type LoadResult, loadStack } from "../compose/load.ts";
 import type { ReadFile } from "../compose/tree/disk.ts";
 import { parseEnvFile } from "../compose/tree/env-file.ts";
-import { get, type Problem, written } from "../compose/tree/node.ts";
+import { get, type Problem, nonNull } from "../compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "../compose/tree/parse.ts";
 import type { DeployView } from "../contract/stacks.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -61,7 +61,7 @@ async function loadUpload(context: CliContext, { name, compose, variables, files
   const { values, problems, warnings } = parseEnvFile(variables, {});
   if (problems.length > 0) throw invalidUploadError(problems.map(toVariablesProblem));
   const dotEnv = { name: ".env", data: Buffer.from(variables).toString("base64") };
-  const loaded = loadStack({
+  const loadResult = loadStack({
     files: [{ name: "compose.yaml", text: compose }],
     directory: UPLOAD_DIRECTORY,
     variables: { values, origins: Object.fromEntries(Object.keys(values).map((key) => [key, ".env"])) },
@@ -74,12 +74,12 @@ async function loadUpload(context: CliContext, { name, compose, variables, files
     ...(name === "" ? {} : { name }),
   });
   const isNamed =
-    name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || written(get(loaded.merged, "name")) !== undefined;
-  if (loaded.stack !== undefined && !isNamed)
+    name !== "" || Boolean(values["COMPOSE_PROJECT_NAME"]) || nonNull(get(loadResult.merged, "name")) !== undefined;
+  if (loadResult.stack !== undefined && !isNamed)
     throw new DavitError("invalid_input", "the stack has no name", {
       hint: "fill in 'Stack name', or add name: to the file",
     });
-  return { ...loaded, warnings: [...warnings.map(toVariablesProblem), ...loaded.warnings] };
+  return { ...loadResult, warnings: [...warnings.map(toVariablesProblem), ...loadResult.warnings] };
 }
 
 /**

@@ -41,7 +41,7 @@ export const dashboard = buildCommand<DashboardFlags, [], CliContext>({
       port,
       onLogin: () => {
         removeLinkFile?.();
-        printInfo(this, "a browser has logged in. The link for another one:");
+        printInfo(this, "a browser has logged in. Link for another browser:");
         printResult(this, server.link());
       },
     });

@@ -36,8 +36,8 @@ export function exitCodeOf(code: ErrorCode | undefined): number {
 }
 
 /**
- * Converts an exit code of stricli, the argument parser, to davit's. Its own codes, such as those for unknown commands
- * and invalid arguments, are negative.
+ * Converts an exit code of stricli, the argument parser, to davit's. stricli uses negative codes for its own errors,
+ * such as unknown commands and invalid arguments.
  */
 export function exitCodeOfRun(code: number | string | null | undefined): number {
   const value = Number(code ?? EXIT.ok);

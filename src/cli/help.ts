@@ -11,7 +11,7 @@ type Row = readonly [name: string, text: string];
 
 /** Flags that every command has. run.ts removes --host before the parser runs. */
 const COMMON_FLAGS: readonly Row[] = [
-  ["   --host ADDRESS", "the coordinator, such as ssh://user@host (default: DAVIT_HOST, or the one on this machine)"],
+  ["   --host ADDRESS", "the coordinator, such as ssh://user@host (default: DAVIT_HOST, or the local coordinator)"],
   ["-h --help", "show this help"],
 ];
 

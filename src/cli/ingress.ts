@@ -9,7 +9,7 @@ import { truncate, renderTable } from "./render/table.ts";
 import { formatBytes } from "./render/units.ts";
 import { LOG_ALIASES, LOG_FLAGS, type LogFlags, printLogs } from "./service/logs.ts";
 
-/** davit ingress ls */
+/** davit ingress ls. A route's `trouble` is the last error in obtaining its certificate. */
 const ingressLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: { brief: "list the routes (host names and paths) and their services" },
   parameters: { flags: { json: JSON_FLAG } },
@@ -83,7 +83,11 @@ TIME      until the first byte of the response, and until its end: mean of the l
     if (stats.services.length === 0) return printResult(this, "there are no statistics yet: no service has a route");
     const rows = stats.services.flatMap((serviceStats) =>
       nodes
-        ? serviceStats.nodes.map(({ node, figures }) => [serviceStats.service, node, ...statsCells(figures)])
+        ? serviceStats.nodes.map(({ node, figures: nodeStats }) => [
+            serviceStats.service,
+            node,
+            ...statsCells(nodeStats),
+          ])
         : [[serviceStats.service, ...statsCells(serviceStats.total)]],
     );
     printResult(this, renderTable(nodes ? ["SERVICE", "NODE", ...STATS_COLUMNS] : ["SERVICE", ...STATS_COLUMNS], rows));
@@ -91,14 +95,33 @@ TIME      until the first byte of the response, and until its end: mean of the l
 });
 
 function statsCells(stats: TrafficStats): readonly string[] {
-  const { answers, requests, rejected, retries, unreached, broken, open, bytesIn, bytesOut, firstByteMs, tookMs } =
-    stats;
-  const counts = [requests, answers["2"], answers["3"], answers["4"], answers["5"], rejected, retries];
+  const {
+    answers: responsesByClass,
+    requests,
+    rejected,
+    retries,
+    unreached: connectFailures,
+    broken: invalidResponses,
+    open: openCount,
+    bytesIn,
+    bytesOut,
+    firstByteMs,
+    tookMs: durationMs,
+  } = stats;
+  const counts = [
+    requests,
+    responsesByClass["2"],
+    responsesByClass["3"],
+    responsesByClass["4"],
+    responsesByClass["5"],
+    rejected,
+    retries,
+  ];
   return [
-    ...[...counts, unreached + broken, open].map(String),
+    ...[...counts, connectFailures + invalidResponses, openCount].map(String),
     formatBytes(bytesIn),
     formatBytes(bytesOut),
-    `${firstByteMs}/${tookMs} ms`,
+    `${firstByteMs}/${durationMs} ms`,
   ];
 }
 

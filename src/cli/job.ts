@@ -120,6 +120,10 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
   },
 });
 
+/**
+ * Renders the table of runs. `wanted` is the number of tasks that must complete; `missed` counts missed scheduled
+ * times.
+ */
 export function renderRuns(runs: readonly RunView[], nowMs: number): string {
   const rows = runs.map((run) => [
     String(run.number),
@@ -174,18 +178,18 @@ const positional = oneRef("JOB", "name, ID or start of the ID", jobNames);
 
 /** davit job suspend JOB, davit job resume JOB */
 const jobSuspend = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
-  docs: { brief: "start no more runs by schedule or after other jobs; davit job run still works" },
+  docs: { brief: "suspend automatic runs (by schedule or after other jobs); davit job run still works" },
   parameters: { positional },
   async func(_flags, ref) {
     const client = await this.client();
     const job = await client("POST /v1/jobs/{ref}/suspend", { ref });
-    const active = job.active.length === 0 ? "" : `; run ${job.active.join(", ")} continues`;
-    printResult(this, `${job.name} is suspended${active}`);
+    const activeRunsSuffix = job.active.length === 0 ? "" : `; run ${job.active.join(", ")} continues`;
+    printResult(this, `${job.name} is suspended${activeRunsSuffix}`);
   },
 });
 
 const jobResume = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
-  docs: { brief: "start runs again; missed runs are not made up for" },
+  docs: { brief: "resume automatic runs; missed runs are skipped" },
   parameters: { positional },
   async func(_flags, ref) {
     const client = await this.client();

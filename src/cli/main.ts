@@ -9,6 +9,7 @@ import { type RunOptions, runCommandLine } from "./run.ts";
 type CoordinatorDependencies = {
   /** Restores the coordinator's data from a backup. */
   readonly restorer: CliContext["restorer"];
+  /** Returns the help text of `davit up`. */
   readonly helpOfUp: RunOptions["helpOfUp"];
 };
 

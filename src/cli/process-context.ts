@@ -18,13 +18,14 @@ export function createProcessContext(
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
-    // Not the real `process`: it stores the exit code in one byte, and stricli's codes are negative.
+    // A substitute for the real `process`, which stores the exit code in one byte and so cannot hold stricli's negative
+    // codes.
     process: { stdout: process.stdout, stderr: process.stderr, exitCode: null },
     env: process.env,
     cwd: process.cwd(),
     isTerminal,
     hasColor: { stdout: hasColor("stdout"), stderr: hasColor("stderr") },
-    canAsk: process.stdin.isTTY && process.stderr.isTTY,
+    canPrompt: process.stdin.isTTY && process.stderr.isTTY,
     terminal: processTerminal(),
     nowMs: () => Date.now(),
     calendar,
@@ -50,7 +51,10 @@ export function createProcessContext(
   };
 }
 
-/** Avoids Bun.write, which writes some data twice when a pipe is full. */
+/**
+ * Writes to standard output and waits until the data is flushed. Avoids Bun.write, which writes some data twice when a
+ * pipe is full.
+ */
 function writeStdout(bytes: Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(bytes, (error) => (error ? reject(error) : resolve()));

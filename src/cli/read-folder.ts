@@ -13,7 +13,7 @@ import {
   MAX_FOLDER_FILES,
 } from "../core/model/folder-contents.ts";
 
-/** Files that only keep an otherwise empty directory in a Git repository. */
+/** Placeholder files, whose only purpose is to keep an empty directory in a Git repository. */
 const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitignore"]);
 const PERMISSION_BITS = 0o777;
 
@@ -23,8 +23,8 @@ type ScannedEntry = { readonly path: string; readonly stats: Stats };
 export function readFolder(folder: string): FolderContents {
   let path = "";
   try {
-    const leftOut: string[] = [];
-    const scanned: ScannedEntry[] = [{ path: FOLDER_ROOT, stats: statSync(folder) }];
+    const skippedPaths: string[] = [];
+    const scannedEntries: ScannedEntry[] = [{ path: FOLDER_ROOT, stats: statSync(folder) }];
     const sizes = { files: 0, bytes: 0 };
     const pendingDirectories = [""];
     for (let directory = pendingDirectories.pop(); directory !== undefined; directory = pendingDirectories.pop()) {
@@ -34,26 +34,26 @@ export function readFolder(folder: string): FolderContents {
         const stats = lstatSync(join(folder, path));
         const isIncluded = name !== ".git" && (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink());
         if (!isIncluded) {
-          leftOut.push(path);
+          skippedPaths.push(path);
           continue;
         }
-        scanned.push({ path, stats });
+        scannedEntries.push({ path, stats });
         if (stats.isDirectory()) pendingDirectories.push(path);
         else sizes.files++;
         if (stats.isFile()) sizes.bytes += stats.size;
-        const exceededLimit = findExceededLimit(sizes, scanned.length);
+        const exceededLimit = findExceededLimit(sizes, scannedEntries.length);
         if (exceededLimit !== undefined) return { kind: "large", reason: exceededLimit };
       }
     }
-    const included = scanned.every(({ path: entry }) => entry === FOLDER_ROOT || PLACEHOLDERS.has(entry))
+    const includedEntries = scannedEntries.every(({ path: entry }) => entry === FOLDER_ROOT || PLACEHOLDERS.has(entry))
       ? []
-      : scanned;
-    const entries = included.map((entry) => {
+      : scannedEntries;
+    const entries = includedEntries.map((entry) => {
       ({ path } = entry);
       return toFolderEntry(folder, entry);
     });
     const symlinkTarget = lstatSync(folder).isSymbolicLink() ? { from: realpathSync(folder) } : {};
-    return { kind: "small", entries, leftOut, ...symlinkTarget };
+    return { kind: "small", entries, leftOut: skippedPaths, ...symlinkTarget };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     return { kind: "failed", path, reason: code === "EACCES" ? "permission denied" : reasonOf(error) };

@@ -7,7 +7,7 @@ import type { CliContext } from "./context.ts";
 /** Returns names for shell completion. */
 type Completer = (this: CliContext, partial: string) => Promise<readonly string[]>;
 
-/** With a longer timeout, the shell would seem to hang. */
+/** Timeout for fetching names. With a longer timeout, the shell would seem to hang. */
 const COMPLETION_TIMEOUT_MS = 2_000;
 
 export function oneRef(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {

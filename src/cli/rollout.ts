@@ -14,7 +14,7 @@ type LsFlags = { readonly stack?: string; readonly json: boolean };
 
 /** davit rollout ls */
 const rolloutLs = buildCommand<LsFlags, [], CliContext>({
-  docs: { brief: "list the latest rollout of each service, those in progress first" },
+  docs: { brief: "list the latest rollout of each service, with running rollouts first" },
   parameters: {
     flags: {
       stack: STACK_FLAG,
@@ -36,6 +36,7 @@ const rolloutLs = buildCommand<LsFlags, [], CliContext>({
   },
 });
 
+/** Renders the table of rollouts. `progress.of` is the total against which `progress.done` is counted. */
 export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number): string {
   const rows = rollouts.map((rollout) => [
     rollout.service,
@@ -66,7 +67,7 @@ const positional = oneRef("SERVICE", "name, ID or start of the ID", serviceNames
 /** davit rollout pause, resume, abort and promote SERVICE */
 const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
   docs: {
-    brief: "pause a rollout: finish the tasks that are being updated, then wait; its timeouts do not count meanwhile",
+    brief: "pause a rollout: finish the tasks that are being updated, then wait; its timeouts are suspended",
   },
   parameters: { positional },
   async func(_flags, ref) {

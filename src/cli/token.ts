@@ -43,7 +43,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
   async func(flags, name) {
     const { role, stack, expires } = flags;
     const client = await this.client();
-    const created = await client("POST /v1/tokens", {
+    const createdToken = await client("POST /v1/tokens", {
       body: {
         name,
         role,
@@ -51,12 +51,12 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
         ...(stack === undefined ? {} : { stack }),
       },
     });
-    if (flags.json) return printJson(this, created);
+    if (flags.json) return printJson(this, createdToken);
     printInfo(
       this,
-      `created token ${created.name} (${created.role}), valid until ${created.expiresAt}; store it now, it is not shown again`,
+      `created token ${createdToken.name} (${createdToken.role}), valid until ${createdToken.expiresAt}; store it now, it is not shown again`,
     );
-    printResult(this, created.token);
+    printResult(this, createdToken.token);
   },
 });
 

@@ -17,12 +17,12 @@ type TopFlags = UsageLayout & { readonly once: boolean; readonly json: boolean }
 export const top = buildCommand<TopFlags, [string | undefined], CliContext>({
   docs: {
     brief: "show the CPU, memory and network usage of nodes and services",
-    fullDescription: `Shows what nodes and services use now. On a terminal it updates every 2 seconds until Ctrl-C.
+    fullDescription: `Shows the current resource usage of nodes and services. On a terminal it updates every 2 seconds until Ctrl-C.
 
 CPU      busy cores: 0.50 is half of one core
 MEMORY   without cached files that the kernel can drop
 IN, OUT  network traffic
-REQ/S    requests through ingress routes; 5XX/S: those that failed
+REQ/S    requests through ingress routes; 5XX/S: failed requests
 -        not measured`,
   },
   parameters: {

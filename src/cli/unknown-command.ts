@@ -43,7 +43,7 @@ const DOCKER_EQUIVALENTS: Readonly<Record<string, readonly string[]>> = {
 };
 /** Docker's aliases for `rm` and `ls`. */
 const ALIASES: Readonly<Record<string, string>> = { delete: "rm", list: "ls", remove: "rm" };
-/** A name that exists in more groups than this is too ambiguous to suggest. */
+/** Maximum number of groups with a matching command. With more matches, the name is too ambiguous to suggest. */
 const MAX_GROUPS = 3;
 
 /** `args` is the whole command line. `input` is the first argument that is not a known command. */
@@ -89,7 +89,7 @@ function commandNamesIn(root: CommandGroup, groupPath: readonly string[]): reado
   return "getAllEntries" in target ? target.getAllEntries().map(nameOf) : [];
 }
 
-/** Every command of that name, with its group. */
+/** Returns all commands with the name `input`, each prefixed with its group. */
 function findCommandsNamed(root: CommandGroup, input: string): readonly string[] {
   return root.getAllEntries().flatMap((entry) => {
     const group = nameOf(entry);

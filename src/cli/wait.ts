@@ -165,15 +165,15 @@ function reportInterrupted(context: CliContext, lastProgress: readonly ProgressV
 }
 
 function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly ProgressView[]): DavitError {
-  const waiting = lastProgress.filter((service) => !service.done);
-  const summary = waiting.map((service) => `${service.service}: ${service.message}`).join("; ");
+  const pendingServices = lastProgress.filter((service) => !service.done);
+  const summary = pendingServices.map((service) => `${service.service}: ${service.message}`).join("; ");
   return new DavitError(
     "timeout",
     `timed out after ${formatDuration(timeoutMs)}: ${summary || "the coordinator reported no progress"}`,
     {
-      details: waiting.flatMap(failureDetails),
+      details: pendingServices.flatMap(failureDetails),
       hint:
-        waiting.length > 0 && waiting.every(({ state }) => state === "unplaceable")
+        pendingServices.length > 0 && pendingServices.every(({ state }) => state === "unplaceable")
           ? UNSCHEDULABLE_HINT
           : "the change continues in the background: see davit service ps. Use --timeout to wait longer",
     },
@@ -181,16 +181,16 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
 }
 
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
-  const failed = progress.filter((service) => !service.ok);
-  const [first] = failed;
-  if (first !== undefined) throw notConvergedError(first, failed);
+  const failedServices = progress.filter((service) => !service.ok);
+  const [first] = failedServices;
+  if (first !== undefined) throw notConvergedError(first, failedServices);
   for (const { service, state, message } of progress) {
     if (state === "trial") printInfo(context, `${service}: ${message}. ${promotionHint(service)}`);
     if (state === "switched") printInfo(context, `${service}: ${message}. ${keptTasksHint(service)}`);
   }
-  const monitored = progress.filter((service) => service.state === "watching");
-  if (monitored.length === 0 || options.waitMonitor) return;
-  const names = monitored.map((service) => `${service.service} (${service.message})`).join(", ");
+  const monitoredServices = progress.filter((service) => service.state === "watching");
+  if (monitoredServices.length === 0 || options.waitMonitor) return;
+  const names = monitoredServices.map((service) => `${service.service} (${service.message})`).join(", ");
   printInfo(context, `done; monitoring continues in the background: ${names}`);
 }
 
@@ -199,12 +199,12 @@ function promotionHint(service: string): string {
 }
 
 function keptTasksHint(service: string): string {
-  return `To return to them, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
+  return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
 }
 
-function notConvergedError(first: ProgressView, failed: readonly ProgressView[]): DavitError {
-  const isUnschedulable = failed.some((service) => service.state === "unplaceable");
-  const moreSuffix = failed.length > 1 ? `, and ${failed.length - 1} more` : "";
+function notConvergedError(first: ProgressView, failedServices: readonly ProgressView[]): DavitError {
+  const isUnschedulable = failedServices.some((service) => service.state === "unplaceable");
+  const moreSuffix = failedServices.length > 1 ? `, and ${failedServices.length - 1} more` : "";
   const name = first.service;
   // After an automatic rollback, there is nothing to roll back.
   const rollbackHint = first.state === "rolled_back" ? "" : `, or run davit service rollback ${name}`;
@@ -213,8 +213,8 @@ function notConvergedError(first: ProgressView, failed: readonly ProgressView[])
     `${name}: ${first.message === "" ? `it is ${first.state}` : first.message}${moreSuffix}`,
     {
       details: [
-        ...failed.slice(1).map((service) => ({ where: service.service, message: service.message })),
-        ...failed.flatMap(failureDetails),
+        ...failedServices.slice(1).map((service) => ({ where: service.service, message: service.message })),
+        ...failedServices.flatMap(failureDetails),
       ],
       hint: isUnschedulable
         ? UNSCHEDULABLE_HINT

@@ -24,14 +24,18 @@ import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
 const RECONNECT_DELAYS_MS: readonly number[] = [200, 1_000, 2_000, 5_000];
 
 /**
- * The coordinator packs the database before it sends the first byte. That takes seconds, or a minute on a slow machine.
+ * Timeout for the first byte of a backup. The coordinator packs the database first, which takes seconds, or a minute on
+ * a slow machine.
  */
 const BACKUP_TIMEOUT_MS = 120_000;
 
-/** The node may have to read large or many files before it sends the first byte. */
+/** Timeout for the first byte of a volume export. The node may have to read large or many files first. */
 const EXPORT_TIMEOUT_MS = 60_000;
 
-/** Longer than the default, because the node queries another machine and may have to install restic first. */
+/**
+ * Timeout for listing a volume's backups. It is longer than the default, because the node queries another machine and
+ * may have to install restic first.
+ */
 const SNAPSHOTS_TIMEOUT_MS = 120_000;
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -44,8 +48,8 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
     const [method = "", pattern = ""] = route.split(" ");
     const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
     const timeout = route === "GET /v1/volumes/{ref}/snapshots" ? { timeoutMs: SNAPSHOTS_TIMEOUT_MS } : {};
-    const call = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
-    return transport.json(body === undefined ? call : { ...call, body }) as Promise<ResponseOf<typeof route>>;
+    const request = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
+    return transport.json(body === undefined ? request : { ...request, body }) as Promise<ResponseOf<typeof route>>;
   };
   return Object.assign(callRoute, { ...streamMethods(transport), ...hostMethods(transport) });
 }
@@ -65,13 +69,15 @@ export async function listIfSupported<View>(request: Promise<readonly View[]>): 
  * false and undefined are omitted.
  */
 function pathOf(pattern: string, values: Query = {}): string {
-  const used = new Set<string>();
+  const placeholderNames = new Set<string>();
   const path = pattern.replaceAll(/\{(\w+)\}/g, (_, name: string) => {
-    used.add(name);
+    placeholderNames.add(name);
     return encodeURIComponent(String(values[name]));
   });
   const entries = Object.entries(values).flatMap(([name, value]): [string, string][] =>
-    used.has(name) || value === undefined || value === false ? [] : [[name, value === true ? "1" : String(value)]],
+    placeholderNames.has(name) || value === undefined || value === false
+      ? []
+      : [[name, value === true ? "1" : String(value)]],
   );
   return entries.length === 0 ? path : `${path}?${new URLSearchParams(entries).toString()}`;
 }
@@ -128,9 +134,9 @@ async function* streamVolumeExport(transport: Transport, ref: string, path: stri
   yield* validateTarStream(`export ${ref}`, message as AsyncIterable<Uint8Array>);
 }
 
-async function* openEventStream(transport: Transport, call: ApiRequest): AsyncGenerator<ServerEvent> {
-  const message = await transport.stream({ ...call, headers: { accept: "text/event-stream", ...call.headers } });
-  yield* readEvents(message, call.signal);
+async function* openEventStream(transport: Transport, request: ApiRequest): AsyncGenerator<ServerEvent> {
+  const message = await transport.stream({ ...request, headers: { accept: "text/event-stream", ...request.headers } });
+  yield* readEvents(message, request.signal);
 }
 
 async function* logs(transport: Transport, path: string, signal: AbortSignal | undefined): AsyncGenerator<LogMessage> {
@@ -210,10 +216,10 @@ function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> 
  */
 async function runHostOperation(
   transport: Transport,
-  call: ApiRequest,
+  request: ApiRequest,
   onProgress: (progress: JoinProgress) => void,
 ): Promise<NodeView> {
-  for await (const { event, data } of openEventStream(transport, call)) {
+  for await (const { event, data } of openEventStream(transport, request)) {
     if (event === "progress") onProgress(data as JoinProgress);
     if (event !== "result") continue;
     const result = data as JoinResult;

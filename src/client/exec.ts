@@ -119,9 +119,13 @@ class ExecOutput {
   /** Rejects `exited`, unless an exit or error frame has already settled it. */
   handleClose(reason: string): void {
     this.#rejectExit(
-      new DavitError("unavailable", `the connection ended before the command${reason === "" ? "" : `: ${reason}`}`, {
-        hint: "the command may still run in the container",
-      }),
+      new DavitError(
+        "unavailable",
+        `the connection closed before the command finished${reason === "" ? "" : `: ${reason}`}`,
+        {
+          hint: "the command may still run in the container",
+        },
+      ),
     );
   }
 }

@@ -28,7 +28,7 @@ function detailOf({ wayOut, ...detail }: NonNullable<Problem["errors"]>[number])
   return { ...detail, ...hintOf({ ...detail, wayOut }) };
 }
 
-/** Version 0.1.0 sends the hint only as `wayOut`. */
+/** Returns the hint of an error. `wayOut` is the old name of that field; version 0.1.0 sends only `wayOut`. */
 function hintOf(source: { readonly hint?: string; readonly wayOut?: string | undefined }): { readonly hint?: string } {
   const hint = source.hint ?? source.wayOut;
   return hint === undefined ? {} : { hint };

@@ -8,7 +8,7 @@ import { problemError } from "./response-errors.ts";
 
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };
 
-/** A stream counts as dead after three keep-alive intervals without data. */
+/** Idle timeout of a stream: three keep-alive intervals without data. */
 const IDLE_TIMEOUT_MS = 45_000;
 /** Size limit for one event, which may hold the progress of a thousand tasks. */
 const MAX_EVENT_CHARS = 32 * 1024 * 1024;
@@ -74,5 +74,8 @@ export async function* readEvents(
 }
 
 function startIdleTimer(message: IncomingMessage): ReturnType<typeof setTimeout> {
-  return setTimeout(() => message.destroy(new Error(`silent for ${IDLE_TIMEOUT_MS / 1_000} s`)), IDLE_TIMEOUT_MS);
+  return setTimeout(
+    () => message.destroy(new Error(`no data received for ${IDLE_TIMEOUT_MS / 1_000} s`)),
+    IDLE_TIMEOUT_MS,
+  );
 }

@@ -66,14 +66,14 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
   const send = async (call: ApiRequest): Promise<RawResponse> => {
     checkPathSegments(call.path);
     const payload = payloadOf(call);
-    const dialled = target.kind === "dial" ? await dial(target, timeoutMs) : undefined;
-    return await sendRequest({ target, options, call, payload, timeoutMs: call.timeoutMs ?? timeoutMs, dialled });
+    const dialledStream = target.kind === "dial" ? await dial(target, timeoutMs) : undefined;
+    return await sendRequest({ target, options, call, payload, timeoutMs: call.timeoutMs ?? timeoutMs, dialledStream });
   };
   const fetchResponse = async (call: ApiRequest): Promise<IncomingMessage> => {
     const result = await send(call);
     if (result.kind === "upgraded") {
       result.socket.destroy();
-      throw new DavitError("internal", "the coordinator answered with an upgrade that was not asked for");
+      throw new DavitError("internal", "the coordinator sent an unexpected protocol upgrade");
     }
     const { statusCode = 0 } = result.message;
     if (statusCode >= 200 && statusCode < 300) return result.message;
@@ -105,7 +105,7 @@ type RequestContext = {
   readonly call: ApiRequest;
   readonly payload: Buffer | undefined;
   readonly timeoutMs: number;
-  readonly dialled: Duplex | undefined;
+  readonly dialledStream: Duplex | undefined;
 };
 
 /** Rejects path segments that are empty, "." or "..", because the server would resolve them to a different path. */
@@ -115,7 +115,10 @@ function checkPathSegments(path: string): void {
   if (name !== undefined) throw new DavitError("not_found", `'${name}' is not a name of one of the ${resource}`);
 }
 
-/** Serialises the body and checks its size here: a server that stops reading in mid-request cannot return its error. */
+/**
+ * Serialises the body and checks its size before sending. A server that stops reading in mid-request cannot return its
+ * error.
+ */
 function payloadOf(call: ApiRequest): Buffer | undefined {
   if (call.body === undefined) return undefined;
   const payload = Buffer.from(JSON.stringify(call.body));
@@ -126,7 +129,14 @@ function payloadOf(call: ApiRequest): Buffer | undefined {
   );
 }
 
-function sendRequest({ target, options, call, payload, timeoutMs, dialled }: RequestContext): Promise<RawResponse> {
+function sendRequest({
+  target,
+  options,
+  call,
+  payload,
+  timeoutMs,
+  dialledStream: dialled,
+}: RequestContext): Promise<RawResponse> {
   return new Promise<RawResponse>((resolve, reject) => {
     const request = open(
       target,
@@ -202,7 +212,7 @@ function waitForDrain(request: ClientRequest): Promise<void> {
  * Starts a request on a new connection. A reused connection could have just been closed by the server, which would fail
  * the request.
  */
-function open(target: ClientTarget, options: RequestOptions, dialled: Duplex | undefined): ClientRequest {
+function open(target: ClientTarget, options: RequestOptions, dialledStream: Duplex | undefined): ClientRequest {
   switch (target.kind) {
     case "socket":
       return httpRequest({ ...options, agent: false, socketPath: target.socketPath });
@@ -220,7 +230,7 @@ function open(target: ClientTarget, options: RequestOptions, dialled: Duplex | u
     }
     case "dial":
       // each request has its own stream, so there is no keep-alive
-      return httpRequest({ ...options, createConnection: () => dialled });
+      return httpRequest({ ...options, createConnection: () => dialledStream });
   }
 }
 
@@ -233,11 +243,11 @@ async function dial(target: ClientTarget & { readonly kind: "dial" }, timeoutMs:
       reject(unreachableError(target, `no connection within ${timeoutMs / 1_000} s`, "timeout"));
     }, timeoutMs);
   });
-  const dialled = target.dial();
+  const dialledStream = target.dial();
   // close a stream that opens after the timeout
-  dialled.then((stream) => (hasTimedOut ? stream.destroy() : undefined)).catch(() => undefined);
+  dialledStream.then((stream) => (hasTimedOut ? stream.destroy() : undefined)).catch(() => undefined);
   try {
-    return await Promise.race([dialled, timeout]);
+    return await Promise.race([dialledStream, timeout]);
   } catch (error) {
     if (error instanceof DavitError) throw error;
     throw unreachableError(target, reasonOf(error), "unavailable");
@@ -293,7 +303,7 @@ function unreachableError(target: ClientTarget, reason: string, code: "unavailab
 }
 
 /** Known system errors: the text to match, a plain explanation, and an optional specific hint. */
-const KNOWN_ERRORS: readonly (readonly [said: string, meaning: string, hint?: string])[] = [
+const KNOWN_ERRORS: readonly (readonly [errorText: string, explanation: string, hint?: string])[] = [
   ["ENOENT", "there is no socket"],
   ["ECONNREFUSED", "connection refused"],
   ["ENOTFOUND", "there is no host of this name"],
@@ -315,7 +325,7 @@ async function readBytes(message: IncomingMessage, maxBytes: number): Promise<Bu
     for await (const chunk of message) {
       chunks.push(chunk as Buffer);
       size += (chunk as Buffer).length;
-      if (size > maxBytes) throw new DavitError("too_large", `the answer is larger than ${maxBytes / 1_048_576} MiB`);
+      if (size > maxBytes) throw new DavitError("too_large", `the response is larger than ${maxBytes / 1_048_576} MiB`);
     }
   } catch (error) {
     if (error instanceof DavitError) throw error;

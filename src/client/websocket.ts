@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
 
 const OPCODE = { continuation: 0, text: 1, binary: 2, close: 8, ping: 9, pong: 10 } as const;
-/** Larger than any exec frame. */
+/** Maximum size of a received message. It is larger than any exec frame. */
 const MAX_MESSAGE_BYTES = 4 * 1024 * 1024;
 
 export type WebSocketStream = {
@@ -87,23 +87,23 @@ function encodeFrame(opcode: number, payload: Uint8Array): Uint8Array {
 }
 
 class FrameDecoder {
-  #pending: Uint8Array = new Uint8Array();
+  #buffer: Uint8Array = new Uint8Array();
   #fragments: Uint8Array[] = [];
-  readonly #receive: (opcode: number, payload: Uint8Array) => void;
+  readonly #onMessage: (opcode: number, payload: Uint8Array) => void;
 
   constructor(receive: (opcode: number, payload: Uint8Array) => void) {
-    this.#receive = receive;
+    this.#onMessage = receive;
   }
 
   push(chunk: Uint8Array): void {
-    this.#pending = Buffer.concat([this.#pending, chunk]);
+    this.#buffer = Buffer.concat([this.#buffer, chunk]);
     while (this.#decodeFrame()) {
       // decode until no complete frame is left
     }
   }
 
   #decodeFrame(): boolean {
-    const bytes = this.#pending;
+    const bytes = this.#buffer;
     if (bytes.length < 2) return false;
     const [first = 0, second = 0] = bytes;
     const shortLength = second & 0x7f;
@@ -116,7 +116,7 @@ class FrameDecoder {
     const payloadStart = 2 + extraLengthBytes;
     if (bytes.length < payloadStart + length) return false;
     const payload = bytes.slice(payloadStart, payloadStart + length);
-    this.#pending = bytes.subarray(payloadStart + length);
+    this.#buffer = bytes.subarray(payloadStart + length);
     this.#deliver((first & 0x80) !== 0, first & 0x0f, payload);
     return true;
   }
@@ -124,13 +124,13 @@ class FrameDecoder {
   /** Reassembles fragmented messages. Control frames may arrive between fragments and are never fragmented. */
   #deliver(isFinal: boolean, opcode: number, payload: Uint8Array): void {
     if (opcode >= OPCODE.close) {
-      this.#receive(opcode, payload);
+      this.#onMessage(opcode, payload);
       return;
     }
     this.#fragments.push(payload);
     if (!isFinal) return;
     const message = this.#fragments.length === 1 ? payload : Buffer.concat(this.#fragments);
     this.#fragments = [];
-    this.#receive(OPCODE.binary, message);
+    this.#onMessage(OPCODE.binary, message);
   }
 }

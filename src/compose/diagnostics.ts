@@ -9,10 +9,10 @@ const MAX_PROBLEMS = 500;
 
 /** Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. */
 export function reportedProblems(problems: readonly Problem[], trail: VariableTrail): readonly Problem[] {
-  const reported = problems
+  const annotatedProblems = problems
     .filter((problem) => !isFollowUpError(problem, trail))
     .map((problem) => withUnicodeSpace(withUnsetVariables(problem, trail), trail));
-  return reportedWarnings(reported);
+  return reportedWarnings(annotatedProblems);
 }
 
 /** Returns the warnings to display: sorted and limited to MAX_PROBLEMS. */
@@ -30,8 +30,8 @@ export function renderWarnings(warnings: readonly Problem[]): readonly string[] 
   });
 }
 
-/** A value whose interpolation failed becomes empty. Further problems with that value are only follow-up errors. */
-function isFollowUpError(problem: Problem, { unfilled }: VariableTrail): boolean {
+/** Whether the problem only follows from a failed interpolation, which leaves the value empty. */
+function isFollowUpError(problem: Problem, { interpolationErrors: unfilled }: VariableTrail): boolean {
   if (unfilled.size === 0 || unfilled.has(problem)) return false;
   const location = locationKey(problem.at);
   for (const { at, path } of unfilled)
@@ -43,21 +43,27 @@ function parentOf(path: string): string {
   return path.replace(/(\.[^.[]*|\[\d+\])$/, "");
 }
 
-function withUnsetVariables(problem: Problem, { unset, unfilled }: VariableTrail): Problem {
+function withUnsetVariables(
+  problem: Problem,
+  { unsetVariables: unset, interpolationErrors: unfilled }: VariableTrail,
+): Problem {
   const names = unset.get(locationKey(problem.at));
   if (names === undefined || unfilled.has(problem)) return problem;
   return { ...problem, message: `${problem.message} (${names.join(", ")} ${names.length > 1 ? "are" : "is"} not set)` };
 }
 
-/** If the line contains a Unicode space that looks like a normal one, names that space. It is the usual cause. */
-function withUnicodeSpace(problem: Problem, { spaces }: VariableTrail): Problem {
+/**
+ * If the problem's line contains a Unicode space that looks like a normal space, names it in the message. Such a space
+ * is usually the cause.
+ */
+function withUnicodeSpace(problem: Problem, { unicodeSpaces: spaces }: VariableTrail): Problem {
   const cause = spaces.get(problem.at.file)?.get(problem.at.line);
   return cause === undefined ? problem : { ...problem, message: `${cause} (${problem.message})` };
 }
 
 /**
- * Merges equal problems from several uses of one YAML anchor. Prefers the path of a use to the path of the x- field
- * that defines the anchor.
+ * Merges equal problems from several uses of one YAML anchor. The result has the path of a use, not the path of the x-
+ * field that defines the anchor.
  */
 function mergeAnchorDuplicates(problems: readonly Problem[]): readonly Problem[] {
   const groups = Map.groupBy(problems, ({ at, message }) => `${locationKey(at)} ${message}`);

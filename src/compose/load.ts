@@ -26,7 +26,7 @@ import { Assembler, type Project, type SourceFile } from "./tree/assemble.ts";
 import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
 import { SizeBudget, interpolateText, type Variables, type VariableTrail } from "./tree/interpolate.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation, type Problem, written } from "./tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
@@ -45,8 +45,8 @@ export type LoadInput = {
   readonly hash: (bytes: Uint8Array) => string;
   readonly nextRunTime: NextRunTime;
   /**
-   * Checks whether a local folder, given relative to the project directory, already has a volume. If absent, no folder
-   * has one.
+   * Checks whether a local folder already has a volume. The folder is relative to the project directory. If absent, no
+   * folder has a volume.
    */
   readonly hasVolume?: HasVolume;
   /** Looks up the bundled code of a function. If absent, each function is reported as a problem. */
@@ -69,14 +69,14 @@ export type LoadResult = {
 /** Never throws because of file contents: errors are returned as problems. */
 export function loadStack(input: LoadInput): LoadResult {
   const reader = new Reader(KNOWN_KEYS);
-  const trail: VariableTrail = { unset: new Map(), unfilled: new Set(), spaces: new Map() };
+  const trail: VariableTrail = { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };
   const assembler = createAssembler(reader, input, trail);
   const name = readName(reader, input, assembler);
   const project = projectOf(input, name);
   const merged = assembler.assemble(input.files, project);
   if (merged === undefined && reader.problems.length === 0)
     reader.problem(firstFileStart(input), "", "the file is empty: it needs services:");
-  if (merged === undefined || reader.problems.some((problem) => !trail.unfilled.has(problem)))
+  if (merged === undefined || reader.problems.some((problem) => !trail.interpolationErrors.has(problem)))
     return toResult(reader, trail, merged, undefined);
   if (merged.entries.has("apiVersion") && merged.entries.has("kind") && !merged.entries.has("services")) {
     reader.problem(merged.at, "", "is a Kubernetes manifest: davit deploys Compose files, which have services:");
@@ -90,14 +90,14 @@ export function loadStack(input: LoadInput): LoadResult {
     );
     return toResult(reader, trail, merged, undefined);
   }
-  const active = activeServices(reader, input, merged);
+  const activeServices = readActiveServices(reader, input, merged);
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, read: input.read }, merged, name);
-  const stack = readStack(reader, input, project, merged, name, active, secrets);
-  const builds = active.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
+  const stack = readStack(reader, input, project, merged, name, activeServices, secrets);
+  const builds = activeServices.flatMap(([key, map]) => readBuild(context, name, key, map) ?? []);
   return {
     ...toResult(reader, trail, merged, stack),
-    ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.used }),
+    ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.usedSources }),
   };
 }
 
@@ -107,7 +107,7 @@ function readStack(
   project: Project,
   merged: MapNode,
   name: string,
-  active: readonly (readonly [string, MapNode])[],
+  activeServices: readonly (readonly [string, MapNode])[],
   secrets: Secrets,
 ): StackSpec {
   reader.checkKeys(merged, "", "");
@@ -115,14 +115,14 @@ function readStack(
   const environment = project.variables.values;
   const { read, hash, directory, hasVolume } = input;
   const volumes = readVolumes({ reader, nextRunTime: input.nextRunTime }, merged, name);
-  const declared = [...volumes.values()];
-  const networks = readNetworks(reader, merged, name, active);
+  const declaredVolumes = [...volumes.values()];
+  const networks = readNetworks(reader, merged, name, activeServices);
   const files = { reader, read, hash, directory, environment };
   const configs = new Configs(files, merged);
-  const names = new Set(declared.map(({ spec }) => spec.name));
-  const writable = [...writableSources(merged), ...declared.flatMap(({ folder = [] }) => folder)];
+  const names = new Set(declaredVolumes.map(({ spec }) => spec.name));
+  const writablePaths = [...writableSources(merged), ...declaredVolumes.flatMap(({ folder = [] }) => folder)];
   const localInput = { ...files, home: environment["HOME"], stack: name, configs, names, hasVolume };
-  const localMounts = new LocalMounts(localInput, writable);
+  const localMounts = new LocalMounts(localInput, writablePaths);
   const unnamedVolumes = new UnnamedVolumes({ reader, stack: name, hash, names });
   const allServices = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
   const envChars = { left: MAX_ENV_CHARS };
@@ -141,17 +141,22 @@ function readStack(
     networkKeys: () => networks.keys(),
     serviceName: (service) => (allServices.has(service) ? `${name}_${service}` : service),
   };
-  const specs = active.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
-  const links = readLinks(reader, active, allServices);
-  const services = withDependencies(specs, active, readDependencies(reader, active, allServices, links), links);
-  if (reader.problems.length === 0) warnAboutOneShots(reader, active, services);
-  const nonFolderVolumes = declared.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
+  const specs = activeServices.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
+  const links = readLinks(reader, activeServices, allServices);
+  const services = withDependencies(
+    specs,
+    activeServices,
+    readDependencies(reader, activeServices, allServices, links),
+    links,
+  );
+  if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
+  const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   return {
     name,
-    services: withFunctions({ ...context, bundle: input.bundle }, services, active),
+    services: withFunctions({ ...context, bundle: input.bundle }, services, activeServices),
     volumes: [...nonFolderVolumes, ...localMounts.volumes, ...unnamedVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
-    ...(configs.used.length === 0 ? {} : { configs: configs.used }),
+    ...(configs.usedConfigs.length === 0 ? {} : { configs: configs.usedConfigs }),
   };
 }
 
@@ -161,8 +166,8 @@ function neededNetworks(
   services: readonly ServiceSpec[],
   stack: string,
 ): readonly NetworkSpec[] {
-  const used = new Set(services.flatMap(({ template }) => template.networks.map(({ network }) => network)));
-  return networks.filter(({ name }) => used.has(name) || name !== `${stack}_default`);
+  const usedNetworkNames = new Set(services.flatMap(({ template }) => template.networks.map(({ network }) => network)));
+  return networks.filter(({ name }) => usedNetworkNames.has(name) || name !== `${stack}_default`);
 }
 
 /** Detects Compose file format 1, which has the services at the top level. */
@@ -216,7 +221,7 @@ function firstFileStart({ files }: LoadInput): SourceLocation {
 function readName(reader: Reader, input: LoadInput, assembler: Assembler): string {
   const { name: flagName, files, directory, variables } = input;
   const explicitName = flagName ?? variables.values["COMPOSE_PROJECT_NAME"] ?? "";
-  const nodes = files.map((file) => written(get(assembler.parsed(file), "name")));
+  const nodes = files.map((file) => nonNull(get(assembler.parseCached(file), "name")));
   const node = explicitName === "" ? nodes.findLast((candidate) => candidate?.kind === "scalar") : undefined;
   // Like Docker Compose, sanitize a directory name but not an explicit name.
   const fallback = posix
@@ -255,11 +260,15 @@ function checkProfiles(reader: Reader, input: LoadInput, services: MapNode): voi
       reader.warning(
         firstFileStart(input),
         "",
-        `no service has the profile '${profile}'${reader.near(profile, knownProfiles)}`,
+        `no service has the profile '${profile}'${reader.didYouMean(profile, knownProfiles)}`,
       );
 }
 
-function activeServices(reader: Reader, input: LoadInput, merged: MapNode): readonly (readonly [string, MapNode])[] {
+function readActiveServices(
+  reader: Reader,
+  input: LoadInput,
+  merged: MapNode,
+): readonly (readonly [string, MapNode])[] {
   const services = reader.map(get(merged, "services"), "services");
   if (services === undefined || services.entries.size === 0) {
     reader.problem(merged.at, "services", "there are no services");
@@ -276,7 +285,7 @@ function activeServices(reader: Reader, input: LoadInput, merged: MapNode): read
       return reader.problem(keyAt, path, "is not a valid service name: use letters, digits, dots, - and _") ?? [];
     const map = reader.map(node, path);
     if (map === undefined)
-      return written(node) === undefined ? (reader.problem(keyAt, path, "is empty: it needs an image") ?? []) : [];
+      return nonNull(node) === undefined ? (reader.problem(keyAt, path, "is empty: it needs an image") ?? []) : [];
     const profiles = reader.texts(get(map, "profiles"), `${path}.profiles`);
     const isActive =
       profiles.length === 0 ||

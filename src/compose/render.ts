@@ -10,7 +10,7 @@ import {
   type SourceLocation,
   textNode,
   withEntry,
-  written,
+  nonNull,
 } from "./tree/node.ts";
 
 const MAX_SOURCE_CHARS = 60;
@@ -42,7 +42,7 @@ function escapeControlCharacters(yaml: string): string {
 }
 
 function withName(merged: MapNode, name: string): MapNode {
-  return written(get(merged, "name")) === undefined ? withEntry(merged, "name", textNode(name, merged.at)) : merged;
+  return nonNull(get(merged, "name")) === undefined ? withEntry(merged, "name", textNode(name, merged.at)) : merged;
 }
 
 function toPlainValue(node: ComposeNode): unknown {
@@ -90,7 +90,7 @@ function toCommentedNode(node: ComposeNode): Node {
 function describeOrigin(at: SourceLocation, origin?: Origin): string {
   const location = `${at.file}:${at.line}`;
   if (origin === undefined) return location;
-  const text = origin.written.replaceAll(/\s+/g, " ");
+  const text = origin.sourceText.replaceAll(/\s+/g, " ");
   const truncated = text.length > MAX_SOURCE_CHARS ? `${text.slice(0, MAX_SOURCE_CHARS)}…` : text;
   const variables = Object.entries(origin.variables).map(
     ([name, from]) => `${name} ${from === "not set" ? from : `from ${from}`}`,

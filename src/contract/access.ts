@@ -51,7 +51,7 @@ export const listTokens = endpoint("GET /v1/tokens", {
 });
 
 export const createToken = endpoint("POST /v1/tokens", {
-  summary: "Creates a token. Only this answer contains its text",
+  summary: "Creates a token. Only this response contains the token string",
   access: "admin",
   body: tokenRequestSchema,
   answer: tokenCreatedSchema,

@@ -51,10 +51,11 @@ export type Api = {
     Name in keyof Contract as Contract[Name] extends AnyEndpoint ? Contract[Name]["route"] : never
   ]: Contract[Name];
 };
-/** The routes that respond with JSON. */
+/** The routes that respond with JSON. Only endpoints with another response format set `sends`. */
 export type JsonRoute = { [R in keyof Api]: Api[R]["sends"] extends undefined ? R : never }[keyof Api];
 /** The input of a route: its path and query parameters in one object, and its body. */
 export type RouteInput<R extends keyof Api> = ParamsOf<R> & QueryOf<Infer<Api[R]["query"]>> & BodyOf<Api[R]["body"]>;
 type QueryOf<Query> = string extends keyof Query ? unknown : Query;
 type BodyOf<Body> = Body extends z.ZodType ? { readonly body: Infer<Body> } : unknown;
+/** The response type of a route. `answer` is the endpoint's response schema. */
 export type ResponseOf<R extends keyof Api> = Infer<Api[R]["answer"]>;

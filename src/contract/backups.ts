@@ -50,11 +50,11 @@ const snapshotSchema = z
 export type SnapshotView = Infer<typeof snapshotSchema>;
 
 const readerNodeParameter = z.exactOptional(
-  shortText.openapi({ description: "the node that reads them; default: the volume's own" }),
+  shortText.openapi({ description: "the node that reads the repository; default: the volume's node" }),
 );
 
 export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
-  summary: "Backs up a volume now. The answer comes at once; the volume shows how it ends",
+  summary: "Backs up a volume now. Responds immediately; the volume's backup status shows the result",
   access: "deploy",
   ifMatch: true,
   body: z.strictObject({ repository: optional(shortText), node: optional(shortText) }).openapi("BackUpVolumeRequest"),
@@ -62,14 +62,16 @@ export const backUpVolume = endpoint("POST /v1/volumes/{ref}/backup", {
 });
 
 export const verifyVolumeBackup = endpoint("POST /v1/volumes/{ref}/backup/verify", {
-  summary: "Restores the newest backup of a volume beside it, compares both, and deletes the copy",
+  summary:
+    "Verifies the newest backup of a volume: restores it beside the volume, compares both, and deletes the restored data",
   access: "deploy",
   ifMatch: true,
   answer: volumeBackupSchema,
 });
 
 export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
-  summary: "Replaces the data of a volume by a backup. Its services stop once all of it has arrived",
+  summary:
+    "Replaces the data of a volume with a backup. The volume's services are stopped after the backup is downloaded",
   access: "deploy",
   ifMatch: true,
   body: z.strictObject({ snapshot: optional(shortText), node: optional(shortText) }).openapi("RestoreVolumeRequest"),
@@ -77,7 +79,7 @@ export const restoreVolume = endpoint("POST /v1/volumes/{ref}/restore", {
 });
 
 export const listSnapshots = endpoint("GET /v1/volumes/{ref}/snapshots", {
-  summary: "The backups of a volume, oldest first, as its repository has them now",
+  summary: "Lists the backups in a volume's repository, oldest first",
   access: "read",
   query: z.strictObject({ node: readerNodeParameter }),
   answer: z.array(snapshotSchema),

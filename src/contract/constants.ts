@@ -26,10 +26,10 @@ export const PROBES = {
 
 /** Maximum size of a config. Larger files belong in an image or a volume. */
 export const MAX_CONFIG_BYTES = 500 * 1024;
-/** A secret must be smaller than this. */
+/** Size limit of a secret. A secret must be smaller than this. */
 export const MAX_SECRET_BYTES = 500 * 1024;
 
-/** In lifecycle order. Within one attempt, a task only moves to later states. */
+/** The states of a task, in lifecycle order. Within one attempt, a task only moves to later states. */
 export const TASK_STATES = [
   "new",
   "pending",

@@ -8,7 +8,10 @@ export const controllerStatusSchema = z
   .object({
     name: text,
     state: z.enum(["idle", "running", "stopped"]),
-    /** Absent if the controller has not run yet. While one of its jobs waits for a retry, this is the failure of that job. */
+    /**
+     * The last run. Absent if the controller has not run yet. While a failed job waits for its retry, this field shows
+     * that failure.
+     */
     lastRun: optional(z.object({ at: timestamp, ok: z.boolean(), error: optional(text) })),
     /** Number of consecutive failures. Failures that are reported on a volume, a node or an image do not count. */
     failures: integer,

@@ -24,11 +24,12 @@ type EndpointOptions<Params, Query, Body, Answer, Sends> = {
   readonly params?: z.ZodType<Params>;
   readonly query?: Query;
   readonly body?: Body;
-  /** The request body is a streamed tar archive of any size instead of JSON. */
+  /** Set if the request body is a streamed tar archive of any size instead of JSON. */
   readonly takes?: "tar";
   /** The response schema. If absent, the response is 204 No Content, or has the format in `sends`. */
   readonly answer?: Answer;
   readonly status?: 201;
+  /** The format of the response, if it is not JSON. */
   readonly sends?: Sends;
   /**
    * The endpoint changes a record that has an index (its ETag), and honours If-Match. Other write endpoints reject the
@@ -52,9 +53,12 @@ export type Endpoint<R extends Route, Query, Body, Answer, Sends> = {
   readonly query: Query;
   /** The schema of the request body, or undefined if the endpoint has none. */
   readonly body: Body;
+  /** The format of the request body, if it is not JSON. */
   readonly takes: "tar" | undefined;
+  /** The response schema. */
   readonly answer: Answer;
   readonly status: 200 | 201 | 204;
+  /** The format of the response, if it is not JSON. */
   readonly sends: Sends;
   readonly ifMatch: boolean;
   readonly isCached: boolean;

@@ -39,32 +39,32 @@ export const listImages = endpoint("GET /v1/images", {
 });
 
 export const findMissingBlobs = endpoint("POST /v1/image-uploads", {
-  summary: "Tells which layers and configurations a push must send, and from which byte on",
+  summary: "Returns the layers and configurations that a push must upload, each with its start offset",
   access: "deploy",
   body: z.strictObject({ digests: z.array(digest).max(1_000), stack }).openapi("ImageUploadRequest"),
   answer: z.array(z.object({ digest: text, offset: integer }).openapi("MissingBlob")),
 });
 
 export const putBlob = endpoint("PUT /v1/image-uploads/{digest}", {
-  summary: "Takes a layer or configuration, or the next part of it, plain or with `Content-Encoding: gzip`",
+  summary: "Uploads a layer or configuration, or resumes its upload, uncompressed or with `Content-Encoding: gzip`",
   access: "deploy",
   params: z.object({ digest }),
   query: z.strictObject({
-    size: integerParam("bytes of the whole, uncompressed").unwrap(),
-    offset: integerParam("bytes that were sent before, uncompressed"),
+    size: integerParam("total uncompressed size in bytes").unwrap(),
+    offset: integerParam("uncompressed bytes that are already uploaded"),
   }),
   takes: "tar",
 });
 
 export const addImage = endpoint("POST /v1/images", {
-  summary: "Names an image whose configuration and layers have been sent",
+  summary: "Registers an uploaded image under a name",
   access: "deploy",
   body: z.strictObject({ name: z.string().max(1_024), config: digest, stack }).openapi("ImageRequest"),
   answer: imageSchema,
 });
 
 export const removeImage = endpoint("DELETE /v1/images/{name}", {
-  summary: "Removes a name and its images. Answers with those that stay because services need them",
+  summary: "Removes a name and its images. Returns the images that are retained because services use them",
   access: "deploy",
   query: z.strictObject({ stack }),
   answer: z.array(imageSchema),

@@ -21,7 +21,7 @@ const ingressRouteSchema = z
     tls: text,
     /** The state of the route's certificate. Absent without TLS. */
     certificate: optional(certificateStateSchema),
-    /** Why the certificate could not be issued or renewed. */
+    /** The last error in issuing or renewing the certificate. */
     trouble: optional(text),
     /** Names of the options that are set on the route. */
     options: z.array(text),
@@ -67,7 +67,7 @@ const ingressStatsSchema = z
         /** Full name of the service. */
         service: text,
         total: trafficStatsSchema,
-        /** The nodes that answered, sorted by name. */
+        /** The nodes that responded, sorted by name. `figures` are the node's traffic statistics. */
         nodes: z.array(z.object({ node: text, figures: trafficStatsSchema })),
       }),
     ),
@@ -83,7 +83,10 @@ const certificateSchema = z
     name: text,
     source: z.enum(["acme", "internal", "own"]),
     hosts: z.array(text),
-    /** `valid`: a certificate exists. `waiting`: it has been requested. `failing`: it could not be issued. */
+    /**
+     * `valid`: a certificate exists. `waiting`: it has been requested. `failing`: it could not be issued. `trouble`,
+     * below, is the last error.
+     */
     state: certificateStateSchema,
     issuer: optional(text),
     notBefore: optional(timestamp),

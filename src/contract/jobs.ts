@@ -16,8 +16,7 @@ const runSchema = z
     createdAt: timestamp,
     endedAt: optional(timestamp),
     /**
-     * The run's scheduled time. `missed` is the number of earlier scheduled runs that were missed and that this run
-     * replaces.
+     * The run's scheduled time. `missed` counts the earlier scheduled times that were missed; this run replaces them.
      */
     tickAt: optional(timestamp),
     missed: optional(integer),
@@ -104,6 +103,6 @@ export const resumeJob = endpoint("POST /v1/jobs/{ref}/resume", {
 export const getJobLogs = endpoint("GET /v1/jobs/{ref}/logs", {
   summary: "Logs of one run, by default the latest: events `log` and `note`",
   access: "read",
-  query: logQuery.extend({ run: integerParam("of this run") }),
+  query: logQuery.extend({ run: integerParam("number of the run") }),
   sends: "events",
 });

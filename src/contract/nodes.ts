@@ -27,8 +27,8 @@ const nodeSchema = z
      */
     message: text,
     /**
-     * Why the node's container engine cannot be used, and what to do. Absent while the engine answers, and while the
-     * node is disconnected.
+     * The error of the node's container engine, with a hint. Absent while the engine responds, and while the node is
+     * disconnected.
      */
     engineTrouble: optional(text),
     /**
@@ -37,13 +37,13 @@ const nodeSchema = z
      */
     needsUpgrade: optional(z.literal(true)),
     /**
-     * Set if the node refuses this coordinator because it has followed another one. The message includes the command
-     * that fixes it.
+     * Set if the node refuses this coordinator because it has accepted another coordinator. The message includes the
+     * command that fixes the problem.
      */
     refusal: optional(text),
     /**
-     * True if the node has not applied its routes (its network configuration) within the time that a graceful stop
-     * waits for that.
+     * True if the node is late in applying its routes (its network configuration). The limit is the time that a
+     * graceful stop waits for routes.
      */
     routesStale: z.boolean(),
     unseenSince: optional(timestamp),
@@ -209,7 +209,7 @@ export type JoinProgress = {
 
 export type JoinResult = { readonly node: NodeView } | { readonly problem: Problem };
 
-/** The longest drain deadline: one week. A user would forget a longer one. */
+/** The longest drain deadline: one week. A user would forget a longer deadline. */
 const MAX_DRAIN_MS = 7 * 86_400_000;
 
 const nodePatchSchema = z
@@ -254,14 +254,14 @@ export const joinNode = endpoint("POST /v1/nodes", {
 });
 
 export const listJoins = endpoint("GET /v1/joins", {
-  summary: "Hosts that join now, and what is being done on them",
+  summary: "Lists the hosts that are joining, with their current steps",
   access: "read",
   answer: z.array(joiningHostSchema),
 });
 
 export const upgradeNode = endpoint("POST /v1/nodes/{ref}/upgrade", {
   summary:
-    "Brings a node's agent to the coordinator's version, or to the one before it; containers go on. Events as in joinNode",
+    "Upgrades a node's agent to the coordinator's version, or downgrades it to the previous version; containers keep running. Events as in joinNode",
   access: "admin",
   ifMatch: true,
   body: nodeUpgradeSchema,
@@ -277,7 +277,7 @@ export const getNode = endpoint("GET /v1/nodes/{ref}", {
 });
 
 export const updateNode = endpoint("PATCH /v1/nodes/{ref}", {
-  summary: "Changes name, availability, labels or address; `active` takes back confirm-dead",
+  summary: "Changes name, availability, labels or address; `active` undoes confirm-dead",
   access: "admin",
   ifMatch: true,
   body: nodePatchSchema,
@@ -286,29 +286,29 @@ export const updateNode = endpoint("PATCH /v1/nodes/{ref}", {
 });
 
 export const removeNode = endpoint("DELETE /v1/nodes/{ref}", {
-  summary: "Takes away what davit put on a node, and the node from the cluster: events as in joinNode",
+  summary: "Uninstalls davit from a node and removes the node from the cluster: events as in joinNode",
   access: "admin",
   ifMatch: true,
   query: z.strictObject({
-    force: booleanParam("remove the node though it cannot be reached"),
+    force: booleanParam("remove the node even if it is unreachable"),
     volumes: booleanParam("delete its volumes and their data too"),
   }),
   sends: "events",
 });
 
 export const listRemovedNodes = endpoint("GET /v1/removed-nodes", {
-  summary: "Removed nodes whose hosts are still to be cleaned, or have data that services wait for",
+  summary: "Lists removed nodes whose hosts still need cleanup or hold data that services need",
   access: "read",
   answer: z.array(removedNodeSchema),
 });
 
 export const abandonRemovedNode = endpoint("DELETE /v1/removed-nodes/{ref}", {
-  summary: "Gives up the host of a removed node: it is not cleaned, and no data is deleted there",
+  summary: "Abandons the host of a removed node: it is not cleaned up, and no data is deleted there",
   access: "admin",
 });
 
 export const confirmDead = endpoint("POST /v1/nodes/{ref}/confirm-dead", {
-  summary: "States that a node will not come back, so that its tasks are replaced at once",
+  summary: "Confirms that a node is dead, so that its tasks are replaced at once",
   access: "admin",
   ifMatch: true,
   answer: nodeSchema,
@@ -316,24 +316,24 @@ export const confirmDead = endpoint("POST /v1/nodes/{ref}/confirm-dead", {
 });
 
 export const listNodeTasks = endpoint("GET /v1/nodes/{ref}/tasks", {
-  summary: "The present tasks of a node",
+  summary: "Lists the current tasks of a node",
   access: "read",
   answer: z.array(taskSchema),
   isCached: true,
 });
 
 export const checkNode = endpoint("POST /v1/nodes/{ref}/check", {
-  summary: "Measures the way from a node to another, through the mesh, and says what is wrong with it",
+  summary: "Tests the mesh connection from one node to another, and reports its problems",
   access: "admin",
   query: z.strictObject({
-    peer: z.string().min(1).max(63).openapi({ description: "the other node: name, id or the beginning of an id" }),
-    throughput: booleanParam("send for a second as much as the line bears"),
+    peer: z.string().min(1).max(63).openapi({ description: "the other node: name, ID or start of the ID" }),
+    throughput: booleanParam("measure the throughput by saturating the connection for one second"),
   }),
   answer: peerCheckSchema,
 });
 
 export const getNodeState = endpoint("GET /v1/nodes/{ref}/state", {
-  summary: "What the agent of a node holds and sees, for looking into a fault",
+  summary: "The stored and observed state of a node's agent, for debugging",
   access: "admin",
   answer: z.unknown(),
 });

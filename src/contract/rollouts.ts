@@ -21,7 +21,7 @@ const rolloutSchema = z
     /** The same as `state`, except that a paused rollout shows the state in which it was paused. */
     phase: rolloutStateSchema,
     isUnderWay: z.boolean(),
-    /** True if the rollout continues only when a user promotes it. */
+    /** True if the rollout continues only when a user promotes it. In `progress`, below, `of` is the total. */
     waitsForPromotion: z.boolean(),
     message: text,
     progress: optional(z.object({ done: integer, of: integer })),
@@ -49,7 +49,7 @@ const versionSchema = z.object({
   comparedTo: optional(integer),
   changes: z.array(text),
 });
-/** A stored version of a service: who created it and why, and the outcome of its rollout. */
+/** A stored version of a service: who created it (`by`) and why, and the outcome of its rollout. */
 export type VersionHistoryView = Infer<typeof versionSchema>;
 
 const rolloutDetailSchema = z
@@ -64,7 +64,7 @@ const rolloutDetailSchema = z
 export type RolloutDetailView = Infer<typeof rolloutDetailSchema>;
 
 export const listRollouts = endpoint("GET /v1/rollouts", {
-  summary: "Lists the latest rollout of each service, those in progress first",
+  summary: "Lists the latest rollout of each service, with running rollouts first",
   access: "read",
   query: z.strictObject({ stack: z.exactOptional(z.string()) }),
   answer: z.array(rolloutSchema),
@@ -79,7 +79,7 @@ export const getRollout = endpoint("GET /v1/rollouts/{ref}", {
 });
 
 export const pauseRollout = endpoint("POST /v1/rollouts/{ref}/pause", {
-  summary: "Pauses a rollout: task updates in progress finish, no new ones start",
+  summary: "Pauses a rollout: task updates in progress finish, no new task updates start",
   access: "deploy",
   ifMatch: true,
   answer: serviceSchema,

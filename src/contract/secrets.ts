@@ -40,14 +40,14 @@ export const listSecrets = endpoint("GET /v1/secrets", {
 });
 
 export const getSecret = endpoint("GET /v1/secrets/{name}", {
-  summary: "One secret with the services that have it, without its value",
+  summary: "One secret with the services that use it, without its value",
   access: "read",
   answer: secretSchema,
   etag: true,
 });
 
 export const putSecret = endpoint("PUT /v1/secrets/{name}", {
-  summary: "Makes a secret that stacks share, or changes its value and updates the services that have it",
+  summary: "Creates a shared secret, or changes its value and updates the services that use it",
   access: "deploy",
   ifMatch: true,
   body: secretRequestSchema,
@@ -56,7 +56,7 @@ export const putSecret = endpoint("PUT /v1/secrets/{name}", {
 });
 
 export const removeSecret = endpoint("DELETE /v1/secrets/{name}", {
-  summary: "Removes a secret that no service has",
+  summary: "Removes a secret that no service uses",
   access: "deploy",
   ifMatch: true,
 });

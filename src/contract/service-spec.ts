@@ -35,7 +35,7 @@ export const portSchema = z.strictObject({
   target: z.int(),
   /**
    * The range of host ports; `from` equals `to` for a single port. In mode `ingress` the service gets one port of the
-   * range on all nodes. In mode `host` each task gets one on its node.
+   * range on all nodes. In mode `host` each task gets a port of the range on its node.
    */
   published: z.strictObject({ from: z.int(), to: z.int() }),
   protocol,
@@ -138,8 +138,8 @@ const templateSchema = z.strictObject({
   ports: z.array(portSchema).max(MAX_ITEMS),
   networks: z.array(attachmentSchema).max(MAX_ITEMS),
   /**
-   * How long a task without a health check must run to count as healthy. The value 1,000 stands for "not set": the task
-   * is then ready when it listens on its ports.
+   * How long a task without a health check must run to count as healthy. The value 1,000 means "not set": the task is
+   * then ready when it listens on its ports.
    */
   settleMs: durationMs,
   /**
@@ -183,7 +183,10 @@ const allowedCallerSchema = z.strictObject({
 });
 export type AllowedCaller = Infer<typeof allowedCallerSchema>;
 
-/** How other services reach a service. Absent fields mean the defaults. Changing these settings replaces no task. */
+/**
+ * The endpoint settings (the field `reach`): how other services connect to a service. Absent fields mean the defaults.
+ * Changing these settings replaces no task.
+ */
 const endpointSpecSchema = z.strictObject({
   /** Additional DNS names for the service on its networks. */
   names: optional(texts),
@@ -249,7 +252,7 @@ export const serviceSpecSchema = z
     /** The fields of `template.health` that override the image's own HEALTHCHECK, if that check is used. */
     imageCheck: optional(z.array(z.enum(HEALTH_TIMING_FIELDS)).max(MAX_ITEMS)),
     /**
-     * The TCP ports from `expose`, used for readiness if nothing else shows when a task is ready. Not part of the
+     * The TCP ports from `expose`. They are used as the readiness check if the task has no other check. Not part of the
      * template, so a change replaces no task.
      */
     exposed: optional(z.array(count).max(MAX_ITEMS)),

@@ -25,8 +25,8 @@ const endpointsSchema = z
         address: text,
         weight: integer,
         /**
-         * `in`: the task gets new connections. `waiting`: it is not ready. `out`: it is being removed and gets no new
-         * connections.
+         * The load-balancing state. `in`: the task gets new connections. `waiting`: it is not ready. `out`: it is being
+         * removed and gets no new connections.
          */
         standing: z.enum(["in", "waiting", "out"]),
       }),
@@ -247,7 +247,7 @@ export const rollbackService = endpoint("POST /v1/services/{ref}/rollback", {
 });
 
 export const removeService = endpoint("DELETE /v1/services/{ref}", {
-  summary: "Removes a service, and answers with its last state",
+  summary: "Removes a service, and returns its last state",
   access: "deploy",
   ifMatch: true,
   answer: serviceSchema,

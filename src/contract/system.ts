@@ -30,7 +30,10 @@ const eventSubjectSchema = z.object({ kind: text, id: text, name: text });
 const recoverySchema = z
   .object({
     key: text,
-    /** The state backup on each node. `at` is absent until this coordinator has sent a backup since it started. */
+    /**
+     * The state backup on each node. `at` is absent if this coordinator has sent no backup to the node since it
+     * started.
+     */
     copies: z.array(
       z.object({ node: text, at: optional(timestamp), sizeBytes: optional(integer), problem: optional(text) }),
     ),
@@ -105,7 +108,7 @@ const serviceIdsParam = z
 const lastParam = optional(
   z.coerce.number().pipe(z.int().min(1).max(1_000)).openapi({
     type: "integer",
-    description: "begin with the newest N that are stored, at most 1000; not with `since`",
+    description: "start with the newest N stored entries, at most 1000; cannot be combined with `since`",
   }),
 );
 
@@ -136,7 +139,7 @@ export const getEvents = endpoint("GET /v1/events", {
 });
 
 export const getAudit = endpoint("GET /v1/audit", {
-  summary: "Who changed what, oldest first",
+  summary: "The audit log, oldest first",
   access: "admin",
   query: z.strictObject({
     since: integerParam("start after this sequence number"),
@@ -154,7 +157,7 @@ export const getBackup = endpoint("GET /v1/backup", {
 });
 
 export const getRecovery = endpoint("GET /v1/recovery", {
-  summary: "Key that opens the copies of the coordinator's state on the nodes, and how old they are",
+  summary: "The recovery key, which decrypts the state backups on the nodes, and the age of each backup",
   access: "admin",
   answer: recoverySchema,
 });

@@ -61,7 +61,7 @@ const usageHistorySchema = z
 export type UsageHistoryView = Infer<typeof usageHistorySchema>;
 
 export const getUsage = endpoint("GET /v1/usage", {
-  summary: "What nodes, services and tasks use now: CPU, memory, network, requests",
+  summary: "Current resource usage of nodes, services and tasks: CPU, memory, network, requests",
   access: "read",
   answer: usageSchema,
 });
@@ -76,7 +76,7 @@ export const getUsageHistory = endpoint("GET /v1/usage/history", {
       z.coerce
         .number()
         .pipe(z.int().min(1).max(86_400))
-        .openapi({ type: "integer", description: "how far back; default: 3600, maximum: 86400" }),
+        .openapi({ type: "integer", description: "length of the history in seconds; default: 3600, maximum: 86400" }),
     ),
   }),
   answer: usageHistorySchema,

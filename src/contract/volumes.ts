@@ -29,9 +29,12 @@ const volumeSchema = z
      * Names of removed nodes whose hosts have the volume's data. Its services wait for them. Absent if there are none.
      */
     removedNodes: optional(z.array(text)),
-    /** Names of the nodes with stale data of the volume, which nothing uses. Absent if there are none. */
+    /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */
     oldOn: optional(z.array(text)),
-    /** It holds the data that an import or a restore replaced in another volume at that time. Absent: an ordinary volume. */
+    /**
+     * Set if this volume holds the previous data of another volume, which an import or a restore replaced. Gives that
+     * volume's name and the time.
+     */
     replaced: optional(z.object({ volume: text, at: z.iso.datetime() })),
     /** The volume replica (a second copy of the data on another node), if `x-davit.copies` asks for one. */
     copy: optional(
@@ -50,8 +53,8 @@ const volumeSchema = z
         from: optional(text),
         to: text,
         /**
-         * True if the volume's services are stopped until the data is in place. False if they keep running while it is
-         * copied.
+         * True if the volume is locked: its services are stopped until the data is in place. False if they keep running
+         * during the copy.
          */
         isHeld: z.boolean(),
         /** Why the last attempt failed. Absent if none has failed. */
@@ -112,7 +115,7 @@ const volumeDeletionSchema = z
     ),
   })
   .openapi("VolumeDeletion");
-/** A pending deletion of volume data that has not finished on all nodes. */
+/** A deletion of volume data that has not finished on all nodes. `askedAt` is when it was requested. */
 export type VolumeDeletionView = Infer<typeof volumeDeletionSchema>;
 
 const forgetVolumeSchema = z.strictObject({ node: optional(shortText) }).openapi("ForgetVolumeRequest");
@@ -136,29 +139,30 @@ export const getVolume = endpoint("GET /v1/volumes/{ref}", {
 });
 
 export const removeVolume = endpoint("DELETE /v1/volumes/{ref}", {
-  summary: "Removes a volume that nothing uses. Its data stays on the nodes, unless it is to be deleted too",
+  summary: "Removes an unused volume. Its data stays on the nodes unless `data` is set",
   access: "deploy",
   ifMatch: true,
   query: z.strictObject({ data: booleanParam("delete its data on all nodes") }),
 });
 
 export const removeOldCopies = endpoint("DELETE /v1/volumes/{ref}/old-copies", {
-  summary: "Deletes old copies of a volume's data, which a move or a forget has left on nodes",
+  summary: "Deletes the stale data of a volume that `volume move` or `volume forget` has left on nodes",
   access: "deploy",
   ifMatch: true,
 });
 
 export const listVolumeSizes = endpoint("GET /v1/volume-sizes", {
-  summary: "How much room the data of volumes takes up; the nodes are asked now, which may take seconds",
+  summary: "Returns the disk usage of volumes. It queries the nodes, which may take seconds",
   access: "read",
   query: z.strictObject({
-    volume: z.exactOptional(shortText.openapi({ description: "name or id of the only volume to ask for" })),
+    volume: z.exactOptional(shortText.openapi({ description: "only this volume: name or ID" })),
   }),
   answer: z.array(volumeSizeSchema),
 });
 
 export const forgetVolume = endpoint("POST /v1/volumes/{ref}/forget", {
-  summary: "Gives up a volume's data where it is: its services start empty, or with what another node has",
+  summary:
+    "Abandons a volume's data on its current node: its services start with an empty volume, or with the data on another node",
   access: "deploy",
   ifMatch: true,
   body: forgetVolumeSchema,
@@ -167,19 +171,21 @@ export const forgetVolume = endpoint("POST /v1/volumes/{ref}/forget", {
 
 export const promoteVolume = endpoint("POST /v1/volumes/{ref}/promote", {
   summary:
-    "Starts the services of a volume from its second copy, because its node is lost. What was written since that copy stays on the lost node alone",
+    "Starts the services of a volume from its second copy, because its node is lost. Data written since the last sync remains only on the lost node",
   access: "deploy",
   ifMatch: true,
   answer: volumeSchema,
 });
 
 const nodeQuery = z.strictObject({
-  node: z.exactOptional(shortText.openapi({ description: "the node, if the data is on several or on none" })),
+  node: z.exactOptional(
+    shortText.openapi({ description: "the node to use; needed unless exactly one node has the data" }),
+  ),
 });
 
 export const exportVolume = endpoint("GET /v1/volumes/{ref}/data", {
   summary:
-    "The data of a volume as a tar archive. Files that change meanwhile are in it as they were when they were read",
+    "The data of a volume as a tar archive. It is not a snapshot: each file has its content from the time it was read",
   access: "deploy",
   query: nodeQuery,
   answer: z.string().openapi({ format: "binary" }),
@@ -188,7 +194,7 @@ export const exportVolume = endpoint("GET /v1/volumes/{ref}/data", {
 
 export const importVolume = endpoint("PUT /v1/volumes/{ref}/data", {
   summary:
-    "Replaces the data of a volume by a tar archive. Its services stop once all of it has arrived, and start when it is in place",
+    "Replaces the data of a volume with a tar archive. The volume's services stop after the upload is complete, and start again when the data is in place",
   access: "deploy",
   ifMatch: true,
   query: nodeQuery.extend({ allowEmpty: booleanParam("accept an archive without files, which empties the volume") }),
@@ -198,7 +204,7 @@ export const importVolume = endpoint("PUT /v1/volumes/{ref}/data", {
 
 export const moveVolume = endpoint("POST /v1/volumes/{ref}/move", {
   summary:
-    "Moves a volume to another node, by default the best one, with those that its services mount beside it. They run while most of the data is copied. To cancel a move, give the node that has the data now",
+    "Moves a volume to another node, by default chosen by the scheduler, together with the other volumes of its services. The services keep running while most of the data is copied. To cancel a move, specify the node that currently has the data",
   access: "deploy",
   ifMatch: true,
   body: z.strictObject({ node: optional(shortText) }).openapi("MoveVolumeRequest"),

@@ -45,7 +45,7 @@ export async function initializeState(input: {
   const { store, loaded, clock, random, initialRecords, fatal } = input;
   const chain = await beginEpoch(store, loaded, random);
   const epoch = chain.at(-1);
-  invariant(epoch !== undefined, "an epoch was begun");
+  invariant(epoch !== undefined, "the chain contains the new epoch");
   const { state } = loaded;
   let { revision } = loaded;
   const changes = initialRecords === undefined ? [] : await initialRecords(state);

@@ -1,5 +1,5 @@
-// Writes denied requests to the audit log. They are aggregated in memory and written every few seconds, so a client
-// that is denied ten thousand times causes one entry and no disk load.
+// Writes denied requests (refusals) to the audit log. They are aggregated in memory and written every few seconds. Ten
+// thousand denied requests from one client therefore cause one entry and no disk load.
 
 import type { AuditDraft } from "../core/model/records.ts";
 import { addRefusal, type Refusals } from "../core/model/refusals.ts";
@@ -10,7 +10,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "./controller
 export const FLUSH_INTERVAL_MS = 5_000;
 
 type AuditLogControllerInput = {
-  readonly store: Pick<Store, "refused">;
+  readonly store: Pick<Store, "recordRefusals">;
   readonly epoch: number;
 };
 
@@ -40,7 +40,7 @@ export class AuditLogController extends Controller {
     this.#pending = new Map();
     const { store, epoch } = this.#input;
     try {
-      await store.refused(epoch, refusals);
+      await store.recordRefusals(epoch, refusals);
     } catch (error) {
       for (const refusal of refusals) addRefusal(this.#pending, refusal);
       throw error;

@@ -82,7 +82,7 @@ export function commandContextFactory(
 /** Creates the backend of the API for the real coordinator. */
 export function createBackend(input: BackendInput): Backend {
   const { queue, store, coordinator, clock } = input;
-  const lastUsed = new Map<TokenId, number>();
+  const tokenLastUsedMs = new Map<TokenId, number>();
   const context = commandContextFactory(input);
   return {
     world: () => coordinator.worldOf(queue.state),
@@ -134,8 +134,8 @@ export function createBackend(input: BackendInput): Backend {
     sealSecret: input.sealSecret,
     sealCertificate: (...args) => sealCertificate(input, ...args),
     jitterOf: input.jitterOf,
-    recordTokenUse: (id) => void lastUsed.set(id, clock.nowMs()),
-    tokenLastUsedMs: (id) => lastUsed.get(id),
+    recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
+    tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
   };
 }
 
@@ -174,9 +174,13 @@ function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; rea
   const task = input.queue.state.task.get(id);
   if (task === undefined) throw new DavitError("not_found", `there is no task ${id} any more`);
   if (task.nodeId === undefined) {
-    throw new DavitError("unavailable", `cannot reach task ${id}: it has no node yet: ${task.waiting ?? "it waits"}`, {
-      hint: "see what it waits for: davit service ps",
-    });
+    throw new DavitError(
+      "unavailable",
+      `cannot reach task ${id}: it has no node yet: ${task.waiting ?? "it is pending"}`,
+      {
+        hint: "see what it waits for: davit service ps",
+      },
+    );
   }
   return { task, node: nodeOf(input, task.nodeId) };
 }
@@ -211,7 +215,7 @@ function execQuery({ argv, tty, cols, rows, user, workingDir }: TaskExecOptions)
   };
 }
 
-/** Removing a node times out if none of its tasks stops for this long. */
+/** Timeout for a drain without progress. The removal of a node fails if none of its tasks stops within this time. */
 const DRAIN_TIMEOUT_MS = 120_000;
 const DRAIN_POLL_INTERVAL_MS = 100;
 
@@ -236,15 +240,20 @@ async function drainAndRemoveNode(
   try {
     if (!options.force) await waitForDrain(input, node, report);
     const mode = options.volumes ? "with-volumes" : "keep-volumes";
-    const deleted = await removeHost({ shell: await input.shell(node), mode, nowMs: () => clock.bootMs(), report });
-    removal = { isCleaned: true, deleted: new Set(deleted) };
+    const deletedVolumes = await removeHost({
+      shell: await input.shell(node),
+      mode,
+      nowMs: () => clock.bootMs(),
+      report,
+    });
+    removal = { isCleaned: true, deleted: new Set(deletedVolumes) };
   } catch (error) {
     if (!options.force) throw error;
     const message = `${node.name} was not cleaned; davit tries again when the host answers: ${reasonOf(error)}`;
     report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
   }
   const { result } = await queue.commit((state) => removeNode(id, removal)(state, context()));
-  const message = describeRemainingVolumes(queue.state, result.staying);
+  const message = describeRemainingVolumes(queue.state, result.remainingVolumes);
   if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
 }
 

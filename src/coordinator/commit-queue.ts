@@ -29,7 +29,7 @@ export type CommitResult<Result> = {
 
 export type CommitListener = (changes: readonly Change[], revision: number, events: readonly DavitEvent[]) => void;
 
-/** Maximum number of mutations in one transaction. Limits how many fail together if one precondition fails. */
+/** Maximum number of mutations in one transaction. If one precondition fails, all of them fail. */
 const MAX_BATCH_SIZE = 64;
 /**
  * Maximum number of pending mutations. Further ones are rejected, so that a slow disk causes errors instead of
@@ -130,13 +130,13 @@ export class CommitQueue {
   #prepare(batch: readonly PendingCommit[]): PreparedCommit[] {
     const corrections = this.#clockCorrections();
     // A mutation must see the changes of earlier mutations in its batch.
-    const scratch = batch.length + corrections.length > 1 ? copyState(this.#state) : undefined;
+    const draftState = batch.length + corrections.length > 1 ? copyState(this.#state) : undefined;
     const prepared: PreparedCommit[] = [...corrections];
-    for (const { request } of corrections) if (scratch !== undefined) applyChanges(scratch, request.changes);
+    for (const { request } of corrections) if (draftState !== undefined) applyChanges(draftState, request.changes);
     for (const pending of batch) {
       try {
-        const request = pending.mutate(scratch ?? this.#state);
-        if (scratch !== undefined) applyChanges(scratch, request.changes);
+        const request = pending.mutate(draftState ?? this.#state);
+        if (draftState !== undefined) applyChanges(draftState, request.changes);
         prepared.push({ ...pending, request });
       } catch (error) {
         pending.reject(error);
@@ -199,7 +199,7 @@ export class CommitQueue {
 }
 
 /**
- * Returns the preconditions that the store can check, which are those on the state before the batch. A precondition is
+ * Returns the preconditions (`guards`) that the store can check against the state before the batch. A precondition is
  * skipped if an earlier request in the batch changes its record, because the mutation has already seen that change.
  */
 function storePreconditions(requests: readonly CommitRequest[]): readonly Precondition[] {

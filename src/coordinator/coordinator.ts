@@ -50,8 +50,8 @@ export type CoordinatorInput = {
 };
 
 /**
- * The number of sessions opened with a node, and whether the node is ready and has applied routes since its latest
- * session opened.
+ * `sessionCount` is the number of sessions opened with a node. `isSettled` is true if the node is ready and has applied
+ * routes in its latest session.
  */
 export type ConnectionStatus = { readonly sessionCount: number; readonly isSettled: boolean };
 
@@ -67,11 +67,11 @@ export class Coordinator {
   readonly #taskIndex: NodeTaskIndex;
   readonly #assignments: AssignmentDocuments;
   readonly #routes: RoutesDocuments;
-  readonly #observations: ReportBatcher;
+  readonly #reports: ReportBatcher;
   readonly #presence: PresenceController;
   readonly #sessions: Sessions;
   readonly #votes: CoordinatorVotes;
-  readonly #leaving: LeavingNodes;
+  readonly #leavingNodes: LeavingNodes;
   readonly #scheduler: SchedulerController;
   readonly #scaleToZero: ScaleToZeroController;
   readonly #listeners = new Set<() => void>();
@@ -86,8 +86,8 @@ export class Coordinator {
     this.#taskIndex = new NodeTaskIndex(queue.state);
     this.#assignments = new AssignmentDocuments({ hasher, unseal: input.unseal });
     this.#routes = new RoutesDocuments(hasher, queue.state, input.unseal, log.with({ part: "routes" }));
-    this.#observations = new ReportBatcher(queue, clock, log.with({ part: "observations" }));
-    this.#leaving = new LeavingNodes({
+    this.#reports = new ReportBatcher(queue, clock, log.with({ part: "observations" }));
+    this.#leavingNodes = new LeavingNodes({
       queue,
       log: log.with({ part: "leaving" }),
       sendMovingCount: (id, tasks) => this.#sessions.sendMovingCount(id, tasks),
@@ -103,14 +103,14 @@ export class Coordinator {
     this.#scheduler = new SchedulerController(context, {
       random,
       nextRunTime: input.nextRunTime,
-      onIdle: () => this.#leaving.sendCounts(),
+      onIdle: () => this.#leavingNodes.sendCounts(),
     });
     this.#scaleToZero = new ScaleToZeroController(context);
     this.#votes = this.#createVotes();
     this.#sessions = this.#createSessions();
     this.#presence = new PresenceController(context, {
       probeThrough: (id) => this.#sessions.probeThrough(id),
-      isLeaving: (id) => this.#leaving.ids.has(id),
+      isLeaving: (id) => this.#leavingNodes.ids.has(id),
       isRefusing: (id) => this.refusalOf(id) !== undefined,
       onChange: () => {
         this.#lastApplied = undefined;
@@ -138,13 +138,16 @@ export class Coordinator {
     });
   }
 
-  /** Returns the planner's input: a committed state plus runtime data that is not stored, such as node presence. */
+  /**
+   * Returns the planner's input: a committed state plus runtime data that is not stored, such as node presence and
+   * metrics (`measured`).
+   */
   worldOf(state: State): World {
     return {
       state,
       presence: this.#presence.presence,
       connecting: this.#presence.connecting,
-      leaving: this.#leaving.ids,
+      leaving: this.#leavingNodes.ids,
       measured: this.#metrics,
       progress: this.#progress,
       silentMs: this.#presence.silentMs,
@@ -201,7 +204,7 @@ export class Coordinator {
     return nodesBehind(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
   }
 
-  /** Returns the network errors that nodes have reported, keyed by node name. */
+  /** Returns the network errors that nodes have reported (`networkTrouble` in their status), keyed by node name. */
   networkErrors(): ReadonlyMap<string, string> {
     const { state } = this.#input.queue;
     const errors = [...state.node.values()].map(
@@ -234,18 +237,24 @@ export class Coordinator {
       this.#connections.delete(id);
       this.#metrics.delete(id);
       this.#progress.delete(id);
-      this.#leaving.setLeaving(id, false);
+      this.#leavingNodes.setLeaving(id, false);
       onNodeRemoved(id);
     }
   }
 
-  /** Scans all nodes, so it runs once per event loop turn, however many nodes have reported. */
+  /**
+   * Wakes the scheduler if the nodes have applied newer routes. This scans all nodes, so it runs at most once per event
+   * loop turn.
+   */
   #checkAppliedRevisions(): void {
     this.#isRoutesCheckScheduled = false;
-    const previous = this.#lastApplied;
+    const previousRevisions = this.#lastApplied;
     this.#lastApplied = this.#appliedRevisions();
     // The planner depends only on these two values.
-    if (this.#lastApplied.byLiveNodes !== previous?.byLiveNodes || this.#lastApplied.byAllNodes !== previous.byAllNodes)
+    if (
+      this.#lastApplied.byLiveNodes !== previousRevisions?.byLiveNodes ||
+      this.#lastApplied.byAllNodes !== previousRevisions.byAllNodes
+    )
       this.#scheduler.recheckClusterWide();
   }
 
@@ -305,19 +314,23 @@ export class Coordinator {
     });
   }
 
+  /**
+   * Returns the handlers for the agents' reports. In frames, `gone` lists removed tasks, `measured` holds the node's
+   * metrics, and `workApplied` is the applied revision of the assignments.
+   */
   #sessionEvents(): SessionEvents {
     const { clock } = this.#input;
     return {
       onHeartbeat: (id) => this.#presence.heartbeat(id),
       onWelcome: (id, { node, tasks }) => {
         this.#votes.recordAcceptance(id);
-        const committed = this.#observations.commitFirstReport(id, node, tasks);
+        const committed = this.#reports.commitFirstReport(id, node, tasks);
         // Wait for the commit only if the node was lost. The stored status of other nodes is recent enough, and their
         // heartbeats must count even while the disk is slow.
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
       },
-      onTaskStatuses: (id, frame) => this.#observations.tasks(id, frame.tasks, frame.gone),
-      onNodeFacts: (id, facts) => this.#observations.facts(id, facts),
+      onTaskStatuses: (id, frame) => this.#reports.addTaskStatuses(id, frame.tasks, frame.gone),
+      onNodeFacts: (id, facts) => this.#reports.facts(id, facts),
       onMetrics: (id, frame) => void this.#metrics.set(id, frame.measured),
       onActivity: (id, frame) => this.#scaleToZero.recordActivity(id, frame),
       onProgress: (id, progress) => {
@@ -328,14 +341,14 @@ export class Coordinator {
         this.#isRoutesCheckScheduled = true;
       },
       onLeaving: (id, isLeaving) => {
-        this.#leaving.setLeaving(id, isLeaving);
+        this.#leavingNodes.setLeaving(id, isLeaving);
         this.#notifyListeners();
       },
       onClosed: (session, reason) => {
         this.#input.log.info("node disconnected", { node: session.node.name, reason });
         this.#sessions.sessionClosed(session, reason);
         if (this.#sessions.isOpen(session.node.id)) return;
-        this.#leaving.onSessionClosed(session.node.id);
+        this.#leavingNodes.onSessionClosed(session.node.id);
         this.#presence.contactLost(session.node.id);
       },
       onRefused: (id, message) => this.#votes.recordRefusal(id, message),

@@ -47,7 +47,7 @@ export type SshConnections = {
 
 export function openSshConnections(state: State, unseal: (sealed: string) => string): SshConnections {
   const key = state.clusterKey.get("cluster");
-  invariant(key !== undefined, "a cluster that has begun has a key");
+  invariant(key !== undefined, "an initialised cluster has an SSH key");
   const clusterKey = { publicKey: key.publicKey, privateKey: unseal(key.sealedPrivateKey) };
   const handshakeLimits = new HandshakeLimits();
   return { clusterKey, handshakeLimits, links: new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits }) };
@@ -89,8 +89,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     joins: new NodeJoiner({
       ...input,
       issuerKeys: () => trust.issuerKeys(),
-      contact: coordinator,
-      pauseCleaning: () => hostCleanup.pause(),
+      connections: coordinator,
+      pauseCleanup: () => hostCleanup.pause(),
     }),
     upgrades: new AgentUpgrades({ ...input, agentShell }),
     calls: createAgentCalls(agents),

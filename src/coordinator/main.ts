@@ -131,7 +131,9 @@ async function serve(options: UpOptions): Promise<number> {
 
   const failure = await shutdown.promise;
   if (failure === undefined) await components.runner.flush();
-  components.runner.stop(failure === undefined ? "the coordinator stops; containers keep running" : failure.message);
+  components.runner.stop(
+    failure === undefined ? "the coordinator is stopping; containers keep running" : failure.message,
+  );
   await api.stop();
   await data.queue.close("the coordinator is stopping");
   components.links.close();
@@ -169,11 +171,11 @@ async function openData(options: UpOptions, adapters: Adapters, fatal: (error: D
     const initialized = await loadState(store, options, adapters, fatal);
     return {
       store,
-      backup: createBackups({ copy: snapshot, ...initialized, clock: adapters.clock, options: options.rawOptions }),
+      backup: createBackups({ snapshot, ...initialized, clock: adapters.clock, options: options.rawOptions }),
       ...initialized,
     };
   } catch (error) {
-    // Close the store, because a leftover write-ahead log would corrupt a database that replaces this one.
+    // Close the store. A leftover write-ahead log would corrupt any database that is later restored here.
     await store.close().catch(() => undefined);
     throw error;
   }
@@ -271,7 +273,7 @@ function assemble(input: AssembleInput) {
   });
   const binaryFor = createAgentBinaries(options.dataDir, clock);
   const shared = sharedDependencies(input);
-  const hosts = createHostOperations({
+  const hostOperations = createHostOperations({
     ...shared,
     ...ssh,
     links,
@@ -283,21 +285,21 @@ function assemble(input: AssembleInput) {
   });
   const { context } = coordinator;
   const certificates = createCertificateController({ context, hasher, options, coordinator, secretKey });
-  const recovery = createRecovery({ ...hosts, context, key: recoveryKey.text, coordinator, backup });
-  const history = { store, epoch: epoch.epoch };
-  const refusals = new AuditLogController(context, history);
+  const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, backup });
+  const auditStorage = { store, epoch: epoch.epoch };
+  const refusals = new AuditLogController(context, auditStorage);
   const usage = new UsageController(context, {
-    fetchCounters: (node) => hosts.calls.usage(node),
+    fetchCounters: (node) => hostOperations.calls.usage(node),
     file: createHistoryFile(options.dataDir),
   });
   const runner = new ControllerRunner(
-    [...controllers, refusals, usage, certificates, ...hosts.controllers, recovery.controller],
+    [...controllers, refusals, usage, certificates, ...hostOperations.controllers, recovery.controller],
     adapters.log,
   );
   const backend = createBackend({
     ...shared,
-    ...history,
-    ...hosts,
+    ...auditStorage,
+    ...hostOperations,
     queue,
     coordinator,
     usage,

@@ -50,20 +50,20 @@ OPTIONS
   --data-dir DIR           directory for the state, the keys and the socket (default: ~/.local/share/davit)
   --listen HOST:PORT       address of the HTTP API for clients with a token, or off (default: ${DEFAULT_LISTEN})
   --address-pool CIDR      address range of the containers; each node gets a /24 of it (default: ${DEFAULT_POOL}); cannot be changed later
-  --encryption HOW         between nodes: wireguard, or off on a trusted network (default: wireguard); cannot be changed later
+  --encryption MODE        between nodes: wireguard, or off on a trusted network (default: wireguard); cannot be changed later
   --mesh-port PORT         UDP port between nodes (default: ${DEFAULT_MESH_PORT}); cannot be changed later
   --acme-directory URL     ACME server for public certificates: a URL, or production or staging of Let's Encrypt (default: production)
   --acme-email ADDRESS     contact address for the ACME account
   --acme-ca FILE           CA certificate (PEM) of a private ACME server
   --acme-dns-hook PROGRAM  program that sets DNS records for the ACME challenge dns-01; wildcards need it. davit calls it with
                            present or cleanup, the name of the TXT record, and its value
-  --restore-from USER@NODE rebuild a lost coordinator: restore the state from the newest copy on this node first. Asks for the recovery
+  --restore-from USER@NODE rebuild a lost coordinator: restore the state from the newest backup on this node first. Asks for the recovery
                            key, or reads it from DAVIT_RECOVERY_KEY. Does nothing if the data directory has newer data of the cluster
   --accept-lost-changes    start even if davit.db-wal, the database log, is missing: loses the latest changes
   --log-level LEVEL        ${LOG_LEVELS.slice(0, -1).join(", ")} or ${LOG_LEVELS.at(-1)} (default: info)
 
 These do one thing, then exit:
-  --check                  check the options, but not whether they fit data that exists
+  --check                  validate the options, without comparing them with existing data
   --print-formats          print the versions of the database schema and of the protocol that this davit supports
   --to-schema VERSION      convert the database for an older davit, while the coordinator is stopped; davit upgrade --back uses this
 

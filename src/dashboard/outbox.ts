@@ -1,17 +1,17 @@
 // Buffers the items of one stream for the dashboard page. The next batch is sent only after the page has handled the
-// previous one, so a flood of log lines neither freezes the tab nor delays its other calls. If the buffer is full, the
-// oldest items are dropped and their number is reported to the page.
+// previous batch. So a flood of log lines neither freezes the tab nor delays its other calls. If the buffer is full,
+// the oldest items are dropped and their number is reported to the page.
 
 /** Buffer limit: tens of thousands of log lines, which is more than the page keeps. */
 const MAX_BUFFERED_CHARS = 4 * 1024 * 1024;
 
-type Send = (items: readonly unknown[], skipped: number) => void;
+type Send = (items: readonly unknown[], droppedCount: number) => void;
 
 export class Outbox {
   readonly #send: Send;
   #buffer: { readonly item: unknown; readonly chars: number }[] = [];
   #bufferedChars = 0;
-  #skipped = 0;
+  #droppedCount = 0;
   #isPageBusy = false;
 
   constructor(send: Send) {
@@ -24,7 +24,7 @@ export class Outbox {
     this.#bufferedChars += chars;
     while (this.#bufferedChars > MAX_BUFFERED_CHARS && this.#buffer.length > 1) {
       this.#bufferedChars -= this.#buffer.shift()?.chars ?? 0;
-      this.#skipped += 1;
+      this.#droppedCount += 1;
     }
     if (!this.#isPageBusy) this.flush();
   }
@@ -33,9 +33,9 @@ export class Outbox {
   flush(): void {
     const items = this.#buffer.map(({ item }) => item);
     this.#isPageBusy = items.length > 0;
-    if (this.#isPageBusy) this.#send(items, this.#skipped);
+    if (this.#isPageBusy) this.#send(items, this.#droppedCount);
     this.#buffer = [];
     this.#bufferedChars = 0;
-    this.#skipped = 0;
+    this.#droppedCount = 0;
   }
 }

@@ -18,11 +18,17 @@ const SECURITY_HEADERS = {
   "referrer-policy": "same-origin",
   "cache-control": "no-store",
 };
-/** xterm.js needs inline styles. So it runs in a frame whose policy allows them but forbids network connections. */
+/**
+ * The content security policy of the terminal's frame. It allows the inline styles that xterm.js needs, but forbids
+ * network connections.
+ */
 const TERMINAL_POLICY = `${BASE_POLICY}; script-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'`;
-/** Any other host name indicates DNS rebinding. Any port is accepted, because the port differs behind a tunnel. */
+/**
+ * The accepted Host headers. Any other host name indicates DNS rebinding. Any port is accepted, because the port
+ * differs behind a tunnel.
+ */
 const ALLOWED_HOST = /^(127\.0\.0\.1|localhost)(:\d{1,5})?$/;
-/** The only request body is a login code. */
+/** The maximum size of a request body. The only body that is ever sent is a login code. */
 const MAX_LOGIN_BYTES = 1_024;
 
 export type DashboardOptions = Upstream & {
@@ -126,7 +132,7 @@ function socketHandler(upstream: Upstream): Bun.WebSocketHandler<Connection> {
       try {
         socket.data.tab?.receive(JSON.parse(String(text)) as PageMessage);
       } catch {
-        socket.close(1008, "this is no message of the dashboard");
+        socket.close(1008, "invalid dashboard message");
       }
     },
     close: (socket) => socket.data.tab?.close(),

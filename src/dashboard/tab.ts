@@ -15,7 +15,7 @@ import {
   type Upload,
 } from "./protocol.ts";
 
-/** A page normally has about five open calls. */
+/** The maximum number of open calls per tab. A page normally has about five. */
 const MAX_OPEN_CALLS = 64;
 const SHELL_ARGV = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
 
@@ -80,7 +80,7 @@ export class Tab {
   async #run(call: Call, openCall: OpenCall): Promise<unknown> {
     const { client, deploy } = this.#upstream;
     if (this.#calls.size > MAX_OPEN_CALLS)
-      throw new DavitError("too_many", `this tab already waits for ${MAX_OPEN_CALLS} answers`, {
+      throw new DavitError("too_many", `this tab already has ${MAX_OPEN_CALLS} pending requests`, {
         hint: "reload the page",
       });
     if (call.kind === "deploy") return await deploy(call.upload);
@@ -88,7 +88,7 @@ export class Tab {
     if (call.kind === "ask" && REQUEST_ROUTES.includes(call.route))
       return await client(call.route, call.input as never);
     if (call.kind !== "follow" || !STREAM_ROUTES.includes(call.route))
-      throw new DavitError("forbidden", `the dashboard does not pass on ${call.route}`, {
+      throw new DavitError("forbidden", `the dashboard does not forward ${call.route}`, {
         hint: "use the command line",
       });
     for await (const event of client.follow(call.route, call.input as never, openCall.cancel.signal))

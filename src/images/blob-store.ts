@@ -45,7 +45,10 @@ export class BlobStore implements BlobSource {
     throw new DavitError("storage_failed", `${this.#path(digest)} was damaged`, { hint: "push the image again" });
   }
 
-  /** Returns the blobs that a push must upload. Touches the existing ones, so that `sweep` keeps them for this push. */
+  /**
+   * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `sweep` keeps
+   * them for this push.
+   */
   async findMissing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
     const missingBlobs: MissingBlob[] = [];
     for (const digest of new Set(digests)) {
@@ -106,7 +109,7 @@ export class BlobStore implements BlobSource {
     if (size === sizeBytes) for await (const chunk of readRange(file, 0, size)) hash.update(chunk);
     if (size > sizeBytes || hash.digest("hex") !== hexOf(digest)) {
       await rm(path);
-      throw new DavitError("invalid_input", `what arrived does not have the size and digest of ${digest}`, {
+      throw new DavitError("invalid_input", `the uploaded data does not have the size and digest of ${digest}`, {
         hint: "push the image again: this layer starts from its beginning",
       });
     }

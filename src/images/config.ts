@@ -4,7 +4,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { blobsOf, DIGEST, type ImageBlob, type ImageContent, MAX_LAYERS } from "../core/model/image.ts";
 import { type Bytes, readAsText } from "./streams.ts";
 
-/** Registries accept manifests up to this size. */
+/** The maximum size of a manifest or configuration. Registries have the same limit for manifests. */
 const MAX_JSON_BYTES = 4 * 1024 * 1024;
 
 /** Provides blobs by digest, from an unpacked archive or the coordinator's blob store. */

@@ -12,7 +12,7 @@ import { type ImageBlob, type ImageContent, MAX_IMAGE_BYTES } from "../core/mode
 import { type BlobSource, jsonField, readImageContent, readJson } from "./config.ts";
 import { type Bytes, decompressed, readRange } from "./streams.ts";
 
-/** Older engines write four entries for each layer. */
+/** The maximum number of entries in an archive. Older engines write four entries for each layer. */
 const MAX_ENTRIES = 20_000;
 /** Limit for the manifests in one archive, including those of other platforms. */
 const MAX_MANIFESTS = 1_000;
@@ -118,11 +118,11 @@ type ListedImage = { readonly config: unknown; readonly names: readonly unknown[
 
 async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[]> {
   const dockerImages = await listFromDockerManifest(files);
-  const listed = dockerImages.length > 0 ? dockerImages : await listFromOciIndex(files);
-  if (listed.length === 0)
+  const listedImages = dockerImages.length > 0 ? dockerImages : await listFromOciIndex(files);
+  if (listedImages.length === 0)
     throw new DavitError("invalid_input", "it contains no image: no manifest.json or index.json lists one");
   const images: ArchivedImage[] = [];
-  for (const { config, names } of listed)
+  for (const { config, names } of listedImages)
     images.push({
       ...(await readImageContent(files, String(config))),
       names: names.filter((name) => typeof name === "string"),

@@ -74,7 +74,7 @@ export async function* withIdleTimeout(
   for (;;) {
     const { promise, resolve, reject } = Promise.withResolvers<IteratorResult<Uint8Array>>();
     const timer = clock.after(timeoutMs, () =>
-      reject(new DavitError("timeout", `no data came for ${timeoutMs / 1_000} s`)),
+      reject(new DavitError("timeout", `no data received for ${timeoutMs / 1_000} s`)),
     );
     iterator.next().then(resolve, reject);
     const { done, value } = await promise.finally(() => timer.cancel());

@@ -88,7 +88,7 @@ function annotationFields(
   context: StackContext,
   volume: VolumeSpec,
 ): { readonly annotations?: Readonly<Record<string, string>> } {
-  const note = context.noteOn(`volumes.${shortName(volume.name, context.stack.name)}`);
+  const note = context.noteAdderFor(`volumes.${shortName(volume.name, context.stack.name)}`);
   const annotations = annotationsOf(volume.labels, "labels", note);
   return annotations === undefined ? {} : { annotations };
 }
@@ -96,7 +96,7 @@ function annotationFields(
 function noteDroppedLabels(context: StackContext, volume: VolumeSpec, plan: VolumePlan): void {
   const hasClaim = plan.kind === "claim" && plan.isCreated;
   if (hasClaim || Object.keys(volume.labels).length === 0) return;
-  context.noteOn(`volumes.${shortName(volume.name, context.stack.name)}`)(
+  context.noteAdderFor(`volumes.${shortName(volume.name, context.stack.name)}`)(
     "labels",
     `${formatValue(volume.labels)}: there is no PersistentVolumeClaim that could have them`,
     "remove them",

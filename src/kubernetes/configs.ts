@@ -11,7 +11,7 @@ const MAX_NAME_LENGTH = 50;
 const HASH_CHARACTERS = 8;
 /** The size limit of a ConfigMap. */
 const MAX_MAP_BYTES = 1_048_576;
-/** The size limit of annotations. It matters because kubectl apply stores a copy of the manifest in one. */
+/** The size limit of annotations. It matters because kubectl apply stores a copy of the manifest in an annotation. */
 const MAX_ANNOTATION_BYTES = 262_144;
 
 /** Returns the name of the ConfigMap that holds a config. */
@@ -73,11 +73,11 @@ export function configMaps(context: StackContext): readonly Manifest[] {
   const { stack, services, labels } = context;
   const files = new Map((stack.configs ?? []).map((file) => [file.id, file]));
   const maps = new Map<string, Manifest>();
-  const used = new Set<string>();
+  const usedIds = new Set<string>();
   for (const { spec, note } of services)
     for (const mount of spec.template.container.mounts) {
       if (mount.kind === "folder") {
-        for (const part of mount.parts) used.add(part);
+        for (const part of mount.parts) usedIds.add(part);
         // Ignore notes here. They are added where the folder is mounted.
         const { map, files: folderEntries } = folderFiles(context, mount, () => {});
         if (folderEntries.length > 0) maps.set(map, configMapOf(context, map, folderEntries));
@@ -85,38 +85,38 @@ export function configMaps(context: StackContext): readonly Manifest[] {
       if (mount.kind !== "config") continue;
       const file = files.get(mount.config);
       const name = configMapName(mount);
-      used.add(mount.config);
+      usedIds.add(mount.config);
       if (file === undefined) {
         note("configs", `the stack does not contain ${mount.name}`, `create a ConfigMap named ${name}`);
         continue;
       }
       if (!maps.has(name)) maps.set(name, configMapOf(context, name, [{ key: configKey(mount), data: file.data }]));
     }
-  for (const { folder } of stack.volumes) for (const part of folder?.parts ?? []) used.add(part);
+  for (const { folder } of stack.volumes) for (const part of folder?.parts ?? []) usedIds.add(part);
   for (const { id } of files.values())
-    if (!used.has(id)) context.noteOn("")("configs", `no service mounts ${id}`, "remove it");
+    if (!usedIds.has(id)) context.noteAdderFor("")("configs", `no service mounts ${id}`, "remove it");
   return [...maps.values()].map((map) => ({ ...map, metadata: { ...map.metadata, labels } }));
 }
 
 function configMapOf(
-  { noteOn }: StackContext,
+  { noteAdderFor: noteOn }: StackContext,
   name: string,
   files: readonly Pick<FolderFile, "key" | "data">[],
 ): Manifest {
-  const decoded = files.map(({ key, data }) => {
+  const decodedFiles = files.map(({ key, data }) => {
     const bytes = Uint8Array.from(atob(data), (character) => character.charCodeAt(0));
     return { key, bytes, data };
   });
-  const size = decoded.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  const size = decodedFiles.reduce((sum, { bytes }) => sum + bytes.length, 0);
   const note = noteOn(`configs.${files.length === 1 ? (files[0]?.key ?? name) : name}`);
   if (size > MAX_MAP_BYTES)
     note("size", `${size} bytes are too large for a ConfigMap (1 MiB)`, "put it into the image or a volume");
   else if (size > MAX_ANNOTATION_BYTES)
     note("size", `${size} bytes are too large for a plain kubectl apply`, "use kubectl apply --server-side");
-  const contents = decoded.map(({ key, bytes, data }) => contentsOf(key, bytes, data));
-  const merged = (field: "data" | "binaryData"): Fields =>
+  const contents = decodedFiles.map(({ key, bytes, data }) => contentsOf(key, bytes, data));
+  const mergeField = (field: "data" | "binaryData"): Fields =>
     Object.assign({}, ...contents.map((content) => content[field])) as Fields;
-  const [text, binary] = [merged("data"), merged("binaryData")];
+  const [text, binary] = [mergeField("data"), mergeField("binaryData")];
   return {
     apiVersion: "v1",
     kind: "ConfigMap",
@@ -140,6 +140,6 @@ function contentsOf(key: string, bytes: Uint8Array, base64: string): Fields {
 
 /** Checks that the text has no control characters, which some YAML parsers do not preserve. */
 function isPlainText(text: string): boolean {
-  // oxlint-disable-next-line no-control-regex -- they are what is looked for
+  // oxlint-disable-next-line no-control-regex -- the pattern must match control characters
   return !/[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/.test(text.replaceAll("\r\n", "\n"));
 }

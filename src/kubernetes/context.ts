@@ -18,13 +18,14 @@ export type StackContext = {
   readonly serviceNames: NameAllocator;
   /** The node ports that Services of the stack already use. Each can be used once. */
   readonly nodePorts: Set<number>;
-  readonly noteOn: (subject: string) => AddNote;
+  /** Returns the function that adds notes about one subject, such as a service or volume. */
+  readonly noteAdderFor: (subject: string) => AddNote;
 };
 
 export type ServiceContext = {
   readonly spec: ServiceSpec;
   /** The name of the service in the Compose file. */
-  readonly short: string;
+  readonly composeName: string;
   /** The name of the service in Kubernetes. */
   readonly name: string;
   readonly labels: Labels;
@@ -38,7 +39,7 @@ export type ServiceContext = {
 
 /** The note functions of the returned context append to `notes`. */
 export function createStackContext(stack: StackSpec, options: ExportOptions, notes: Note[]): StackContext {
-  const noteOn =
+  const noteAdderFor =
     (subject: string): AddNote =>
     (key, message, hint) =>
       void notes.push({ at: subject === "" ? key : `${subject}: ${key}`, message, hint });
@@ -48,27 +49,27 @@ export function createStackContext(stack: StackSpec, options: ExportOptions, not
   const names = serviceNames.allocateAll(stack.services.map((spec) => shortName(spec.name, stack.name)));
   const selectors = new Map(
     stack.services.map((spec) => {
-      const short = shortName(spec.name, stack.name);
-      return [spec.name, { "app.kubernetes.io/name": names.get(short) ?? short, ...partOf }] as const;
+      const composeName = shortName(spec.name, stack.name);
+      return [spec.name, { "app.kubernetes.io/name": names.get(composeName) ?? composeName, ...partOf }] as const;
     }),
   );
   const selectorOf = (service: string): Labels | undefined => selectors.get(service);
   const services = stack.services.map((spec): ServiceContext => {
-    const short = shortName(spec.name, stack.name);
-    const name = names.get(short) ?? short;
+    const composeName = shortName(spec.name, stack.name);
+    const name = names.get(composeName) ?? composeName;
     const selector = { "app.kubernetes.io/name": name, ...partOf };
     return {
       spec,
-      short,
+      composeName,
       name,
       selector,
       labels: { ...selector, ...managedBy },
-      note: noteOn(short),
+      note: noteAdderFor(composeName),
       options,
       selectorOf,
     };
   });
-  const volumes = planVolumes(stack, noteOn);
+  const volumes = planVolumes(stack, noteAdderFor);
   return {
     stack,
     options,
@@ -77,7 +78,7 @@ export function createStackContext(stack: StackSpec, options: ExportOptions, not
     volumes,
     serviceNames,
     nodePorts: new Set(),
-    noteOn,
+    noteAdderFor,
   };
 }
 

@@ -63,7 +63,7 @@ function manifestsOf(
   service: ServiceContext,
   exposure: Exposure | undefined,
 ): readonly Manifest[] {
-  const { inside, published } = exposure ?? { inside: [], published: [] };
+  const { containerPorts, publishedPorts: published } = exposure ?? { containerPorts: [], publishedPorts: [] };
   const dependencies = (service.spec.dependsOn ?? []).map((dependency) => describeDependency(service.spec, dependency));
   noteFunction(service);
   noteRoutes(service);
@@ -79,8 +79,8 @@ function manifestsOf(
   const isStateful = mounts.isPinned && service.spec.mode.kind === "replicated";
   return [
     ...(secret === undefined ? [] : [secret]),
-    workloadOf(context, service, { env, mounts, inside }),
-    ...servicesOf(context, service, { inside, published }, isStateful),
+    workloadOf(context, service, { env, mounts, containerPorts }),
+    ...servicesOf(context, service, { containerPorts, publishedPorts: published }, isStateful),
   ];
 }
 
@@ -96,12 +96,12 @@ function describeDependency({ stack }: ServiceSpec, { service, condition, requir
 }
 
 function checkSecretEnv({ services }: StackSpec, { secretEnv }: ExportOptions): void {
-  const known = new Set(services.flatMap((service) => Object.keys(service.template.container.env)));
-  const missing = secretEnv.filter((name) => !known.has(name));
-  if (missing.length > 0)
+  const knownVariables = new Set(services.flatMap((service) => Object.keys(service.template.container.env)));
+  const missingVariables = secretEnv.filter((name) => !knownVariables.has(name));
+  if (missingVariables.length > 0)
     throw new DavitError(
       "invalid_input",
-      `cannot put ${missing.join(", ")} into a Secret: no service has such a variable`,
+      `cannot put ${missingVariables.join(", ")} into a Secret: no service has such a variable`,
       {
         hint: "use the name of a variable in environment: or env_file:",
       },

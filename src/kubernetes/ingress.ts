@@ -7,7 +7,7 @@ import { dnsLabel, isSubdomain } from "./names.ts";
 import { type Exposure, onlyPort } from "./services.ts";
 
 /** Returns the routes to a service: first those from the export options, then those from its spec. */
-export function routesTo({ spec, short, options }: ServiceContext): readonly IngressRoute[] {
+export function routesTo({ spec, composeName: short, options }: ServiceContext): readonly IngressRoute[] {
   const optionRoutes = options.ingress.filter(({ service }) => service === short || service === spec.name);
   const specRoutes = (spec.ingress ?? []).map(({ host, path, port }) => ({ host, path, port, service: spec.name }));
   const isOverridden = (route: IngressRoute): boolean => optionRoutes.some((other) => keyOf(other) === keyOf(route));
@@ -49,12 +49,12 @@ export function checkRoutes({ ingress }: ExportOptions, services: readonly Servi
   const hosts = new Set<string>();
   const specRoutes = services.flatMap(exportedRoutes);
   for (const { host, path = "/", service } of [...ingress, ...specRoutes.filter((route) => !ingress.includes(route))]) {
-    const target = services.find(({ short, spec }) => short === service || spec.name === service);
+    const target = services.find(({ composeName: short, spec }) => short === service || spec.name === service);
     if (target === undefined)
       throw routeError(
         host,
         `there is no service '${service}'`,
-        `name one of ${services.map(({ short }) => short).join(", ")}`,
+        `name one of ${services.map(({ composeName: short }) => short).join(", ")}`,
       );
     if (target.spec.template.container.networkMode === "none")
       throw routeError(host, `service '${service}' has no network`, "remove network_mode: none");
@@ -75,12 +75,12 @@ export function ingressOf(
   const paths = new Map<string, Value[]>(options.ingress.map(({ host }) => [host, []]));
   for (const context of services) {
     for (const { host, path = "/", port } of exportedRoutes(context)) {
-      const number = port ?? onlyPort(exposures.get(context)?.inside ?? []);
+      const number = port ?? onlyPort(exposures.get(context)?.containerPorts ?? []);
       if (number === undefined)
         throw routeError(
           host,
-          `service '${context.short}' has not exactly one known TCP port`,
-          `write ${host}=${context.short}:PORT`,
+          `service '${context.composeName}' does not have exactly one known TCP port`,
+          `write ${host}=${context.composeName}:PORT`,
         );
       const backend = { service: { name: context.name, port: { number } } };
       paths.set(host, [...(paths.get(host) ?? []), { path, pathType: "Prefix", backend }]);

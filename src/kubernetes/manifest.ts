@@ -77,13 +77,13 @@ export function definedFields(fields: Fields): Fields | undefined {
 }
 
 /** Removes undefined fields recursively. */
-export function compact<Given extends Value>(value: Given): Given {
-  if (Array.isArray(value)) return value.map(compact) as unknown as Given;
+export function compact<Input extends Value>(value: Input): Input {
+  if (Array.isArray(value)) return value.map(compact) as unknown as Input;
   if (typeof value !== "object") return value;
   const entries = Object.entries(value).flatMap(([key, item]): readonly (readonly [string, Value])[] =>
     item === undefined ? [] : [[key, compact(item)]],
   );
-  return Object.fromEntries(entries) as Given;
+  return Object.fromEntries(entries) as Input;
 }
 
 /** Formats a spec value for a note: "nofile 1024 2048", "tag app". */

@@ -38,7 +38,7 @@ export type PodMounts = {
   readonly templates: readonly { readonly volume: string; readonly name: string }[];
   /** True if the pod uses a claim, either standalone or from a template. */
   readonly hasClaims: boolean;
-  /** True if the pod is the only writer of its data, so it must stop before its replacement starts. */
+  /** True if the pod is the only writer of a pinned volume, so it must stop before its replacement starts. */
   readonly isPinned: boolean;
   /** For each shared volume, the services (including this one) whose pods must run on the same node. */
   readonly colocationGroups: readonly (readonly string[])[];
@@ -106,8 +106,8 @@ class PodMountsBuilder {
 
   /** Returns the name of the pod volume for `key`, and creates the volume on first use. */
   #ensureVolume(key: string, preferredName: string, source: (name: string) => Value): string {
-    const known = this.#namesByKey.get(key);
-    if (known !== undefined) return known;
+    const existingName = this.#namesByKey.get(key);
+    if (existingName !== undefined) return existingName;
     const name = this.#names.allocate(preferredName);
     this.#namesByKey.set(key, name);
     const volume = source(name);
@@ -119,8 +119,8 @@ class PodMountsBuilder {
     const { note } = this.#context;
     const plan = this.#stack.volumes.get(mount.volume);
     if (plan === undefined) return;
-    const short = shortName(mount.volume, this.#stack.stack.name);
-    const name = this.#ensureVolume(`volume ${mount.volume}`, short, (volumeName) => {
+    const composeName = shortName(mount.volume, this.#stack.stack.name);
+    const name = this.#ensureVolume(`volume ${mount.volume}`, composeName, (volumeName) => {
       switch (plan.kind) {
         case "claim":
           this.#hasClaims = true;
@@ -215,10 +215,10 @@ class PodMountsBuilder {
   addConfig(mount: ConfigMount): void {
     this.#noteOwner("configs", mount, "a ConfigMap");
     const key = configKey(mount);
-    const map = configMapName(mount);
-    const name = this.#ensureVolume(`config ${map} ${mount.mode}`, map, (volumeName) => ({
+    const mapName = configMapName(mount);
+    const name = this.#ensureVolume(`config ${mapName} ${mount.mode}`, mapName, (volumeName) => ({
       name: volumeName,
-      configMap: { name: map, items: [{ key, path: key, mode: mount.mode & 0o777 }] },
+      configMap: { name: mapName, items: [{ key, path: key, mode: mount.mode & 0o777 }] },
     }));
     this.#addMount(name, mount.target, true, key);
   }
@@ -245,10 +245,12 @@ class PodMountsBuilder {
   }
 
   addFolder(mount: FolderMount): void {
-    const { map, files } = folderFiles(this.#stack, mount, this.#context.note);
+    const { map: mapName, files } = folderFiles(this.#stack, mount, this.#context.note);
     const items = files.map(({ key, path, mode }) => ({ key, path, mode }));
-    const name = this.#ensureVolume(`folder ${map}`, map, (volumeName) =>
-      items.length === 0 ? { name: volumeName, emptyDir: {} } : { name: volumeName, configMap: { name: map, items } },
+    const name = this.#ensureVolume(`folder ${mapName}`, mapName, (volumeName) =>
+      items.length === 0
+        ? { name: volumeName, emptyDir: {} }
+        : { name: volumeName, configMap: { name: mapName, items } },
     );
     this.#addMount(name, mount.target, true);
   }

@@ -9,8 +9,8 @@ const QUALIFIED = /^[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$/;
 const MAX_LABEL = 63;
 export const MAX_SUBDOMAIN = 253;
 /**
- * Kubernetes appends a dash and a 10-character hash to the name of a StatefulSet. The result must fit into a label
- * value (63 characters).
+ * The maximum length of a workload's name. Kubernetes appends a dash and a 10-character hash to the name of a
+ * StatefulSet, and the result must fit into a label value (63 characters).
  */
 export const MAX_WORKLOAD_NAME = 52;
 
@@ -42,33 +42,33 @@ export function dnsLabel(text: string, max: number = MAX_LABEL): string {
 
 /** Allocates unique names. */
 export class NameAllocator {
-  readonly #taken = new Set<string>();
-  readonly #max: number;
+  readonly #usedNames = new Set<string>();
+  readonly #maxLength: number;
 
   constructor(max: number = MAX_LABEL) {
-    this.#max = max;
+    this.#maxLength = max;
   }
 
   has(name: string): boolean {
-    return this.#taken.has(name);
+    return this.#usedNames.has(name);
   }
 
   /** Allocates the valid form of `text` as a name. Appends a number if it is already taken. */
   allocate(text: string): string {
-    const base = dnsLabel(text, this.#max);
+    const base = dnsLabel(text, this.#maxLength);
     let name = base;
-    for (let number = 2; this.#taken.has(name); number += 1) {
+    for (let number = 2; this.#usedNames.has(name); number += 1) {
       const suffix = `-${number}`;
-      name = base.slice(0, this.#max - suffix.length).replace(/-+$/, "") + suffix;
+      name = base.slice(0, this.#maxLength - suffix.length).replace(/-+$/, "") + suffix;
     }
-    this.#taken.add(name);
+    this.#usedNames.add(name);
     return name;
   }
 
   /** Allocates names for several strings. Those that are already valid keep their names, regardless of the order. */
   allocateAll(texts: readonly string[]): ReadonlyMap<string, string> {
     const sorted = [...new Set(texts)].sort();
-    const isValid = (text: string): boolean => dnsLabel(text, this.#max) === text;
+    const isValid = (text: string): boolean => dnsLabel(text, this.#maxLength) === text;
     const ordered = [...sorted.filter(isValid), ...sorted.filter((text) => !isValid(text))];
     return new Map(ordered.map((text) => [text, this.allocate(text)]));
   }

@@ -71,15 +71,18 @@ function podSelectorFor({ stack }: StackContext, services: readonly ServiceConte
  * Returns the ports that must be reachable from outside the service's networks: published ports, host ports and Ingress
  * targets.
  */
-function openPorts({ spec, options, short }: ServiceContext, exposure: Exposure | undefined): readonly Value[] {
+function openPorts(
+  { spec, options, composeName: short }: ServiceContext,
+  exposure: Exposure | undefined,
+): readonly Value[] {
   if (exposure === undefined || spec.template.networks.length === 0) return [];
   const hostPorts = spec.template.ports.filter(({ mode }) => mode === "host");
-  const externalPorts = options.publish === "cluster-ip" ? [] : exposure.published;
+  const externalPorts = options.publish === "cluster-ip" ? [] : exposure.publishedPorts;
   const routes = options.ingress.filter(({ service }) => service === short || service === spec.name);
-  const tcp = exposure.inside.filter(({ protocol }) => protocol === "tcp");
-  const routed = routes.map(({ port }) => ({ target: port ?? tcp[0]?.port ?? 0, protocol: "tcp" as const }));
+  const tcpPorts = exposure.containerPorts.filter(({ protocol }) => protocol === "tcp");
+  const routedPorts = routes.map(({ port }) => ({ target: port ?? tcpPorts[0]?.port ?? 0, protocol: "tcp" as const }));
   const portsByKey = new Map(
-    [...externalPorts, ...hostPorts, ...routed].map(({ target, protocol }) => [
+    [...externalPorts, ...hostPorts, ...routedPorts].map(({ target, protocol }) => [
       `${target}/${protocol}`,
       { port: target, protocol: protocol.toUpperCase() },
     ]),
@@ -96,10 +99,12 @@ function internalPolicies(
   members: ReadonlyMap<string, readonly ServiceContext[]>,
   names: NameAllocator,
 ): readonly Manifest[] {
-  const internal = new Set(context.stack.networks.flatMap((network) => (network.internal ? [network.name] : [])));
+  const internalNetworks = new Set(
+    context.stack.networks.flatMap((network) => (network.internal ? [network.name] : [])),
+  );
   return context.services.flatMap((service) => {
     const networks = [...networksOf(service)].sort();
-    if (networks.length === 0 || !networks.every((network) => internal.has(network))) return [];
+    if (networks.length === 0 || !networks.every((network) => internalNetworks.has(network))) return [];
     const to = networks.map((network) => ({ podSelector: podSelectorFor(context, members.get(network) ?? []) }));
     const spec = {
       podSelector: { matchLabels: service.selector },
@@ -110,7 +115,7 @@ function internalPolicies(
   });
 }
 
-function noteNetworks({ stack, options, services, noteOn }: StackContext): void {
+function noteNetworks({ stack, options, services, noteAdderFor: noteOn }: StackContext): void {
   for (const network of stack.networks) {
     const note = noteOn(`networks.${shortName(network.name, stack.name)}`);
     if (Object.keys(network.labels).length > 0)

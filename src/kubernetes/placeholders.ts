@@ -26,7 +26,7 @@ const UNSUPPORTED: ReadonlySet<string> = new Set([
 export type ExpandedVariable = {
   /** The `value` or `valueFrom` field of the variable. */
   readonly source: { readonly [key: string]: Value };
-  /** Helper variables that must be defined before this one. */
+  /** Helper variables that must be defined before this variable. */
   readonly helpers: readonly Value[];
   /** The placeholders that Kubernetes cannot expand. */
   readonly unsupported: readonly string[];

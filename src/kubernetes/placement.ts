@@ -67,8 +67,8 @@ export function placementOf(context: ServiceContext, colocationGroups: readonly 
 }
 
 /**
- * Returns the affinities of the service, including `x-davit.with`. Kubernetes cannot pair replicas by number, so that
- * becomes a required affinity.
+ * Returns the affinities of the service, including `x-davit.with`. Kubernetes cannot pair replicas by number, so
+ * `x-davit.with` becomes a required affinity.
  */
 function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
   const { affinity = [], with: colocatedService } = spec.template.placement;
@@ -100,16 +100,16 @@ function podAffinityOf(
       ? []
       : [{ required, term: { labelSelector: { matchLabels }, topologyKey: HOSTNAME_LABEL } }];
   });
-  const hard = [...requiredTerms, ...terms.flatMap(({ required, term }) => (required ? [term] : []))];
-  const soft = terms.flatMap(({ required, term }) => (required ? [] : [{ weight: 100, podAffinityTerm: term }]));
+  const hardTerms = [...requiredTerms, ...terms.flatMap(({ required, term }) => (required ? [term] : []))];
+  const softTerms = terms.flatMap(({ required, term }) => (required ? [] : [{ weight: 100, podAffinityTerm: term }]));
   return definedFields({
-    requiredDuringSchedulingIgnoredDuringExecution: nonEmpty(hard),
-    preferredDuringSchedulingIgnoredDuringExecution: nonEmpty(soft),
+    requiredDuringSchedulingIgnoredDuringExecution: nonEmpty(hardTerms),
+    preferredDuringSchedulingIgnoredDuringExecution: nonEmpty(softTerms),
   });
 }
 
 /**
- * Builds affinity terms for shared volumes. Each pod matches its own term, so the first one can be scheduled on any
+ * Builds affinity terms for shared volumes. Each pod matches its own term, so the first pod can be scheduled on any
  * node.
  */
 function colocationTerms(

@@ -33,7 +33,7 @@ const MAX_SEARCHES = 32;
 export type PodInput = {
   readonly env: readonly Value[];
   readonly mounts: PodMounts;
-  readonly inside: readonly ExportedPort[];
+  readonly containerPorts: readonly ExportedPort[];
   readonly restartPolicy: "Always" | "OnFailure" | "Never";
   /** The pods of a StatefulSet get numbered names, which are also their hostnames. */
   readonly isStateful: boolean;
@@ -73,7 +73,7 @@ export function podTemplateOf(context: ServiceContext, input: PodInput): Fields 
   };
 }
 
-function containerOf(context: ServiceContext, { env, mounts, inside }: PodInput): Value {
+function containerOf(context: ServiceContext, { env, mounts, containerPorts: inside }: PodInput): Value {
   const { container } = context.spec.template;
   return {
     name: context.name,
@@ -102,9 +102,9 @@ function commandLineOf({ note }: ServiceContext, key: string, args: readonly str
 }
 
 /** Sets hostPort only for ports with `mode: host`. With host networking, all ports are already ports of the node. */
-function portsOf({ spec, note }: ServiceContext, inside: readonly ExportedPort[]): readonly Value[] {
+function portsOf({ spec, note }: ServiceContext, containerPorts: readonly ExportedPort[]): readonly Value[] {
   const usesHostNetwork = spec.template.container.networkMode === "host";
-  return inside.map(({ port, protocol }) => {
+  return containerPorts.map(({ port, protocol }) => {
     const containerPort = { containerPort: port, protocol: protocol.toUpperCase() };
     const [hostPort, ...otherHostPorts] = spec.template.ports.filter(
       (other) => other.mode === "host" && other.target === port && other.protocol === protocol,

@@ -14,7 +14,7 @@ const NVIDIA_GPU = "nvidia.com/gpu";
 export function resourcesOf(context: ServiceContext): Value {
   const { spec, note } = context;
   const { limits, reservations } = spec.template.resources;
-  const extended = extendedResourcesOf(context);
+  const extendedResources = extendedResourcesOf(context);
   const cpuLimit = cpuLimitOf(context);
   const requestOf = (key: string, reserved: number, limit: number): number | undefined => {
     if (reserved <= 0) return undefined;
@@ -39,12 +39,12 @@ export function resourcesOf(context: ServiceContext): Value {
       ...(cpuLimit > 0 ? { cpu: cpuQuantity(cpuLimit) } : {}),
       ...(limits.memoryBytes > 0 ? { memory: byteQuantity(limits.memoryBytes) } : {}),
       ...storageOf(context),
-      ...extended,
+      ...extendedResources,
     }),
     requests: definedFields({
       ...(cpus === undefined ? {} : { cpu: cpuQuantity(cpus) }),
       ...(memory === undefined ? {} : { memory: byteQuantity(memory) }),
-      ...extended,
+      ...extendedResources,
     }),
   });
 }
@@ -65,19 +65,19 @@ function cpuLimitOf({ spec, note }: ServiceContext): number {
 }
 
 function storageOf({ spec, note }: ServiceContext): Fields {
-  const { size, ...others } = spec.template.container.runtime.storageOptions ?? {};
+  const { size, ...otherOptions } = spec.template.container.runtime.storageOptions ?? {};
   const amount = size === undefined ? undefined : memorySize(size);
-  const unsupported = [...Object.keys(others), ...(size !== undefined && amount === undefined ? ["size"] : [])];
+  const unsupported = [...Object.keys(otherOptions), ...(size !== undefined && amount === undefined ? ["size"] : [])];
   if (unsupported.length > 0)
     note("storage_opt", `${unsupported.join(", ")}: Kubernetes has no such option`, "use only storage_opt: size");
   return amount === undefined ? {} : { "ephemeral-storage": amount };
 }
 
 function extendedResourcesOf({ spec, note }: ServiceContext): Readonly<Record<string, string>> {
-  const extended: Record<string, string> = {};
+  const extendedResources: Record<string, string> = {};
   for (const [kind, amount] of Object.entries(spec.template.resources.reservations.generic)) {
     if (amount <= 0) continue;
-    if (kind.includes("/") && isQualifiedName(kind)) extended[kind] = String(Math.ceil(amount));
+    if (kind.includes("/") && isQualifiedName(kind)) extendedResources[kind] = String(Math.ceil(amount));
     else
       note(
         "deploy.resources.reservations.generic_resources",
@@ -87,8 +87,8 @@ function extendedResourcesOf({ spec, note }: ServiceContext): Readonly<Record<st
   }
   let gpus = 0;
   for (const request of spec.template.container.runtime.deviceRequests ?? []) gpus += gpusOf(request, note);
-  if (gpus > 0) extended[NVIDIA_GPU] = String(gpus + Number(extended[NVIDIA_GPU] ?? 0));
-  return extended;
+  if (gpus > 0) extendedResources[NVIDIA_GPU] = String(gpus + Number(extendedResources[NVIDIA_GPU] ?? 0));
+  return extendedResources;
 }
 
 /** Returns the number of NVIDIA GPUs in a device request, or 0 for other devices. */

@@ -9,7 +9,7 @@ const CONCURRENCY: Readonly<Record<ConcurrencyPolicy, string>> = {
   allow: "Allow",
   replace: "Replace",
 };
-/** Kubernetes checks schedules at this interval, so a shorter deadline could miss runs. */
+/** The interval at which Kubernetes checks schedules. A shorter starting deadline could miss runs. */
 const CHECK_INTERVAL_S = 10;
 /** Cron syntax that the export cannot pass to Kubernetes: last day (L), nearest weekday (W), nth weekday (#) and ?. */
 const UNSUPPORTED_SYNTAX = /[#?]|(^|[\s,\d])L|\dW/i;

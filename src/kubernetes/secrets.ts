@@ -17,6 +17,6 @@ export function noteSecret({ note }: ServiceContext, secret: string): void {
   note(
     "secrets",
     `the value of ${secret} is not in the manifests`,
-    `make it there: kubectl create secret generic ${secretName(secret)} --from-file=${SECRET_KEY}=FILE`,
+    `create it in the cluster: kubectl create secret generic ${secretName(secret)} --from-file=${SECRET_KEY}=FILE`,
   );
 }

@@ -16,11 +16,14 @@ type PublishedPort = ExportedPort & { readonly target: number; readonly nodePort
 
 export type Exposure = {
   /** The known container ports, sorted by number, TCP before UDP. */
-  readonly inside: readonly ExportedPort[];
-  readonly published: readonly PublishedPort[];
+  readonly containerPorts: readonly ExportedPort[];
+  readonly publishedPorts: readonly PublishedPort[];
 };
 
-/** `routes` holds the Ingress routes to this service. A port that they cover is not published again. */
+/**
+ * Collects the ports of a service. `routes` holds the Ingress routes to this service. A port that a route covers is not
+ * published again.
+ */
 export function exposureOf(context: ServiceContext, routes: readonly IngressRoute[]): Exposure {
   const { spec, options, note } = context;
   const { ports, health } = spec.template;
@@ -33,7 +36,7 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
       protocol: "tcp" as const,
     })),
   ];
-  const inside = [...new Map(knownPorts.map((port) => [portKey(port), port])).values()].sort(
+  const containerPorts = [...new Map(knownPorts.map((port) => [portKey(port), port])).values()].sort(
     (a, b) => a.port - b.port || (a.protocol < b.protocol ? -1 : 1),
   );
   for (const { target, names = [] } of ports)
@@ -43,19 +46,22 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
         `${target} has the names ${names.map((name) => `_${name}`).join(" and ")} in SRV records. In Kubernetes it has only its number`,
         "add the name to the port of the Service",
       );
-  const routed = new Set(routes.map(({ port }) => port ?? onlyPort(inside)));
-  const published = ports
-    .filter(({ mode, target, protocol }) => mode === "ingress" && !(protocol === "tcp" && routed.has(target)))
+  const routedPorts = new Set(routes.map(({ port }) => port ?? onlyPort(containerPorts)));
+  const publishedPorts = ports
+    .filter(({ mode, target, protocol }) => mode === "ingress" && !(protocol === "tcp" && routedPorts.has(target)))
     .flatMap((port) => publishedOf(context, port) ?? []);
-  return { inside, published: distinct(context, published) };
+  return { containerPorts, publishedPorts: distinctPorts(context, publishedPorts) };
 }
 
 /** Removes duplicate ports. NodePort Services are keyed by target port, all others by published port. */
-function distinct({ options, note }: ServiceContext, published: readonly PublishedPort[]): readonly PublishedPort[] {
+function distinctPorts(
+  { options, note }: ServiceContext,
+  publishedPorts: readonly PublishedPort[],
+): readonly PublishedPort[] {
   const keyOf = (port: PublishedPort): string =>
     options.publish === "node-port" ? portKey({ ...port, port: port.target }) : portKey(port);
   const byKey = new Map<string, PublishedPort>();
-  for (const port of published) {
+  for (const port of publishedPorts) {
     const key = keyOf(port);
     if (byKey.has(key)) note("ports", `${key} is published twice: the export does it once`, "publish it once");
     else byKey.set(key, port);
@@ -64,9 +70,9 @@ function distinct({ options, note }: ServiceContext, published: readonly Publish
 }
 
 /** Returns the only TCP port, or undefined if there are several or none. */
-export function onlyPort(inside: readonly ExportedPort[]): number | undefined {
-  const tcp = inside.filter(({ protocol }) => protocol === "tcp");
-  return tcp.length === 1 ? tcp[0]?.port : undefined;
+export function onlyPort(containerPorts: readonly ExportedPort[]): number | undefined {
+  const tcpPorts = containerPorts.filter(({ protocol }) => protocol === "tcp");
+  return tcpPorts.length === 1 ? tcpPorts[0]?.port : undefined;
 }
 
 function portKey({ port, protocol }: ExportedPort): string {
@@ -115,9 +121,9 @@ export function servicesOf(
   exposure: Exposure,
   isStateful: boolean,
 ): readonly Manifest[] {
-  const { spec, options, name, short } = context;
+  const { spec, options, name, composeName: short } = context;
   if (spec.template.container.networkMode === "none") return [];
-  const { inside, published } = exposure;
+  const { containerPorts: inside, publishedPorts: published } = exposure;
   const isJob = spec.mode.kind.endsWith("-job");
   if (short !== name)
     context.note(
@@ -155,13 +161,13 @@ export function servicesOf(
  */
 function internalSpecOf(
   { selector }: ServiceContext,
-  inside: readonly ExportedPort[],
+  containerPorts: readonly ExportedPort[],
   isStateful: boolean,
   extraPorts: readonly PublishedPort[],
 ): Fields {
-  const containerPorts = inside.map(({ port, protocol }) => ({ port, target: port, protocol }));
-  const taken = new Set(containerPorts.map(portKey));
-  const ports = [...containerPorts, ...extraPorts.filter((port) => !taken.has(portKey(port)))];
+  const basePorts = containerPorts.map(({ port, protocol }) => ({ port, target: port, protocol }));
+  const usedPortKeys = new Set(basePorts.map(portKey));
+  const ports = [...basePorts, ...extraPorts.filter((port) => !usedPortKeys.has(portKey(port)))];
   return {
     ...(isStateful || ports.length === 0 ? { clusterIP: "None" } : {}),
     selector,
@@ -197,7 +203,7 @@ function aliasesOf(stack: StackContext, context: ServiceContext): readonly strin
   const { template, reach } = context.spec;
   const aliases = new Set([...template.networks.flatMap((network) => network.aliases), ...(reach?.names ?? [])]);
   return [...aliases].sort().flatMap((alias) => {
-    if (alias === context.name || alias === context.short) return [];
+    if (alias === context.name || alias === context.composeName) return [];
     if (isDnsLabel(alias) && !stack.serviceNames.has(alias)) return [stack.serviceNames.allocate(alias)];
     context.note(
       "networks.aliases",

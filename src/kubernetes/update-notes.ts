@@ -98,13 +98,13 @@ function noteStrategy({ spec, note }: ServiceContext): void {
 function noteRollback(context: ServiceContext): void {
   const { update, rollback } = context.spec;
   const key = "deploy.rollback_config";
-  const differing = (["parallelism", "parallelismPercent", "delayMs", "order"] as const).filter(
+  const differingSettings = (["parallelism", "parallelismPercent", "delayMs", "order"] as const).filter(
     (name) => update[name] !== rollback[name],
   );
-  if (differing.length > 0 && !isDefaultPolicy(rollback))
+  if (differingSettings.length > 0 && !isDefaultPolicy(rollback))
     context.note(
       key,
-      `${formatValue(Object.fromEntries(differing.map((name) => [displayName(name), rollback[name]])))}: a rollback works like an update`,
+      `${formatValue(Object.fromEntries(differingSettings.map((name) => [displayName(name), rollback[name]])))}: a rollback works like an update`,
       "remove rollback_config",
     );
   const { progressDeadlineMs, strategy } = rollback;

@@ -47,12 +47,12 @@ export function planVolumes(stack: StackSpec, noteOn: (subject: string) => AddNo
         "remove it from the file",
       );
   const names = new NameAllocator().allocateAll([...usersByVolume.keys()].map((name) => shortName(name, stack.name)));
-  const declared = new Map(stack.volumes.map((volume) => [volume.name, volume]));
+  const declaredVolumes = new Map(stack.volumes.map((volume) => [volume.name, volume]));
   return new Map(
     [...usersByVolume].map(([fullName, users]) => {
-      const short = shortName(fullName, stack.name);
-      const volume = declared.get(fullName) ?? { ...UNDECLARED, name: fullName };
-      return [fullName, planOf(volume, names.get(short) ?? short, users, noteOn(`volumes.${short}`))];
+      const composeName = shortName(fullName, stack.name);
+      const volume = declaredVolumes.get(fullName) ?? { ...UNDECLARED, name: fullName };
+      return [fullName, planOf(volume, names.get(composeName) ?? composeName, users, noteOn(`volumes.${composeName}`))];
     }),
   );
 }
@@ -73,7 +73,8 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
   if (volume.folder !== undefined) {
     const { path, parts = [], isDevice = false } = volume.folder;
     const relation = isDevice ? "its device is" : "it replaces";
-    const initialFiles = parts.length === 0 ? "" : `, and begins with its files (${parts.map(shortId).join(", ")})`;
+    const initialFiles =
+      parts.length === 0 ? "" : `, and is initialised with its files (${parts.map(shortId).join(", ")})`;
     note("folder", `${relation} the folder '${path}' on this machine${initialFiles}`, "copy the files into the volume");
   }
   if (volume.backup !== undefined)
@@ -176,12 +177,12 @@ function podCountOf(mode: ServiceSpec["mode"]): number {
 
 /** Derives a plan from the options of the local driver. Returns undefined for an ordinary Docker volume. */
 function localPlan({ driverOpts }: VolumeSpec, name: string, note: AddNote): VolumePlan | undefined {
-  const { type = "", device = "", o = "", ...others } = driverOpts;
+  const { type = "", device = "", o = "", ...otherOptions } = driverOpts;
   const options = o.split(",").filter((option) => option !== "");
-  if (Object.keys(others).length > 0)
+  if (Object.keys(otherOptions).length > 0)
     note(
       "driver_opts",
-      `${Object.keys(others).join(", ")}: Kubernetes has no such option`,
+      `${Object.keys(otherOptions).join(", ")}: Kubernetes has no such option`,
       "set it in the storage class",
     );
   if (type.startsWith("nfs")) return nfsPlan(name, device, options, type, note);

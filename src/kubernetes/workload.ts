@@ -90,8 +90,8 @@ export function usesHostPorts({ ports, container }: ServiceSpec["template"]): bo
 }
 
 /**
- * minReadySeconds stands in for the delay between batches. Without a health check, it is also the minimum time that a
- * task must run to be ready.
+ * Returns minReadySeconds, which replaces the delay between batches. Without a health check, it also covers the minimum
+ * time that a task must run to be ready.
  */
 function minReadyOf({ template, update }: ServiceSpec): number | undefined {
   const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";

@@ -5,7 +5,7 @@ import type { AcmeAccount } from "../core/model/certificate.ts";
 import { DavitError } from "../core/model/errors.ts";
 
 /** Proves control of a host name: an HTTP-01 response or a DNS-01 record. */
-export type Proof =
+export type ChallengeResponse =
   | { readonly kind: "http"; readonly token: string; readonly answer: string }
   | { readonly kind: "dns"; readonly name: string; readonly value: string };
 
@@ -25,14 +25,14 @@ export type IssueRequest = {
      * Stores a new account before it is used, because later steps may fail and servers limit the number of new
      * accounts.
      */
-    readonly registered: (url: string) => Promise<void>;
+    readonly saveAccountUrl: (url: string) => Promise<void>;
   };
-  /** Publishes a proof, and resolves once the server can find it. */
-  readonly prove: (proof: Proof) => Promise<void>;
+  /** Publishes a challenge response, and resolves once the server can find it. */
+  readonly publishChallenge: (proof: ChallengeResponse) => Promise<void>;
 };
 
-/** The renewal window that a server suggests, and how long this advice is valid (`goodForMs`). */
-export type RenewalAdvice = { readonly fromMs: number; readonly untilMs: number; readonly goodForMs: number };
+/** The renewal window that a server suggests, and how long this advice is valid. */
+export type RenewalAdvice = { readonly fromMs: number; readonly untilMs: number; readonly validForMs: number };
 
 /** The server refused the request. `retryAfterMs` is the delay before the next attempt, if the server named one. */
 export class IssueRefusedError extends DavitError {
@@ -48,11 +48,11 @@ export interface CertificateIssuer {
   /** The URL of the ACME directory. Accounts are stored under it. */
   readonly directoryUrl: string;
   /** Returns the kind of challenge that is used for the host. */
-  readonly proofKind: (host: string) => Proof["kind"];
+  readonly challengeKind: (host: string) => ChallengeResponse["kind"];
   /** Resolves with the PEM of the certificate and its chain. Rejects with the server's message and the host name. */
   issue(request: IssueRequest): Promise<string>;
   /** Returns the server's renewal advice for a certificate that it issued, or undefined if it has none. */
-  renewal(certificatePem: string): Promise<RenewalAdvice | undefined>;
+  renewalAdvice(certificatePem: string): Promise<RenewalAdvice | undefined>;
 }
 
 /** Creates keys, and the certificates of the cluster's own CA. */

@@ -44,7 +44,7 @@ export type EngineContainer = {
   readonly error?: string;
   readonly startedAtMs?: number;
   readonly finishedAtMs?: number;
-  /** The result of the image's own HEALTHCHECK, if it has one. */
+  /** The result of the image's own HEALTHCHECK, if it has one. `answer` is the check's output. */
   readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly answer: string };
   readonly tty?: boolean;
   /** The host PID of the main process. Absent while the container is not running. */
@@ -105,7 +105,7 @@ export type EngineNetwork = {
   readonly options: Readonly<Record<string, string>>;
 };
 
-/** A signal number, and when it was sent by the engine's clock. */
+/** A signal number, and the time at which it was sent, according to the engine's clock. */
 export type SentSignal = { readonly number: number; readonly atMs: number };
 
 export type EngineEvent =

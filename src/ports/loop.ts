@@ -1,6 +1,6 @@
 // Runs a function in the background when it is woken, and again after the delay that the last run returned. Runs never
-// overlap: wake-ups before a run are merged into it, and wake-ups during a run cause one more run. A failed run is
-// retried.
+// overlap. Several wake-ups before a run cause only that run, and wake-ups during a run cause one more run. A failed
+// run is retried.
 
 import type { Clock, Timer } from "./clock.ts";
 

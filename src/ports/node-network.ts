@@ -14,8 +14,8 @@ import type {
 import type { NodeAssignment, TaskAssignment } from "../core/model/assignments.ts";
 
 /**
- * The input of every network controller. The endpoints' `standing` already includes the readiness that peers reported
- * for their own tasks.
+ * The input of every network controller. Each endpoint's load-balancing state (`standing`) already includes the
+ * readiness that peers reported for their own tasks.
  */
 export type NetworkView = {
   readonly node: NodeAssignment;
@@ -26,7 +26,8 @@ export type NetworkView = {
   readonly certificates: readonly CertificateRoutes[];
   readonly challenges: ChallengeRoutes["answers"];
   /**
-   * For each service that can sleep: where its connections are held while it has no endpoint. Absent if there are none.
+   * For each service that can scale to zero: the agent's listener that accepts connections while the service has no
+   * endpoint. Absent if there are no such services.
    */
   readonly activations?: ReadonlyMap<ServiceId, Activation>;
   /** The node's own tasks, including those that are to stop. */
@@ -34,7 +35,8 @@ export type NetworkView = {
 };
 
 /**
- * `ports` maps a port in the service's containers to the port at `address` on which the agent accepts its connections.
+ * The agent's listener for a sleeping service. `ports` maps each container port to the port at `address` on which the
+ * agent accepts its connections.
  */
 export type Activation = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
 
@@ -44,7 +46,7 @@ export interface NetworkController {
   /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
   readonly error?: string | undefined;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
-  readonly isForCallers?: true;
+  readonly isExternalOnly?: true;
   /**
    * Applies the view to the node. Resolves when it is in effect, or rejects with a readable message. Calls never
    * overlap, and change nothing if the node already matches.
@@ -57,17 +59,17 @@ export interface NetworkController {
 /** Counts a container's open connections in the kernel, so that a task without connections can stop without waiting. */
 export interface ConnectionCounter {
   /** Returns the number of established connections to this address from other addresses. */
-  openTo(address: string): Promise<number>;
+  countOpenTo(address: string): Promise<number>;
   /**
    * Deletes the remaining connections to this address after its container is removed, so that a client's next packet
    * reaches another endpoint.
    */
-  forget(address: string): Promise<void>;
+  deleteConnections(address: string): Promise<void>;
 }
 
 /** Reports which tasks have their network configured. `reason` says why the others are waiting. */
 export type NetworkState = {
-  readonly isInForceFor: (taskId: TaskId) => boolean;
+  readonly isConfiguredFor: (taskId: TaskId) => boolean;
   readonly reason: string;
 };
 

@@ -20,11 +20,11 @@ export interface PeerLinks {
   /** Opens a stream to the agent at a mesh address. On failure it rejects within seconds, with a readable message. */
   dial(address: string): Promise<PeerStream>;
   /**
-   * Listens on a mesh address instead of the previous one. Does nothing if it already listens there. Rejects while the
-   * node does not have the address.
+   * Starts listening on a mesh address, and stops listening on the previous address. Does nothing if the address is
+   * unchanged. Rejects while the node does not have the address.
    */
   listenAt(address: string, accept: (stream: PeerStream, from: string) => void): Promise<void>;
   /** Whether a container responds at its address within half a second. A refused connection counts as a response. */
-  answers(address: string): Promise<boolean>;
+  isReachable(address: string): Promise<boolean>;
   close(): void;
 }

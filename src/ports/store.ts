@@ -25,7 +25,7 @@ export type LoadedState = {
   readonly state: MutableState;
   readonly revision: number;
   readonly chain: EpochChain;
-  /** Small persistent values by name, such as holds and the longest lease granted. */
+  /** Small persistent values by name, such as the longest lease granted. */
   readonly settings: ReadonlyMap<string, string>;
 };
 
@@ -53,6 +53,6 @@ export interface Store {
    * Merges refused requests into the matching audit entries. They have their own quota in the audit trail, and do not
    * change the revision.
    */
-  refused(epoch: number, refusals: readonly Refusal[]): Promise<void>;
+  recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void>;
   close(): Promise<void>;
 }

@@ -34,13 +34,13 @@ export async function prepareAuthentication(target: SshTarget, credentials: Cred
   const fileOffers = namedKeys
     .filter((key) => key.isPrivateKey())
     .map((key): KeyOffer => ({ key, label: `key file ${labelOf(key)}` }));
-  const fromAgent = await agentOffers(credentials, namedKeys);
-  const offers = [...fileOffers, ...fromAgent.offers];
+  const agentResult = await agentOffers(credentials, namedKeys);
+  const offers = [...fileOffers, ...agentResult.offers];
   if (offers.length === 0)
-    throw parsedKeys.find((key) => key instanceof DavitError) ?? noKeysError(target, credentials, fromAgent.problem);
+    throw parsedKeys.find((key) => key instanceof DavitError) ?? noKeysError(target, credentials, agentResult.problem);
   return {
     handler: createAuthHandler(target, offers),
-    loginError: (to, reason) => loginError(to, reason, offers, credentials),
+    loginError: (loginTarget, reason) => loginError(loginTarget, reason, offers, credentials),
   };
 }
 
@@ -143,11 +143,11 @@ function loginError(
   offers: readonly KeyOffer[],
   credentials: Credentials,
 ): DavitError {
-  const tried = offers.map((offer) => offer.label).join(", ");
+  const offeredKeys = offers.map((offer) => offer.label).join(", ");
   if (/too many authentication failures/i.test(reason)) {
     return new DavitError(
       "ssh_failed",
-      `cannot connect to ${formatTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${tried}`,
+      `cannot connect to ${formatTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${offeredKeys}`,
       {
         hint: "name the right key with --identity FILE, or set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config",
       },
@@ -156,7 +156,7 @@ function loginError(
   const agentNote = credentials.agentSocket === undefined ? "without an ssh-agent" : "with the keys of the ssh-agent";
   return new DavitError(
     "ssh_failed",
-    `cannot connect to ${formatTarget(target)}: the server took none of the ${offers.length} keys: ${tried} (${agentNote})`,
+    `cannot connect to ${formatTarget(target)}: the server accepted none of the ${offers.length} keys: ${offeredKeys} (${agentNote})`,
     {
       kind: "ssh_keys_refused",
       hint: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key with --identity FILE`,

@@ -19,11 +19,14 @@ export type Hop = {
 
 export type KeepAlive = { readonly intervalMs: number; readonly misses: number };
 /**
- * Control connections must detect a dead peer within one lease. The fourth tick, after 6 s, finds three unanswered
- * keep-alives.
+ * The keep-alive for control connections, which must detect a dead peer within one lease. The fourth tick, after 6 s,
+ * finds three unanswered keep-alives.
  */
 export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, misses: 3 };
-/** On a bulk connection over a slow link, a keep-alive can be queued behind megabytes of upload. */
+/**
+ * The keep-alive for bulk connections. It is more tolerant, because on a slow link it can be queued behind megabytes of
+ * upload.
+ */
 export const BULK_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, misses: 6 };
 
 export type ConnectOptions = {
@@ -44,7 +47,7 @@ export type Connection = {
   readonly hostKey: string;
   /** The connections to the jump hosts, in order. */
   readonly jump: readonly Connection[];
-  /** The connection to another node that this one is tunnelled through, if any. */
+  /** The connection to another node that carries this connection as a tunnel, if any. */
   readonly through?: Connection;
   /** Resolves with the reason when the connection has closed. */
   readonly closed: Promise<string>;
@@ -53,20 +56,20 @@ export type Connection = {
 
 /** Connects to the last hop, through the hops before it. Rejects with a DavitError `ssh_failed`. */
 export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOptions): Promise<Connection> {
-  const opened: Connection[] = [];
-  let previous = options.through;
+  const openConnections: Connection[] = [];
+  let previousConnection = options.through;
   try {
     for (const hop of hops) {
-      previous = await openHop(hop, previous, opened, options);
-      opened.push(previous);
+      previousConnection = await openHop(hop, previousConnection, openConnections, options);
+      openConnections.push(previousConnection);
     }
   } catch (error) {
-    for (const connection of opened.toReversed()) connection.close();
+    for (const connection of openConnections.toReversed()) connection.close();
     throw error;
   }
-  const last = opened.at(-1);
-  if (last === undefined) throw new DavitError("invalid_input", "cannot connect: there is no host name");
-  return last;
+  const finalConnection = openConnections.at(-1);
+  if (finalConnection === undefined) throw new DavitError("invalid_input", "cannot connect: there is no host name");
+  return finalConnection;
 }
 
 async function openHop(
@@ -110,13 +113,13 @@ function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
 
 /** Opens a TCP stream to `target` through the SSH connection `from`. */
 async function forward(from: Connection, target: SshTarget, timeoutMs: number): Promise<Duplex> {
-  const opening = new Promise<Duplex>((resolve, reject) => {
+  const pendingStream = new Promise<Duplex>((resolve, reject) => {
     from.client.forwardOut("127.0.0.1", 0, target.host, target.port, (error, channel) =>
       error ? reject(error) : resolve(channel),
     );
   });
   try {
-    return await withTimeout(opening, timeoutMs, (lateStream) => lateStream.destroy());
+    return await withTimeout(pendingStream, timeoutMs, (lateStream) => lateStream.destroy());
   } catch (error) {
     throw new DavitError(
       "ssh_failed",

@@ -18,8 +18,8 @@ const DIAL_NAMES: Readonly<Record<string, string>> = {
 };
 
 /**
- * sshd's MaxSessions defaults to 10, and two are reserved for short commands. Forwarded streams do not count as
- * sessions.
+ * Maximum number of `davit agent dial` sessions per connection. sshd's MaxSessions defaults to 10, and two are reserved
+ * for short commands. Forwarded streams do not count as sessions.
  */
 const MAX_DIAL_SESSIONS = 8;
 const sessionLimits = new WeakMap<Connection, Semaphore>();

@@ -21,8 +21,8 @@ class FrameStream implements ControlStream {
   readonly #release: () => void;
   readonly #decoder = new FrameDecoder();
   /**
-   * Frames that wait for the current write. One frame that is larger than the limit may be queued, and does not count
-   * towards the limit.
+   * Frames that wait for the current write. The queue may also hold a single frame that exceeds the size limit; that
+   * frame does not count towards the limit.
    */
   readonly #queue: Uint8Array[] = [];
   #queuedBytes = 0;
@@ -50,7 +50,7 @@ class FrameStream implements ControlStream {
     if (!this.#isWriting) return this.#write(bytes);
     const isLarge = bytes.length > MAX_QUEUED_BYTES;
     if (isLarge ? this.#hasLargeFrameQueued : this.#queuedBytes + bytes.length > MAX_QUEUED_BYTES) {
-      return this.close(`stuck: ${this.#queuedBytes} bytes wait to be read by the agent`);
+      return this.close(`stuck: ${this.#queuedBytes} bytes are queued and the agent is not reading`);
     }
     this.#queue.push(bytes);
     if (isLarge) this.#hasLargeFrameQueued = true;

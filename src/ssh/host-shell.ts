@@ -52,7 +52,8 @@ export class SshHostShell implements HostShell {
 }
 
 /**
- * Does not copy binary input: one copy of the agent binary per host would exhaust the memory of a small coordinator.
+ * Converts the input to a Buffer. Binary input is not copied: one copy of the agent binary per host would exhaust the
+ * memory of a small coordinator.
  */
 function bytesOf(input: string | Uint8Array): Buffer {
   return typeof input === "string" ? Buffer.from(input) : Buffer.from(input.buffer, input.byteOffset, input.byteLength);

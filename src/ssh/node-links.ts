@@ -24,13 +24,16 @@ import { BULK_SOCKET, CONTROL_SOCKET, USER } from "./paths.ts";
 /** The fields of a Node that are needed to connect. */
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
 
-/** A lease lasts 6 s, so a failed connection must be detected early enough to leave time for an indirect probe. */
+/**
+ * Timeout for the TCP connection. A lease lasts 6 s, and a failure must be detected early enough to leave time for an
+ * indirect probe.
+ */
 const CONNECT_TIMEOUT_MS = 3_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/** Opening a socket stream on a responsive host takes one round trip. */
+/** Timeout for opening a socket stream. On a responsive host that takes one round trip. */
 const DIAL_TIMEOUT_MS = 5_000;
 
-type BulkConnection = { readonly address: string; readonly opening: Promise<Connection> };
+type BulkConnection = { readonly address: string; readonly pendingConnection: Promise<Connection> };
 
 export type NodeLinksInput = {
   /** PEM text of the cluster's private key. */
@@ -49,7 +52,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     this.#input = input;
   }
 
-  /** Opens a control stream on a dedicated connection. Closing one closes the other. */
+  /** Opens a control stream on a dedicated connection. Closing the stream closes the connection, and vice versa. */
   async control(target: NodeTarget, via?: NodeTarget): Promise<ControlStream> {
     const connection = await this.#open(target, CONTROL_KEEP_ALIVE, via);
     try {
@@ -101,7 +104,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   #closeBulk(id: string): void {
     const entry = this.#bulkConnections.get(id);
     this.#bulkConnections.delete(id);
-    entry?.opening.then(
+    entry?.pendingConnection.then(
       (connection) => connection.close(),
       () => undefined,
     );
@@ -110,21 +113,21 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   async #bulkConnection(target: NodeTarget): Promise<Connection> {
     const address = JSON.stringify([target.address, target.hostKey, target.jump]);
     const cached = this.#bulkConnections.get(target.id);
-    if (cached?.address === address) return await cached.opening;
+    if (cached?.address === address) return await cached.pendingConnection;
     this.#closeBulk(target.id);
-    const opening = this.#openBulk(target);
-    const entry: BulkConnection = { address, opening };
+    const pendingConnection = this.#openBulk(target);
+    const entry: BulkConnection = { address, pendingConnection };
     this.#bulkConnections.set(target.id, entry);
     const evict = (): void => {
       if (this.#bulkConnections.get(target.id) === entry) this.#bulkConnections.delete(target.id);
     };
-    opening.then((connection) => connection.closed.then(evict), evict);
-    return await opening;
+    pendingConnection.then((connection) => connection.closed.then(evict), evict);
+    return await pendingConnection;
   }
 
   /**
-   * If the node's control connection is tunnelled through another node, uses the same tunnel, because a direct attempt
-   * would only time out.
+   * Opens the bulk connection. If the node's control connection is tunnelled through another node, it uses the same
+   * tunnel, because a direct attempt would only time out.
    */
   async #openBulk(target: NodeTarget): Promise<Connection> {
     const through = this.#controlConnections.get(target.id)?.through;
@@ -164,11 +167,11 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   async #dial(connection: Connection, path: string, target: NodeTarget): Promise<Duplex> {
-    const dialling = dialSocket(connection, path);
+    const pendingStream = dialSocket(connection, path);
     let timer: ReturnType<typeof setTimeout> | undefined;
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
-        dialling.then(
+        pendingStream.then(
           (lateStream) => lateStream.destroy(),
           () => undefined,
         );
@@ -181,7 +184,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
       }, DIAL_TIMEOUT_MS);
     });
     try {
-      return await Promise.race([dialling, timeout]);
+      return await Promise.race([pendingStream, timeout]);
     } catch (error) {
       throw error instanceof DavitError
         ? error

@@ -1,6 +1,9 @@
 // Computes the backoff between attempts to reconnect to a node.
 
-/** The attempts that fit into one lease (6 s). They follow each other quickly, so that a brief outage has no effect. */
+/**
+ * The number of attempts that fit into one lease (6 s). They follow each other quickly, so that a brief outage has no
+ * effect.
+ */
 const QUICK_ATTEMPTS = 8;
 const QUICK_MAX_MS = 1_000;
 const SLOW_MAX_MS = 15_000;

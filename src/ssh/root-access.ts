@@ -9,16 +9,16 @@ export type RootAccessResult =
   | { readonly access: RootAccess }
   | { readonly access?: undefined; readonly problem: DavitError };
 
-/** The first match wins. These are the English messages of sudo and of sudo-rs (Ubuntu 25.10 and later). */
+/** Patterns for the English error messages of sudo and of sudo-rs (Ubuntu 25.10 and later). The first match wins. */
 const SUDO_ERROR_PATTERNS = [
-  { text: /not in the sudoers|not allowed|may not run|can't do that/i, answer: "refused" },
-  { text: /incorrect|try again|no password/i, answer: "wrong-password" },
-  { text: /password is required|authentication is required/i, answer: "password-needed" },
+  { text: /not in the sudoers|not allowed|may not run|can't do that/i, kind: "refused" },
+  { text: /incorrect|try again|no password/i, kind: "wrong-password" },
+  { text: /password is required|authentication is required/i, kind: "password-needed" },
 ] as const;
 
 /** Classifies sudo's error output. An unrecognised message counts as `refused`. */
-export function classifySudoError(stderr: string): (typeof SUDO_ERROR_PATTERNS)[number]["answer"] {
-  return SUDO_ERROR_PATTERNS.find(({ text }) => text.test(stderr))?.answer ?? "refused";
+export function classifySudoError(stderr: string): (typeof SUDO_ERROR_PATTERNS)[number]["kind"] {
+  return SUDO_ERROR_PATTERNS.find(({ text }) => text.test(stderr))?.kind ?? "refused";
 }
 
 /** Tries in this order: the user is root, sudo without a password, sudo with the given password. */

@@ -8,7 +8,7 @@ import { lastLine } from "./host-shell.ts";
 import { STATE_DIR } from "./paths.ts";
 
 const FOLDER = `${STATE_DIR}/${STATE_BACKUPS_FOLDER}`;
-/** A backup is written only if this much space remains free, because a full disk breaks everything else on the node. */
+/** The free space that must remain after writing a backup. A full disk breaks everything else on the node. */
 const MIN_FREE_KB = 200 * 1024;
 const TIMEOUT_MS = 120_000;
 
@@ -54,8 +54,8 @@ export async function readStateBackup(shell: HostCommands): Promise<Uint8Array> 
   });
   if (exitCode === 0) return Buffer.from(chunks.join(""), "base64");
   if (exitCode !== 3)
-    throw new DavitError("unavailable", `cannot read the copy on ${shell.target}: ${lastLine(stderr)}`);
-  throw new DavitError("not_found", `there is no copy of a coordinator's state on ${shell.target}`, {
+    throw new DavitError("unavailable", `cannot read the state backup on ${shell.target}: ${lastLine(stderr)}`);
+  throw new DavitError("not_found", `there is no backup of a coordinator's state on ${shell.target}`, {
     hint: "try another node, or use a file of davit backup: davit restore FILE",
   });
 }

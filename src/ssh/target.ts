@@ -11,7 +11,7 @@ export type Credentials = {
   readonly identities: readonly string[];
   /** Path of an ssh-agent's socket on this machine. */
   readonly agentSocket?: string;
-  /** If true, only those ssh-agent keys are offered that are listed in `identities`. */
+  /** If true, an ssh-agent key is offered only if it is listed in `identities`. */
   readonly identitiesOnly?: boolean;
 };
 

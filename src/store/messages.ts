@@ -8,7 +8,7 @@ import type { Commit } from "../ports/store.ts";
 
 export type StoreCall =
   | { readonly call: "open"; readonly dataDir: string; readonly acceptsLoss: boolean }
-  | { readonly call: "takeBack"; readonly dataDir: string; readonly toVersion: number }
+  | { readonly call: "downgrade"; readonly dataDir: string; readonly toVersion: number }
   | { readonly call: "replaceData"; readonly dataDir: string; readonly from: string; readonly keepIn: string }
   | { readonly call: "load" }
   | { readonly call: "beginEpoch"; readonly next: Epoch; readonly atMs: number }
@@ -17,8 +17,8 @@ export type StoreCall =
   | { readonly call: "putSetting"; readonly epoch: number; readonly name: string; readonly value: string }
   | { readonly call: "events"; readonly sinceSeq: number; readonly limit: number }
   | { readonly call: "audit"; readonly sinceSeq: number; readonly limit: number }
-  | { readonly call: "refused"; readonly epoch: number; readonly refusals: readonly Refusal[] }
-  | { readonly call: "copy" }
+  | { readonly call: "recordRefusals"; readonly epoch: number; readonly refusals: readonly Refusal[] }
+  | { readonly call: "snapshot" }
   | { readonly call: "close" };
 export type StoreRequest = StoreCall & { readonly id: number };
 

@@ -60,7 +60,7 @@ export async function openStore(input: {
     const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, acceptsLoss });
     return {
       store: createStore(worker, input.clock),
-      snapshot: () => worker.call({ call: "copy" }),
+      snapshot: () => worker.call({ call: "snapshot" }),
       adoptEpochs: (epochs) => worker.call({ call: "adoptEpochs", epochs, atMs: input.clock.nowMs() }),
       pragmas,
     };
@@ -75,7 +75,7 @@ export async function openStore(input: {
  * `openStore`.
  */
 export async function downgradeStore(dataDir: string, toVersion: number): Promise<void> {
-  await callInTemporaryWorker({ call: "takeBack", dataDir, toVersion });
+  await callInTemporaryWorker({ call: "downgrade", dataDir, toVersion });
 }
 
 /**
@@ -104,7 +104,7 @@ function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): Store {
     putSetting: (epoch, name, value) => worker.call({ call: "putSetting", epoch, name, value }),
     events: (sinceSeq, limit) => worker.call({ call: "events", sinceSeq, limit }),
     audit: (sinceSeq, limit) => worker.call<readonly AuditEntry[]>({ call: "audit", sinceSeq, limit }),
-    refused: (epoch, refusals) => worker.call({ call: "refused", epoch, refusals }),
+    recordRefusals: (epoch, refusals) => worker.call({ call: "recordRefusals", epoch, refusals }),
     close: async () => {
       try {
         await worker.call({ call: "close" });

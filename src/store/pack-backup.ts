@@ -3,7 +3,7 @@
 
 import { BACKUP_FORMAT, type BackupManifest, MANIFEST_NAME, type PackedBackup } from "../core/model/backup.ts";
 
-/** The database is mostly JSON, which even the fastest level compresses to a fifth. */
+/** The fastest gzip level. The database is mostly JSON, so even this level compresses it to a fifth of its size. */
 const COMPRESSION_LEVEL = 1;
 
 /** Builds the archive. `files` is keyed by file name in the data directory. */

@@ -26,13 +26,13 @@ export function createCalendar(): NextRunTime {
   const cache = new Map<string, ParsedSchedule>();
   return (schedule, afterMs) => {
     const key = `${schedule.cron} ${schedule.timezone}`;
-    let rule = cache.get(key);
-    if (rule === undefined) {
-      rule = parse(schedule);
+    let parsedSchedule = cache.get(key);
+    if (parsedSchedule === undefined) {
+      parsedSchedule = parse(schedule);
       if (cache.size >= MAX_CACHED_SCHEDULES) cache.clear();
-      cache.set(key, rule);
+      cache.set(key, parsedSchedule);
     }
-    return findNextRun(rule, afterMs);
+    return findNextRun(parsedSchedule, afterMs);
   };
 }
 
@@ -76,9 +76,9 @@ function restrictsHours(cron: string): boolean {
   return !["*", "?", "*/1", "0-23"].includes(fields.at(-4) ?? "");
 }
 
-function findNextRun(rule: ParsedSchedule, afterMs: number): number | undefined {
-  const nextMs = nextRunSkippingRepeats(rule, afterMs);
-  const gapEndMs = findGapEnd(rule, afterMs);
+function findNextRun(parsedSchedule: ParsedSchedule, afterMs: number): number | undefined {
+  const nextMs = nextRunSkippingRepeats(parsedSchedule, afterMs);
+  const gapEndMs = findGapEnd(parsedSchedule, afterMs);
   if (gapEndMs === undefined) return nextMs;
   return nextMs === undefined ? gapEndMs : Math.min(nextMs, gapEndMs);
 }

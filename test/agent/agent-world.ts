@@ -172,7 +172,7 @@ export class AgentWorld {
         clusterId: CLUSTER_ID,
         bootId: this.bootId,
         version: "0.0.0",
-        limits: { look: 8, make: 8, pull: 3, start: 4, hook: 4, stop: 64 },
+        limits: { inspect: 8, change: 8, pull: 3, start: 4, hook: 4, stop: 64 },
       },
     );
     void this.#core.run(this.#stop.signal);
@@ -205,7 +205,7 @@ export class AgentWorld {
       put: sectionsOf([NODE, ...contents]),
       drop: [],
     });
-    this.core.onAssignmentsReceived(receipt.kind === "kept" ? receipt.changed : []);
+    this.core.onAssignmentsReceived(receipt.kind === "stored" ? receipt.changed : []);
     await this.clock.advance(5);
   }
 

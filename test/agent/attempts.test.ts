@@ -20,7 +20,7 @@ describe("task exits and retries", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
   });
 
-  test("a task that crashes immediately for an hour gets fewer than 75 attempts, even with a restart delay of 0", async () => {
+  test("when a task keeps crashing right after its start, it gets fewer than 75 attempts in an hour, even with a restart delay of 0", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1, { restart: { condition: "any", delayMs: 0, maxAttempts: 0, windowMs: 0 } }));
     for (let second = 0; second < 3_600; second++) {
@@ -58,7 +58,7 @@ describe("task exits and retries", () => {
     expect(world.createCalls).toBe(3);
   });
 
-  test("a failed task that is told to shut down gets no further attempt and is marked as exhausted", async () => {
+  test("when a failed task is told to shut down, the agent stops retrying it and reports that no attempts are left", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "any", delayMs: 5_000, maxAttempts: 0, windowMs: 0 } as const;
     await world.assign(taskAssignmentOf(1, { restart }));
@@ -180,7 +180,7 @@ describe("restarts of the agent, the engine and the host", () => {
     await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(30_000);
     expect(world.createCalls).toBe(1);
-    expect(world.core.state).toContain("waits for the container engine");
+    expect(world.core.state).toContain("waiting for the container engine");
     world.engine.heal("ping");
     await world.clock.advance(2_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
@@ -199,7 +199,7 @@ describe("restarts of the agent, the engine and the host", () => {
     expect(world.status(1)?.state).toBe("running");
   });
 
-  test("the agent does not act on assignments that are still being saved, even when a container exits in the meantime", async () => {
+  test("the agent does not act on new assignments until they are saved, even when a container exits in the meantime", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     const release = world.disk.blockWrites();
@@ -214,7 +214,7 @@ describe("restarts of the agent, the engine and the host", () => {
     expect(world.status(2)?.state).toBe("running");
   });
 
-  test("a job that a host reboot interrupted reports the reboot and does not run again if its restart condition is none", async () => {
+  test("when a host reboot interrupts a job with restart condition none, the job reports the reboot and does not run again", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "none", delayMs: 0, maxAttempts: 0, windowMs: 0 } as const;
     await world.assign(taskAssignmentOf(1, { isJob: true, restart }));

@@ -122,7 +122,7 @@ describe("a config that a task mounts", () => {
     expect(world.core.assignments.tasks.size).toBe(1);
   });
 
-  test("the configs from an earlier join are deleted when the host joins as another node", async () => {
+  test("when a host joins again as a different node, the agent deletes the configs of the earlier node", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world), taskWithMounts(mountOf()));
     await expectRunning(world);
@@ -170,7 +170,7 @@ describe("a folder that is uploaded with a stack", () => {
     expect(world.disk.folders.size).toBe(0);
   });
 
-  test("the next attempt finishes filling a volume from an uploaded folder if the agent died halfway", async () => {
+  test("when the agent dies while copying an uploaded folder into a volume, the task's next attempt finishes the copy", async () => {
     const world = await agentWith(keys).start();
     world.engine.volumes.add("shop_data");
     await world.disk.write("volumes/shop_data.unfinished", "shop_data");
@@ -190,7 +190,7 @@ describe("a folder that is uploaded with a stack", () => {
 });
 
 describe("a config that does not arrive", () => {
-  test("a task waits for its config and reports why while no coordinator is connected, then starts when one connects", async () => {
+  test("while no coordinator is connected, a task reports that it is waiting for its config, and it starts once a coordinator connects", async () => {
     const world = await agentWith(keys).start();
     await world.assign(taskWithMounts(mountOf()));
     await world.clock.advance(60_000);
@@ -207,7 +207,7 @@ describe("a config that does not arrive", () => {
     expect(world.status(1)?.attempt).toBe(1);
   });
 
-  test("a config whose transfer is cut off is fetched again by the next session, within the same attempt", async () => {
+  test("when a config download is cut off, the agent fetches the config again after reconnecting, within the same task attempt", async () => {
     const large = "x".repeat(200_000);
     const world = await agentWith(keys).start();
     const side = sideOf(world, [large]);
@@ -239,7 +239,7 @@ describe("a config that does not arrive", () => {
         frame.type === "config" && swallowed++ === 0 ? { ...frame, config: "0".repeat(64) } : frame;
     });
     (await opening).sendAssignments();
-    await until("it was asked for", () => configRequests(link).length === 1 && swallowed === 1);
+    await until("query finished for", () => configRequests(link).length === 1 && swallowed === 1);
     await world.clock.advance(CHUNK_TIMEOUT_MS + 100);
     await expectRunning(world);
     expect(configRequests(link)).toHaveLength(2);
@@ -266,7 +266,7 @@ describe("a config that does not arrive", () => {
     expect(world.status(1)?.attempt).toBe(2);
   });
 
-  test("a config that the coordinator does not have for this node fails the attempt with that reason", async () => {
+  test("when the coordinator does not have a config that the node requests, the task's attempt fails with that reason", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world, []), taskWithMounts(mountOf()));
     await until("the attempt ended", () => world.status(1)?.state === "rejected");

@@ -13,14 +13,14 @@ class Connections {
   readonly forgotten: string[] = [];
   error: string | undefined;
 
-  async openTo(address: string): Promise<number> {
+  async countOpenTo(address: string): Promise<number> {
     expect(address).toBe(ADDRESS);
     this.asked += 1;
     if (this.error !== undefined) throw new Error(this.error);
     return this.open;
   }
 
-  async forget(address: string): Promise<void> {
+  async deleteConnections(address: string): Promise<void> {
     this.forgotten.push(address);
   }
 }
@@ -64,7 +64,7 @@ describe("connection draining at task shutdown", () => {
     expect(world.status(1)).toMatchObject({ state: "shutdown", reason: "" });
   });
 
-  test("a draining task's connections are checked often at first, so that short requests barely delay the stop", async () => {
+  test("the agent checks a draining task's connections frequently at first, so the task stops soon after short requests finish", async () => {
     const { world, connections, shutDown } = await running();
     connections.open = 1;
     await shutDown();

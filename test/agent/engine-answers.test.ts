@@ -25,7 +25,7 @@ async function startHangingEngine(status: number, begin: string): Promise<Socket
 test.each([
   ["an answer", 200, "[{"],
   ["a refusal", 500, '{"mess'],
-])("the error names the call when the engine hangs in the middle of %s", async (_, status, begin) => {
+])("when Docker hangs in the middle of %s, the error says which API call failed", async (_, status, begin) => {
   const { socketPath } = await startHangingEngine(status, begin);
   const http = new EngineHttp(socketPath);
   await expect(http.json("/containers/json", LIST)).rejects.toMatchObject({
@@ -34,7 +34,7 @@ test.each([
   });
 });
 
-test("the error names the call when the engine is killed during a pull", async () => {
+test("when Docker is killed during an image pull, the error says which API call failed", async () => {
   const { socketPath, kill } = await startHangingEngine(200, '{"status":"Downloading"}\n');
   const docker = new DockerEngine(socketPath);
   await expect(docker.pullImage("web:v1", undefined, () => void kill())).rejects.toMatchObject({
@@ -43,7 +43,7 @@ test("the error names the call when the engine is killed during a pull", async (
   });
 });
 
-test("the error names the call when the engine is killed while it streams events", async () => {
+test("when Docker is killed while streaming events, the error says which API call failed", async () => {
   const { socketPath, kill } = await startHangingEngine(200, '{"Action":"die","Actor":{"ID":"c1"}}\n');
   const docker = new DockerEngine(socketPath);
   const { signal } = new AbortController();
@@ -61,7 +61,7 @@ test("the error names the call when the engine is killed while it streams events
   });
 });
 
-test("the log lines read so far are returned when the engine is killed while it sends a container's last lines", async () => {
+test("when Docker is killed while sending a container's last log lines, the agent returns the lines received so far", async () => {
   const { socketPath, kill } = await startHangingEngine(200, "out of memory\n");
   const docker = new DockerEngine(socketPath);
   const logs: DockerEngine["logs"] = async function* (...asked) {

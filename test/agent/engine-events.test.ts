@@ -41,17 +41,17 @@ async function followUntil(next: () => void): Promise<unknown> {
     .catch((error: unknown) => error);
 }
 
-test("following engine events fails if the signal is already aborted", async () => {
+test("subscribing to Docker events fails if the abort signal has already fired", async () => {
   stop.abort(new Error("an operation found the engine gone"));
   expect(await followUntil(() => {})).toMatchObject({ fault: "unreachable" });
 });
 
-test("following engine events ends with the abort reason when the signal is aborted", async () => {
+test("a subscription to Docker events ends with the abort reason when its signal is aborted", async () => {
   expect(await followUntil(() => stop.abort(new Error("an operation found the engine gone")))).toMatchObject({
     message: "an operation found the engine gone",
   });
 });
 
-test("following engine events ends with an error when the engine closes the stream", async () => {
+test("a subscription to Docker events ends with an error when Docker closes the stream", async () => {
   expect(await followUntil(() => hangUp())).toMatchObject({ fault: "unreachable" });
 });

@@ -65,7 +65,7 @@ test("a command that exits before its terminal is resized still delivers its out
   expect(output).toBe("done\r\n");
 });
 
-test("closing an exec session sends SIGHUP to a command with a terminal and leaves a command without one running", async () => {
+test("when an exec session is closed, its command gets SIGHUP if it has a terminal, and otherwise keeps running", async () => {
   onStart = (connection) =>
     void connection.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
   const commands = [spawn("sleep", ["60"]), spawn("sleep", ["60"])] as const;

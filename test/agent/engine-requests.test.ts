@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import type { ContainerSpec } from "../../src/core/model/service-spec.ts";
 import { describeUnsupportedOptions, renderCreateBody } from "../../workers/agent/engine/create-body.ts";
-import { faultOf, negotiatedVersion } from "../../workers/agent/engine/http-client.ts";
+import { classifyError, negotiatedVersion } from "../../workers/agent/engine/http-client.ts";
 import { registryOf, splitReference } from "../../workers/agent/engine/image-reference.ts";
 import { readContainer } from "../../workers/agent/engine/wire.ts";
 import type { ConfigPaths } from "../../src/ports/container-engine.ts";
@@ -181,7 +181,7 @@ describe("further options of the request that creates a container", () => {
     });
   });
 
-  test("every kind of mount is rendered, and Docker creates a missing bind source only if requested", () => {
+  test("every kind of mount is translated to Docker's format, and Docker creates a missing bind source only if requested", () => {
     const { HostConfig } = withContainer(
       {
         mounts: [
@@ -220,7 +220,7 @@ describe("further options of the request that creates a container", () => {
     },
   );
 
-  test("an option that the engine's API version would silently ignore is refused with the required Docker version", () => {
+  test("when Docker is so old that it would silently ignore an option, the agent rejects the option and names the required version", () => {
     const { container } = taskAssignmentOf(1);
     const annotated = { ...container, runtime: { annotations: { a: "b" } } };
     expect(describeUnsupportedOptions(annotated, "1.41")).toBe(
@@ -250,7 +250,7 @@ describe("engine responses", () => {
     [400, "invalid mount config", "invalid"],
     [500, "something else", "failed"],
   ])("the engine error %i %s is classified as %s", (status, message, fault) => {
-    expect(faultOf(status, message)).toBe(fault);
+    expect(classifyError(status, message)).toBe(fault);
   });
 
   test("the agent uses the newest API version that both sides support, and refuses an engine that is too old", () => {

@@ -17,7 +17,7 @@ describe("container exits", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2 });
   });
 
-  test("exits caused by an engine restart use up no attempts and skip the restart delay, unlike a crash with its own exit code", async () => {
+  test("when a Docker restart stops a container, the task restarts without delay and uses up no attempt, unlike after a real crash", async () => {
     const world = await new AgentWorld().start();
     const restart = { condition: "any", delayMs: 20_000, maxAttempts: 1, windowMs: 0 } as const;
     await world.assign(taskAssignmentOf(1, { restart }), taskAssignmentOf(2, { restart }));

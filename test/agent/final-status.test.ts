@@ -17,7 +17,7 @@ async function withJob(): Promise<AgentWorld> {
 }
 
 describe("the final status of a task", () => {
-  test("a task's final status is withheld while the disk refuses writes, and the reported reason explains why", async () => {
+  test("while the disk rejects writes, the agent holds back a task's final status and reports the reason", async () => {
     const world = await withJob();
     world.disk.refusal = "no space left on device";
     world.engine.exit("c1", 0);

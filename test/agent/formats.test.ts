@@ -50,7 +50,7 @@ describe("the engine's output stream", () => {
     );
   });
 
-  test("the engine's own messages in its third stream, such as errors about damaged logs, are shown on stderr", () => {
+  test("Docker's own messages in a container's output stream, such as errors about damaged logs, are shown on stderr", () => {
     const frame = engineFrame("stdout", new TextEncoder().encode("error from daemon in stream: invalid character"));
     frame[0] = 3;
     const [chunk] = new LogFrameDecoder().push(frame);
@@ -141,7 +141,7 @@ describe("log lines", () => {
     expect(lines.end()).toEqual([]);
   });
 
-  test("the output kept for a failed task is the last lines that fit, starting at the beginning of a line", () => {
+  test("a failed task keeps as many of its last output lines as fit, starting at the beginning of a line", () => {
     const text = Array.from({ length: 1_000 }, (_, line) => `line ${line}`).join("\n");
     const kept = tailOfText(`${text}\n\n`);
     expect(new TextEncoder().encode(kept).length).toBeLessThanOrEqual(MAX_OUTPUT_BYTES);

@@ -75,7 +75,7 @@ test.each([
   expect(verdict?.status.slice(0, 3)).toBe(status);
 });
 
-test("the kernel's TCP table yields every caller of a function and no outgoing connection", () => {
+test("a function's callers are read from the kernel's TCP table, and its outgoing connections are ignored", () => {
   fc.assert(
     fc.property(fc.ipV4(), fc.integer({ min: 1, max: 65_535 }), (address, port) => {
       const remote = `${Buffer.from(address.split(".").map(Number).toReversed()).toString("hex")}:${port.toString(16)}`;

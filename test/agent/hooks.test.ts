@@ -90,7 +90,7 @@ describe("post_start hooks", () => {
     await world.clock.advance(POST_START_TIMEOUT_MS - 100);
     expect(world.status(1)?.state).toBe("starting");
     await world.clock.advance(200);
-    expect(world.status(1)).toMatchObject({ state: "failed", reason: expect.stringContaining("no end within 60 s") });
+    expect(world.status(1)).toMatchObject({ state: "failed", reason: expect.stringContaining("timed out after 60 s") });
   });
 
   test("a hanging post_start hook does not prevent its task from being stopped", async () => {

@@ -25,7 +25,7 @@ type Connected = { readonly world: AgentWorld; readonly side: CoordinatorSide; r
 const SILENT: PeerLinks = {
   dial: () => Promise.reject(new Error("no peer answers")),
   listenAt: async () => {},
-  answers: async () => true,
+  isReachable: async () => true,
   close: () => {},
 };
 
@@ -58,17 +58,17 @@ async function advanceInSteps({ clock }: AgentWorld, ms: number): Promise<void> 
 }
 
 describe("host shutdown", () => {
-  test("a host shutdown waits until the coordinator reports that no task is moving, then the agent publishes no ready tasks to peers", async () => {
+  test("during a host shutdown, the agent waits until no task is still moving, then reports to its peers that it has no ready tasks", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 1_000);
     expect(side.isLeaving).toBe(true);
-    session.sendMoving(2);
+    session.sendMovingCount(2);
     await advanceInSteps(world, 20_000);
     expect(waitedMs()).toBeUndefined();
     expect(world.core.state).toContain("before the host shuts down: 2");
     expect(world.core.ready?.size).toBe(1);
-    session.sendMoving(0);
+    session.sendMovingCount(0);
     await advanceInSteps(world, 500);
     expect(world.core.ready?.size).toBe(0);
     expect(waitedMs()).toBeUndefined();
@@ -80,13 +80,13 @@ describe("host shutdown", () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 500);
-    session.sendMoving(1);
+    session.sendMovingCount(1);
     side.isLeaving = false;
     const next = await side.connect(world).opening;
     await advanceInSteps(world, 500);
     expect(side.isLeaving).toBe(true);
     expect(waitedMs()).toBeUndefined();
-    next.sendMoving(0);
+    next.sendMovingCount(0);
     await advanceInSteps(world, 500 + PEER_REROUTE_MS);
     expect(waitedMs()).toBeDefined();
   });
@@ -99,14 +99,14 @@ describe("host shutdown", () => {
 
     const left = await connected();
     const second = leave(left.world);
-    left.session.sendMoving(1);
+    left.session.sendMovingCount(1);
     await advanceInSteps(left.world, 2_000);
     left.session.close("the coordinator stops", true);
     await advanceInSteps(left.world, 1_000 + PEER_REROUTE_MS);
     expect(second.waitedMs()).toBeLessThanOrEqual(3_000 + PEER_REROUTE_MS);
   });
 
-  test("a host shutdown waits a few seconds for a coordinator that does not answer, and a minute for tasks that do not move", async () => {
+  test("a host shutdown waits at most a few seconds for the coordinator to answer, and at most a minute for tasks to move", async () => {
     const older = await connected();
     const first = leave(older.world);
     await advanceInSteps(older.world, FIRST_RESPONSE_TIMEOUT_MS + 2 * PEER_REROUTE_MS);
@@ -115,7 +115,7 @@ describe("host shutdown", () => {
     const stuck = await connected();
     const second = leave(stuck.world);
     await advanceInSteps(stuck.world, 500);
-    stuck.session.sendMoving(1);
+    stuck.session.sendMovingCount(1);
     await advanceInSteps(stuck.world, MAX_SHUTDOWN_DELAY_MS + 2 * PEER_REROUTE_MS);
     expect(second.waitedMs()).toBe(MAX_SHUTDOWN_DELAY_MS + PEER_REROUTE_MS);
   });

@@ -38,7 +38,7 @@ describe("the agent's lease", () => {
     expect(applyRenewal(newest, 1, 60_000)).toBe(newest);
   });
 
-  test("a renewal for a heartbeat that was never sent, or is too old to be remembered, does not extend the lease", () => {
+  test("a lease is not extended by a renewal that refers to an unknown or very old heartbeat", () => {
     const lease = heartbeats(MAX_TRACKED_HEARTBEATS + 1, 1);
     expect(applyRenewal(lease, 0, LEASE_MS)).toBe(lease);
     expect(applyRenewal(lease, 1, LEASE_MS)).toBe(lease);

@@ -44,7 +44,7 @@ test("an agent that lost its files continues a started attempt under the same nu
   if (told !== undefined) expect(mergeStatus(known, told)).toMatchObject({ state: "running", attempt: 4 });
 });
 
-test("an agent that lost its files and a running container starts the next attempt", async () => {
+test("when an agent has lost both its files and a running container, it starts the task's next attempt", async () => {
   const { world } = await startWithLostFiles(statusOf({ state: "running", containerId: "gone", healthy: true }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5, containerId: "c1" });
 });

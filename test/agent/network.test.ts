@@ -103,7 +103,7 @@ class RecordingLinks implements PeerLinks {
     throw new Error("connection refused");
   }
 
-  async answers(): Promise<boolean> {
+  async isReachable(): Promise<boolean> {
     return false;
   }
 
@@ -205,7 +205,7 @@ describe("routes on a node", () => {
     expect(world.status(1)).toMatchObject({ state: "starting", reason: "" });
   });
 
-  test("a task does not start until the routes list it", async () => {
+  test("a task does not start until it appears in the node's network configuration", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     side.routes = routesOf({ mesh: MESH });
     const { session } = await connect(world, side);
@@ -227,7 +227,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(7);
   });
 
-  test("routes that cannot be applied are reported and retried, and they block new tasks but not running ones", async () => {
+  test("when the agent cannot apply its routes, it reports the error and retries; new tasks wait, and running tasks continue", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
     const { session } = await connect(world, side);
@@ -250,7 +250,7 @@ describe("routes on a node", () => {
 
   test("a slow or failing ingress delays only the acknowledgement of routes, not the start of tasks", async () => {
     const firewall = new RecordingController("firewall");
-    const ingress = Object.assign(new RecordingController("ingress"), { isForCallers: true as const });
+    const ingress = Object.assign(new RecordingController("ingress"), { isExternalOnly: true as const });
     const { world, side } = await startAgent([firewall, ingress]);
     let release = (): void => {};
     ingress.hold = new Promise((resolve) => (release = resolve));
@@ -358,7 +358,7 @@ describe("the transfer of routes", () => {
     expect(side.routesApplied.at(-1)).toBe(29);
   });
 
-  test("routes are resent in full if the node does not have the base version of a delta", async () => {
+  test("when a node lacks the base version for an incremental routes update, the coordinator sends the full routes", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { link, session } = await connect(world, side);
     link.coordinator.alter = (frame) =>

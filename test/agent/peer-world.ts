@@ -93,7 +93,7 @@ class TestLinks implements PeerLinks {
     this.accept = accept;
   }
 
-  async answers(address: string): Promise<boolean> {
+  async isReachable(address: string): Promise<boolean> {
     this.tried.push(address);
     return this.isThere;
   }
@@ -134,9 +134,9 @@ export class PeerWorld {
     log: silentLog,
     signer: signerOf(SELF),
     newNonce: () => `nonce-${++this.#nonces}`,
-    fraction: () => 0.5,
+    randomFraction: () => 0.5,
     hasLease: () => this.isGranted,
-    ready: () => this.ready,
+    readyTaskIds: () => this.ready,
     endpoints: () => this.endpoints,
     onChange: () => void (this.changes += 1),
   });

@@ -82,7 +82,7 @@ describe("peer authentication", () => {
     await world.begin();
     const stream = await world.connect();
     await world.clock.advance(6_000);
-    expect(stream.peer?.closed).toBe("no proof in time");
+    expect(stream.peer?.closed).toBe("authentication timed out");
   });
 });
 
@@ -138,7 +138,7 @@ describe("readiness reports of peers", () => {
     await world.begin();
     const old = await world.authenticatedStream(2);
     await world.authenticatedStream();
-    expect(old.peer?.closed).toBe("a newer stream took its place");
+    expect(old.peer?.closed).toBe("replaced by a newer stream");
     expect(world.standing(2)).toBe("waiting");
     const many = [];
     for (let count = 0; count < 20; count++) many.push(await world.connect());

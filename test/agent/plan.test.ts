@@ -29,10 +29,10 @@ const anyContainer: fc.Arbitrary<ObservedContainer> = fc
     state: fc.constantFrom("created", "running", "exited", "dead", "removing", "paused"),
     exitCode: fc.constantFrom(0, 1, 137, 143, 255),
     isExamined: fc.boolean(),
-    endedUnseen: fc.boolean(),
+    isExitUnobserved: fc.boolean(),
     key: fc.uuid(),
   })
-  .map(({ number, attempt, owner, state, exitCode, isExamined, endedUnseen, key }) => ({
+  .map(({ number, attempt, owner, state, exitCode, isExamined, isExitUnobserved, key }) => ({
     id: `${owner}-${key}`,
     name: key,
     imageId: "",
@@ -47,7 +47,7 @@ const anyContainer: fc.Arbitrary<ObservedContainer> = fc
           },
     ...(state === "exited" || state === "dead" ? { exitCode } : {}),
     ...(isExamined ? { examined: { lastOutput: "bye" } } : {}),
-    ...(endedUnseen ? { endedUnseen: true } : {}),
+    ...(isExitUnobserved ? { isExitUnobserved: true } : {}),
   }));
 
 const anyRun: fc.Arbitrary<TaskRun> = fc
@@ -107,13 +107,13 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     bridge: { kind: "present", subnet: NODE.subnet, containers: 0, atMs: NOW_MS } as const,
     canCountConnections: false,
     connections: new Map(),
-    network: { isInForceFor: () => true, reason: "" },
+    network: { isConfiguredFor: () => true, reason: "" },
     storedConfigs: new Set<string>(),
     configs: new Map(),
     isConnected: true,
     verdicts: new Map(),
-    busy: new Set<string>(),
-    stopping: new Set<string>(),
+    busySubjects: new Set<string>(),
+    stoppingContainerIds: new Set<string>(),
     leaseLeftMs: () => 0,
     portOwner: () => undefined,
     bootId: "boot-1",
@@ -136,7 +136,7 @@ function expectForward(before: TaskStatus | undefined, after: TaskStatus): void 
 }
 
 describe("the agent's planner", () => {
-  test("the agent's plan converges: after its record changes are applied a few times, it changes no more records and stays the same", () => {
+  test("the agent's reconciliation converges: after a few rounds, its plan stays the same and changes no more records", () => {
     fc.assert(
       fc.property(anyInput, (first) => {
         let input = first;
@@ -155,11 +155,11 @@ describe("the agent's planner", () => {
     );
   });
 
-  test("the agent's plan touches only this cluster's containers, has one operation per subject and skips busy subjects", () => {
+  test("the agent plans operations only on this cluster's containers, at most one per target, and none for a target that is busy", () => {
     fc.assert(
       fc.property(anyInput, fc.subarray([...NUMBERS]), (input, busyNumbers) => {
         const busy = new Set(busyNumbers.map((number) => `task/${taskId(number)}`));
-        const { operations } = planAgent({ ...input, busy });
+        const { operations } = planAgent({ ...input, busySubjects: busy });
         for (const operation of operations) {
           if ("containerId" in operation) expect(operation.containerId).toMatch(/^ours-/);
           expect(busy.has(operation.subject), describeOperation(operation)).toBe(false);

@@ -6,7 +6,7 @@ import { AgentWorld, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const PORT = { published: 8080, target: 80, protocol: "tcp" } as const;
 
-test("a prepare-only task gets its container, keeps it across an agent restart and starts when it is told to", async () => {
+test("when a task is only prepared, the agent creates its container, keeps it across an agent restart, and starts it on request", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(60_000);
@@ -59,7 +59,7 @@ test("a prepared container is recreated without a failure if it is removed outsi
   expect(world.core.runs.all.has(taskId(1))).toBe(true);
 });
 
-test("a task that was prepared before a reboot and crashes after its start counts as failed, not as interrupted by the reboot", async () => {
+test("when a task is prepared before a reboot and crashes after starting, the crash counts as a failure and is not blamed on the reboot", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);

@@ -55,7 +55,7 @@ test("a container that is up immediately is healthy after 10 ms and is then prob
   expect(watched.verdicts, "only a change wakes the agent").toBe(1);
 });
 
-test("until its first success a network probe repeats quickly, so that it detects a started container at most 25 % late", async () => {
+test("a network health probe repeats quickly until its first success, so a container's start is detected at most 25 % late", async () => {
   const watched = watch({ retries: 100 });
   await watched.clock.advance(8_000);
   const early = watched.at.filter((at) => at < 4_000);
@@ -76,7 +76,7 @@ test("a command probe, which costs a process in the container, runs at doubling 
   ]);
 });
 
-test("failures of the extra early probes do not count, so a container needs `retries` regular failures to become unhealthy", async () => {
+test("failures of the extra health probes at startup are ignored, so a container becomes unhealthy only after `retries` regular failures", async () => {
   const watched = watch();
   await watched.clock.advance(5_149);
   expect(watched.prober.verdicts.get("c1")).toBeUndefined();

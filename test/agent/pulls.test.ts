@@ -3,7 +3,7 @@
 
 import { afterEach, describe, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
-import { classifyPullError } from "../../workers/agent/engine/pull-faults.ts";
+import { classifyPullError } from "../../workers/agent/engine/pull-errors.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
 let engine: SocketEngine | undefined;

@@ -48,12 +48,12 @@ describe("the ports that a task must listen on", () => {
     expect(awaitedPorts(spec({ ports }, { ingress }))).toEqual({ called: [80, 443, 8080], declared: [] });
   });
 
-  test("the wake ports of a service that scales to zero count only as declared ports, because the task may never listen on them", () => {
+  test("the ports that wake a scale-to-zero service are not strictly required for readiness, because the task may never listen on them", () => {
     const scale = { min: 0, idleMs: 60_000, ports: [80, 9000] };
     expect(awaitedPorts(spec({ ports: [port(80)] }, { scale }))).toEqual({ called: [80], declared: [9000] });
   });
 
-  test("ports from expose are awaited only if no other port is known, and they do not change the task template", () => {
+  test("readiness waits for the ports under expose only if no other port is known, and those ports do not change the task template", () => {
     const exposing = withExposed(spec({}), [9001, 9000, 9001]);
     expect(awaitedPorts(exposing)).toEqual({ called: [], declared: [9000, 9001] });
     expect(exposing.template).toEqual(spec({}).template);
@@ -81,8 +81,8 @@ describe("readiness from a container's listening sockets", () => {
     expect(evaluateListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
   });
 
-  test("a container that listens on only some required ports, or lacks only declared ones, waits up to 10 s without a warning", () => {
-    const late = { ok: false, answer: "", excusedMs: 10_000 };
+  test("when a container listens on only some required ports, or misses only optional ones, readiness waits up to 10 s without a warning", () => {
+    const late = { ok: false, answer: "", graceMs: 10_000 };
     expect(evaluateListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
     expect(evaluateListening(listen([], [5671, 5672]), sockets())).toEqual(late);
   });
@@ -93,10 +93,10 @@ describe("readiness from a container's listening sockets", () => {
     [sockets("00000000000000000000000001000000:443"), "port 443 listens only on the container's loopback address"],
     [sockets("000080FE000000000000000001000000:80"), "port 80 listens only on an IPv6 address"],
   ])(
-    "a container that is reachable on none of its required ports waits up to a minute and gets an explanation: %#",
+    "when a container is reachable on none of its required ports, readiness waits up to a minute and explains why: %#",
     (found, words) => {
       const judged = evaluateListening(listen([80, 443]), found);
-      expect(judged).toMatchObject({ ok: false, excusedMs: 60_000 });
+      expect(judged).toMatchObject({ ok: false, graceMs: 60_000 });
       expect(judged.answer).toContain(words);
     },
   );
@@ -107,7 +107,7 @@ describe("readiness from a container's listening sockets", () => {
     const place = fc.tuple(fc.constantFrom("any", "127.0.0.1", "10.0.0.2", "0".repeat(31) + "1"), number);
     const excuse = (found: readonly ListeningSocket[], probe: ListenProbe): number => {
       const judged = evaluateListening(probe, found);
-      return judged.ok ? 0 : (judged.excusedMs ?? Infinity);
+      return judged.ok ? 0 : (judged.graceMs ?? Infinity);
     };
     fc.assert(
       fc.property(numbers, numbers, fc.array(place), place, (calledPorts, declared, places, more) => {
@@ -133,7 +133,7 @@ describe("readiness from a container's listening sockets", () => {
 });
 
 describe("readiness of a task without a health check", () => {
-  const closed = { ok: false, answer: "nothing listens on port 80", excusedMs: 60_000 };
+  const closed = { ok: false, answer: "nothing listens on port 80", graceMs: 60_000 };
 
   test("a task is ready as soon as it listens on its port, and is not checked again afterwards", async () => {
     const world = await new AgentWorld().start();
@@ -177,7 +177,7 @@ describe("readiness of a task without a health check", () => {
   test("a task waits for the ports that its image declares, and a task without any port waits for its minimum ready time", async () => {
     const world = await new AgentWorld().start();
     world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, [6379]);
-    world.probes.set(taskId(1), { ok: false, answer: "", excusedMs: 10_000 });
+    world.probes.set(taskId(1), { ok: false, answer: "", graceMs: 10_000 });
     await world.assign(taskAssignmentOf(1, awaitingPorts({ called: [] })));
     await world.clock.advance(9_000);
     expect(world.status(1)).toMatchObject({ reason: "waits until it listens on port 6379" });
@@ -201,7 +201,7 @@ describe("readiness of a task without a health check", () => {
     expect(world.status(1)?.healthy).toBeUndefined();
   });
 
-  test("a container that is restarted outside davit gets the full timeout again to listen in its new process", async () => {
+  test("when a container is restarted outside davit, it gets the full timeout again to start listening", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
     await world.assign(taskAssignmentOf(1, awaitingPorts()));

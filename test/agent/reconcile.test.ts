@@ -48,7 +48,7 @@ describe("task start", () => {
     expect(world.disk.writes - writes, "the work, and the new task's refusal").toBeLessThanOrEqual(4);
   });
 
-  test("a task waits while another davit container has its address, as when a node that was declared dead returns with its old containers", async () => {
+  test("a task waits while another davit container has its IP address, for example after a dead node returns with its old containers", async () => {
     const world = await new AgentWorld().start();
     const next = { ...taskAssignmentOf(2), address: taskAssignmentOf(1).address };
     await world.assign(taskAssignmentOf(1));

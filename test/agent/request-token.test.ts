@@ -36,7 +36,7 @@ function tokenOf(claims: Partial<Claims> = {}, by = key): Promise<string> {
 function nodeAt(clock: FakeClock): RequestContext {
   const issuerTime = new IssuerTime(clock);
   issuerTime.sync(ISSUER_MS);
-  return { verifier: createVerifier(() => [key.publicJwk]), nodeId: NODE_ID, newest: EPOCH, issuerTime };
+  return { verifier: createVerifier(() => [key.publicJwk]), nodeId: NODE_ID, newestEpoch: EPOCH, issuerTime };
 }
 
 describe("request tokens", () => {

@@ -50,7 +50,7 @@ describe("new limits for a running container", () => {
     expect(updates(world)).toEqual([]);
   });
 
-  test("new limits that the engine refuses are reported with the reason, not retried, and applied to the next attempt", async () => {
+  test("when Docker rejects new resource limits, the agent reports the reason, does not retry, and applies them to the task's next attempt", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "failed", "the kernel would not");
     await world.assign(taskAssignmentOf(1, limited(1, 128, 2)));
@@ -69,7 +69,7 @@ describe("new limits for a running container", () => {
     expect("unresizedTo" in (world.status(1) ?? {})).toBe(false);
   });
 
-  test("after a limits update times out, a return to the old limits updates the container again", async () => {
+  test("when an update of resource limits times out and is then reverted, the agent applies the old limits to the container again", async () => {
     const world = await running();
     world.engine.fail("updateContainer", "timeout", "no answer in time");
     await world.assign(taskAssignmentOf(1, limited(1, 128, 2)));

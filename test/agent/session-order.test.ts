@@ -44,7 +44,7 @@ describe("writes of overlapping sessions", () => {
     expect(JSON.parse(disk.durable.get(name) ?? "")).toMatchObject({ position: NEWER });
   });
 
-  test("the issuer keys come from the newer session even if the older session's write is slower", async () => {
+  test("when two sessions save issuer keys concurrently, the newer session's keys are kept even if the older session writes more slowly", async () => {
     const disk = new SlowFirstWriteDisk();
     const keys = await IssuerKeys.load(disk, ["joined"]);
     const older = keys.replace(["old"]);
@@ -60,7 +60,7 @@ describe("writes of overlapping sessions", () => {
     const held = await AssignmentStore.load(new MemoryDisk());
     const newer = held.receive({ ...NEWER, put: {}, drop: [] });
     const older = held.receive({ ...OLDER, put: {}, drop: [] });
-    expect((await newer).kind).toBe("kept");
+    expect((await newer).kind).toBe("stored");
     expect((await older).kind).toBe("stale");
   });
 
@@ -70,6 +70,6 @@ describe("writes of overlapping sessions", () => {
     disk.refusal = "no space left";
     await expect(held.receive({ ...OLDER, put: {}, drop: [] })).rejects.toThrow("no space left");
     disk.refusal = undefined;
-    expect((await held.receive({ ...NEWER, put: {}, drop: [] })).kind).toBe("kept");
+    expect((await held.receive({ ...NEWER, put: {}, drop: [] })).kind).toBe("stored");
   });
 });

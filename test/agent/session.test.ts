@@ -35,7 +35,7 @@ async function connected(chain = CHAIN): Promise<{
   return { world, side, link, session };
 }
 
-test("the next chunk of large assignments is not sent while the stream is full", async () => {
+test("when large assignments are sent in chunks, the next chunk waits while the stream's buffer is full", async () => {
   const { world, side, link, session } = await connected();
   session.sendAssignments();
   await until("the agent has work", () => world.core.assignments.position !== undefined);
@@ -101,7 +101,7 @@ describe("session authentication", () => {
     expect(side.reported).toEqual([]);
   });
 
-  test("the agent refuses an open frame that is replayed from another session", async () => {
+  test("the agent rejects a session-opening frame that is replayed from another session", async () => {
     const { world, link } = await connected();
     const recorded = link.coordinator.sent.find((frame) => frame.type === "open");
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
@@ -122,7 +122,7 @@ describe("session authentication", () => {
           : frame;
     });
     link.coordinator.send({ type: "grant", seq: 1, epoch: 2, nonce: "b", leaseMs: 60_000, issuerTimeMs: 0 });
-    await expect(opening).rejects.toThrow("work before the opening");
+    await expect(opening).rejects.toThrow("assignments arrived before the handshake");
     expect(world.core.lease.isHeld).toBe(false);
     expect(world.disk.durable.has("work.json")).toBe(false);
   });
@@ -134,7 +134,7 @@ describe("session authentication", () => {
       made.coordinator.isCut = true;
     });
     await world.clock.advance(10_001);
-    expect(link.agent.closed).toBe("no opening in time");
+    expect(link.agent.closed).toBe("handshake timed out");
   });
 });
 
@@ -199,14 +199,14 @@ describe("the chain of epochs", () => {
     const newer = new CoordinatorSide(keys, [...CHAIN, { epoch: 3, nonce: "c" }], world.clock);
     await newer.connect(world).opening;
     await until("the older is told", () => side.closed.length === 1);
-    expect(side.closed[0]).toContain("a newer session of the coordinator took its place");
+    expect(side.closed[0]).toContain("a newer session of the coordinator replaced it");
     expect(link.agent.sent.at(-1)).toMatchObject({ type: "refuse", code: "superseded" });
     expect(world.core.isConnected).toBe(true);
   });
 });
 
 describe("issuer keys", () => {
-  test("a rotated issuer key arrives in a handshake signed with the old key, and replaces it even across an agent restart", async () => {
+  test("the agent accepts a new issuer key from a handshake signed with the old key, and keeps the new key across a restart", async () => {
     const { world, side } = await connected();
     const rotated = await createIssuerKey();
     side.issuer = rotated;
@@ -327,7 +327,7 @@ describe("assignments", () => {
 
 describe("clock jumps and network cuts", () => {
   test.each([HOUR_MS, -HOUR_MS])(
-    "a wall clock jump of %i ms on either side ends no session and no task",
+    "sessions and tasks survive a wall clock jump of %i ms on the agent or the coordinator",
     async (step) => {
       const world = await agentWith(keys).start();
       const theirs = new FakeClock();
@@ -352,14 +352,17 @@ describe("clock jumps and network cuts", () => {
     },
   );
 
-  test.each([HOUR_MS, -HOUR_MS])("a session opens between clocks that are %i ms apart", async (apart) => {
-    const world = await agentWith(keys).start();
-    const theirs = new FakeClock();
-    theirs.stepWall(apart);
-    await new CoordinatorSide(keys, CHAIN, theirs).connect(world).opening;
-    await world.clock.advance(10);
-    expect(world.core.lease.isHeld).toBe(true);
-  });
+  test.each([HOUR_MS, -HOUR_MS])(
+    "a session opens even if the clocks of agent and coordinator are %i ms apart",
+    async (apart) => {
+      const world = await agentWith(keys).start();
+      const theirs = new FakeClock();
+      theirs.stepWall(apart);
+      await new CoordinatorSide(keys, CHAIN, theirs).connect(world).opening;
+      await world.clock.advance(10);
+      expect(world.core.lease.isHeld).toBe(true);
+    },
+  );
 
   test("without valid renewals the lease expires six seconds after the last acknowledged heartbeat, even if other frames arrive", async () => {
     const { world, side, session, link } = await connected();

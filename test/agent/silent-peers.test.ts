@@ -57,7 +57,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("a silent peer's ready report expires at once, but its not-ready report lasts ten seconds or until a coordinator is connected", async () => {
+  test("when a peer goes silent, its 'ready' reports expire at once, but 'not ready' reports last ten seconds or until a coordinator is connected", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2), endpoint(PEER, 4, "waiting")];
     await world.authenticatedStream(4);
@@ -72,7 +72,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("an endpoint that the routes mark as not ready stays ready only until the silent peer's last report expires", async () => {
+  test("when the routes mark an endpoint as not ready, a silent peer's last report keeps it ready only until that report expires", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
     await world.authenticatedStream(2);
@@ -95,7 +95,7 @@ describe("a peer that falls silent", () => {
 });
 
 describe("the local node", () => {
-  test("a node takes the readiness of its own tasks from its own observation, and from the routes until it has one", async () => {
+  test("a node uses the readiness in the routes for its own tasks only until it has observed those tasks itself", async () => {
     await world.begin();
     expect(world.standing(1)).toBe("in");
     world.ready = new Set();

@@ -57,15 +57,15 @@ function nodeWithoutPeers(assigned: string[] = []) {
     engine,
     clock,
     log,
-    fromPeers,
-    isInContact: () => true,
-    assigned: () => assigned,
+    fetchFromPeers: fromPeers,
+    isCoordinatorConnected: () => true,
+    assignedImages: () => assigned,
     onLoaded: () => undefined,
   });
   return { engine, clock, asked, images };
 }
 
-test("a node requests only the layers above those that it already has, and all layers after a failed load", async () => {
+test("a node requests only the image layers that it lacks, but requests all layers after loading the image has failed", async () => {
   const { images, engine, asked } = nodeWithoutPeers();
   await engine.loadImage((await imageOf(["base", "old", "top"])).archive());
   const image = await imageOf(["base", "new", "top"]);
@@ -138,7 +138,7 @@ async function mesh() {
   };
 }
 
-test("a node skips a peer that has different content under the image's name", async () => {
+test("when fetching an image, a node skips a peer that has different content under the same image name", async () => {
   const start = await mesh();
   const [n1, n2, n3] = await Promise.all([start("n1"), start("n2"), start("n3")]);
   const { reference, layers, archive } = await imageOf(["good"]);

@@ -29,7 +29,7 @@ function stops({ engine }: AgentWorld): number {
 }
 
 describe("the task lease", () => {
-  test("a task lease is renewed only by a renewal that names assignments the node has already stored", () => {
+  test("a task's lease is renewed only if the node has already stored the assignments that the renewal refers to", () => {
     const work = { epoch: 1, generation: 7 };
     const { lease, seq } = sendHeartbeat(initialLease(), 1_000);
     const granted = applyRenewal(lease, seq, 6_000, work);
@@ -40,7 +40,7 @@ describe("the task lease", () => {
     expect(confirmLease(bare, work).confirmedBootMs, "a grant that names no work").toBe(Number.NEGATIVE_INFINITY);
   });
 
-  test("a lease renewal does not restart a task before the assignments that it names have arrived", async () => {
+  test("a lease renewal does not restart a task until the node has received the assignments that the renewal refers to", async () => {
     const world = await started();
     await world.clock.advance(LEASE_MS + 11_000);
     expect(world.engine.running).toEqual([]);
@@ -88,7 +88,7 @@ describe("the task lease", () => {
 
   test("an expired task lease also stops a task that is draining connections", async () => {
     const world = new AgentWorld();
-    world.connections = { openTo: async () => 1, forget: async () => {} };
+    world.connections = { countOpenTo: async () => 1, deleteConnections: async () => {} };
     await world.start();
     await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000 }));
     confirm(world);

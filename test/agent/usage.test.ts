@@ -40,10 +40,13 @@ const VERSION_2 = {
     "anon 6000\nfile 4000\ninactive_anon 1\ninactive_file 3000\nactive_file 1000\n",
 };
 
-test.each(["", "/init.scope"])("cgroup v2 counts the whole container when its process is in '%s'", (below) => {
-  const root = rootWith({ ...VERSION_2, "proc/42/cgroup": `0::/${SCOPE}${below}\n` });
-  expect(containerCounters(root, CONTAINER)).toEqual(COUNTED);
-});
+test.each(["", "/init.scope"])(
+  "with cgroup v2, resource usage covers the whole container when its process is in '%s'",
+  (below) => {
+    const root = rootWith({ ...VERSION_2, "proc/42/cgroup": `0::/${SCOPE}${below}\n` });
+    expect(containerCounters(root, CONTAINER)).toEqual(COUNTED);
+  },
+);
 
 test("container counters are read from cgroup v1 on a host that has both versions", () => {
   const root = rootWith({

@@ -6,7 +6,7 @@ import { deploy, serve } from "./serving.ts";
 
 const PLANTED = "planted-value-7";
 
-test("viewers see the names of environment variables but not their values, even right after a read by a caller who sees both", async () => {
+test("viewers see the names of environment variables but not their values, even right after a more privileged caller has read the values", async () => {
   const { client, clientOf } = await serve();
   const env = { PASSWORD: PLANTED };
   const page = serviceOf("shop", "page", { env });

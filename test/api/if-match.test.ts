@@ -132,7 +132,7 @@ describe("If-Match", () => {
     });
   });
 
-  test("tokens, registry logins, volumes and certificates accept the index from their list as If-Match", async () => {
+  test("the index shown when listing tokens, registry logins, volumes or certificates is accepted as If-Match", async () => {
     const { client } = await serveWithRecords();
     const [login] = await client("GET /v1/registries");
     const next = await client(

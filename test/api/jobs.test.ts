@@ -96,7 +96,7 @@ describe("a job", () => {
     });
   });
 
-  test("a job's progress follows the requested run, even if a scheduled run is skipped in the meantime", async () => {
+  test("the progress stream of a job follows the requested run, even if a scheduled run is skipped in the meantime", async () => {
     const serving = await serveWith(jobOf("tick", { schedule: { cron: "* * * * *", timezone: "UTC" } }));
     const { client, backend } = serving;
     const { id } = await client("POST /v1/jobs/{ref}/run", { ref: "shop_tick" });
@@ -111,7 +111,7 @@ describe("a job", () => {
     expect(first).toMatchObject([{ done: false, message: "run 1: 0 of 2 tasks have completed" }]);
   });
 
-  test("a job's progress is done when its run ends, even if a node has not applied the newest routes", async () => {
+  test("the progress stream of a job ends when the run ends, even if a node has not applied the newest routes", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client, backend } = serving;
     backend.behind.add("n1");

@@ -125,7 +125,7 @@ describe("unfinished request bodies", () => {
 describe("cached responses to repeated requests", () => {
   const request = { name: "ci", role: "admin" };
 
-  test("a token named socket does not get the owner's cached response, nor does a new token get that of its revoked namesake", async () => {
+  test("cached responses are not shared between the socket's owner and a token named 'socket', or between a revoked and a new token of the same name", async () => {
     const serving = await serve();
     const made = await create(serving, "k1", request);
     expect(made.status).toBe(201);
@@ -153,7 +153,7 @@ describe("cached responses to repeated requests", () => {
     expect((await create(serving, "k1", request, token)).status).toBe(401);
   });
 
-  test("a caller with many large cached responses evicts only its own, not those of other callers", async () => {
+  test("when one caller fills the response cache, only that caller's entries are evicted", async () => {
     const answers = new IdempotencyCache(() => 0, 100_000);
     let runs = 0;
     const ask = async (caller: string, key: string, length: number): Promise<void> => {
@@ -176,7 +176,7 @@ describe("cached responses to repeated requests", () => {
 });
 
 describe("logs and commands on a node", () => {
-  test("the logs that one token follows on a node leave capacity for other tokens and the owner", async () => {
+  test("one token cannot use up all of a node's log streams, so other tokens and the owner can still follow logs", async () => {
     const serving = await serve();
     const { backend, client } = serving;
     backend.model.node("n1");

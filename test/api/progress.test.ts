@@ -16,7 +16,7 @@ function running(): WorldModel {
   return world;
 }
 
-test("progress ends with an error if no node can run the new version, although the old tasks keep running", () => {
+test("when no node can run a service's new version, the progress stream ends with an error, although the old tasks keep running", () => {
   const world = running();
   const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
@@ -28,7 +28,7 @@ test("progress ends with an error if no node can run the new version, although t
   expect(view.message).toBe("web.1: 2 nodes lack label disk=ssd");
 });
 
-test("progress keeps waiting for an unschedulable service while nodes are silent but not yet lost", () => {
+test("the progress stream of an unschedulable service stays open while nodes are silent but not yet marked as lost", () => {
   const world = running();
   for (const name of ["n1", "n2"]) world.presence.set(asId(name), "silent");
   world.deploy("api", two, template());
@@ -39,7 +39,7 @@ test("progress keeps waiting for an unschedulable service while nodes are silent
   expect(progressView(world.world(), "api", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("progress of an update that continued despite failures ends with the number of unhealthy tasks", () => {
+test("when an update continues despite failures, its progress stream ends with the number of unhealthy tasks", () => {
   const world = running();
   world.broken.add("web:v2");
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "continue" });
@@ -51,7 +51,7 @@ test("progress of an update that continued despite failures ends with the number
   });
 });
 
-test("progress reports a rollback as a failure, unless a user requested it", () => {
+test("the progress stream of an update reports a rollback as a failure, unless a user requested the rollback", () => {
   const world = running();
   world.broken.add("web:v2");
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "rollback" });
@@ -64,7 +64,7 @@ test("progress reports a rollback as a failure, unless a user requested it", () 
   expect(view()).toMatchObject({ state: "rolled_back", done: true, ok: true });
 });
 
-test("progress waits for a container that restarts after the rollout, and fails only if it keeps crashing", () => {
+test("when a container restarts after a rollout, the progress stream waits for it and reports a failure only if it keeps crashing", () => {
   const world = running();
   const [task] = world.live("web");
   if (task === undefined) expect.fail("no task");
@@ -81,7 +81,7 @@ test("progress waits for a container that restarts after the rollout, and fails 
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("progress fails for a task that repeatedly exits with 0, and suggests restart: on-failure", () => {
+test("when a task repeatedly exits with 0, the progress stream reports a failure and suggests restart: on-failure", () => {
   const world = running();
   world.deploy("setup", { kind: "replicated", replicas: 1 }, template());
   world.run(1_000);
@@ -106,7 +106,7 @@ test("progress fails for a task that repeatedly exits with 0, and suggests resta
   expect(view.message).toContain("if it is to run once, write restart: on-failure");
 });
 
-test("progress of a new update ignores the failures of the previous update", () => {
+test("the progress stream of a new update ignores the failures of the previous update", () => {
   const world = running();
   world.broken.add("web:v2");
   world.deploy("web", two, template({ image: "web:v2" }), { failureAction: "continue" });
@@ -118,7 +118,7 @@ test("progress of a new update ignores the failures of the previous update", () 
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("progress is not done while a deregistered task is still running", () => {
+test("a service's progress stream does not end while a task is out of load balancing but still running", () => {
   const world = running();
   world.scale("web", 1);
   const leaving = world.live("web").find((task) => task.slot === 2);
@@ -133,7 +133,7 @@ test("progress is not done while a deregistered task is still running", () => {
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: true, ok: true });
 });
 
-test("progress of a removal counts the stopping tasks and does not wait for tasks on unreachable nodes", () => {
+test("when a service is removed, the progress stream counts the stopping tasks and does not wait for tasks on unreachable nodes", () => {
   const world = running();
   const messages = (): string => progressView(world.world(), "web", false).message;
   world.state.service.delete("web");

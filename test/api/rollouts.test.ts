@@ -72,7 +72,7 @@ describe("a rollout", () => {
     expect(Date.parse(kept?.keptUntil ?? "") - serving.backend.model.nowMs).toBeGreaterThan(590_000);
   });
 
-  test("progress is done while a canary waits for manual promotion, and continues once the promotion is requested", async () => {
+  test("the progress stream ends when a canary awaits manual promotion, and reports progress again once the promotion is requested", async () => {
     const serving = await serveAt(web("web:v1"));
     const { client, backend } = serving;
     await deploy(client, stackOf("shop", [web("web:v2", { strategy: CANARY })]));

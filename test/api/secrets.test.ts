@@ -30,7 +30,7 @@ const versionOf = async ({ client }: Serving, ref: string): Promise<number> =>
   (await client("GET /v1/services/{ref}", { ref })).version;
 
 describe("the secrets of a stack", () => {
-  test("a changed stack secret creates a new version of the services that use it, and an unchanged one does not", async () => {
+  test("changing a stack's secret creates a new version of each service that uses it, and redeploying the same value does not", async () => {
     const serving = await serve();
     const { client, backend } = serving;
     backend.model.node("n1");

@@ -62,7 +62,7 @@ test("a service that no node can run reports what the nodes lack", () => {
   expect(problemIn(model)?.reason).toBe("web.1: 1 node lacks label disk=ssd");
 });
 
-test("a service whose data is on a lost node gives the hint to bring the node back", () => {
+test("when a service's data is on a lost node, the hint is to bring that node back", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.lose(asId("n1"));
@@ -83,7 +83,7 @@ test.each([
   expect(problemIn(model)?.reason).toBe(reason);
 });
 
-test("a failed update suggests a rollback, and the rollback clears the problem", () => {
+test("when an update fails, the service's problem suggests a rollback, and rolling back clears the problem", () => {
   const model = deployed();
   model.run(12_000);
   model.broken.add("web:v2");
@@ -162,7 +162,7 @@ test.each([
   ["has a port", [PORT], "", "ended"],
   ["was stopped from outside", [], STOPPED, "ended"],
   ["has no port and ended by itself", [], "", undefined],
-])("a completed task that %s gives its service the cause $3", (_, ports, reason, cause) => {
+])("when a completed task %s, the cause of its service's problem is reported as $3", (_, ports, reason, cause) => {
   const model = deployed({ ports, restart: UNTIL_DONE });
   model.run(12_000);
   changeStatus(model, { state: "complete", exitCode: 0, exhausted: true, reason });
@@ -172,7 +172,7 @@ test.each([
   expect(progressView(model.world(), "web", false).message).toContain("davit service restart web");
 });
 
-test("a global service reports a problem when its last node loses the label, and none while it starts", () => {
+test("a global service reports a problem when no node has the required label any more, but reports none while starting", () => {
   const model = new WorldModel();
   model.node("n1", { edge: "yes" });
   model.node("n2");
@@ -192,7 +192,7 @@ test.each([
   ["is lost", (model: WorldModel) => model.lose(asId("n1")), "davit volume forget data"],
   ["has no Docker", stopDocker, "restart Docker on n1"],
 ])(
-  "when the node with its data %s, a sleeping service reports that, and the same hint once it wakes",
+  "when the node with a sleeping service's data %s, the service reports that problem, and gives the same hint after waking",
   (_, fail, hint) => {
     const model = deployed({ volume: "data" });
     fallAsleep(model);
@@ -211,7 +211,7 @@ test.each([
   },
 );
 
-test("a sleeping service reports that no node has its label, unless it is scaled to 0", () => {
+test("a sleeping service reports a problem when no node has its required label, unless the service is scaled to 0", () => {
   const model = new WorldModel();
   model.node("n1", { edge: "yes" });
   model.deploy("web", one, template({ placement: ON_EDGE }));
@@ -223,14 +223,14 @@ test("a sleeping service reports that no node has its label, unless it is scaled
   expect(problemIn(model)).toBeUndefined();
 });
 
-test("a service that fills its node reports no problem while it falls asleep", () => {
+test("a service that uses all of its node's capacity reports no problem while it scales to zero", () => {
   const limits = { cpus: 0, memoryBytes: 0, pids: 0 };
   const model = deployed({ resources: { limits, reservations: { cpus: 3, memoryBytes: 0, generic: {} } } });
   fallAsleep(model);
   expect(model.live("web")).toEqual([]);
 });
 
-test("a service whose data is on a lost node is not told to confirm that the node is dead", () => {
+test("when a service's data is on a lost node, the hint does not suggest confirming that the node is dead", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.lose(asId("n1"));
@@ -243,7 +243,7 @@ test.each([
   [2, undefined],
   [4, "exit"],
 ])(
-  "a healthy task in attempt %i gives its service the cause %s until it has run for three minutes",
+  "when a task is healthy in attempt %i, its service reports the problem cause %s until the task has run for three minutes",
   (attempt, cause) => {
     const model = deployed();
     model.run(12_000);

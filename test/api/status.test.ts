@@ -209,7 +209,7 @@ test("a token for one stack sees only the problems of that stack, and no control
   expect(cli.stderr).toContain("cannot see the controllers");
 });
 
-test("a watch reports that a problem has ended, except to a token that is limited to another stack", async () => {
+test("the watch stream reports the end of a problem, but not to a token that is limited to another stack", async () => {
   const serving = await serveWithProblems();
   const { client, backend, clock, tokenOf } = serving;
   const { problems } = await client("GET /v1/status");

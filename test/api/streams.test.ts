@@ -173,11 +173,11 @@ describe("progress", () => {
     expect(again.got.at(-1)?.[0]).toMatchObject({
       done: true,
       ok: true,
-      message: expect.stringContaining("; n2 did not take over the routes to it in 10 s") as string,
+      message: expect.stringContaining("; n2 did not apply the new routes within 10 s") as string,
     });
   });
 
-  test("progress with waitMonitor ends only after the monitor period", async () => {
+  test("with waitMonitor, the progress stream of a deploy ends only after the monitor period", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -190,7 +190,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]).toMatchObject({ state: "converged", done: true, ok: true });
   });
 
-  test("the progress of a service that no node can run ends with the reason", async () => {
+  test("when no node can run a service, its progress stream ends with the reason", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     const picky = serviceOf("shop", "web", {
@@ -215,7 +215,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]?.message).toContain("disk");
   });
 
-  test("progress reports an automatic rollback as a failure and a requested rollback as a success", async () => {
+  test("the progress stream of an update reports an automatic rollback as a failure and a requested rollback as a success", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     const web = serviceOf("shop", "web");

@@ -40,7 +40,7 @@ function listAfter(states: readonly WatchState[], name: (typeof LISTS)[number]):
   return new Set(items.values());
 }
 
-test("applying a watch's events yields the same data as the list endpoints, also for a watcher that connects between two changes", async () => {
+test("a client that applies the watch stream's events gets the same data as the list endpoints, even if it connects between two changes", async () => {
   const serving = await servePopulated();
   const { client, backend, clock } = serving;
   const early = await follow(serving);
@@ -60,7 +60,7 @@ test("applying a watch's events yields the same data as the list endpoints, also
   }
 });
 
-test("a watch sends only changes, merges several into one event and sends usage every five seconds", async () => {
+test("the watch stream sends only changes, merges several into one event and sends resource usage every five seconds", async () => {
   const serving = await servePopulated();
   const { client, clock } = serving;
   const { states, of } = await follow(serving);
@@ -84,7 +84,7 @@ test("a watch ends when its token is revoked, and a new watch starts from the cu
   expect((await follow(serving)).states()[0]?.jobs).toEqual({ set: [], removed: [] });
 });
 
-test("the last parameter limits events and the audit log to their newest entries", async () => {
+test("the query parameter `last` limits events and the audit log to their newest entries", async () => {
   const serving = await servePopulated();
   const { client, backend } = serving;
   const { of, ended } = await follow(serving, "/v1/events?last=2&past=1");
@@ -102,7 +102,7 @@ test("GET /v1/version returns the caller's own name, role and stack", async () =
   expect((await bound("GET /v1/version")).caller).toEqual({ name: "deployer 1", role: "deployer", stack: "shop" });
 });
 
-test("usage history is queried by service or node name, is recorded without a commit, and refuses invalid queries", async () => {
+test("usage history can be queried by service or node name and is recorded without a database commit; invalid queries are rejected", async () => {
   const { client, backend } = await servePopulated();
   const revision = backend.revision();
   await backend.recordUsage(2);

@@ -8,7 +8,7 @@ import { createAcmeIssuer } from "../../src/certificates/acme.ts";
 import { renewalId, renewalIdOf } from "../../src/certificates/inspect.ts";
 import { newAuthority, newCertificate, newKey } from "../../src/certificates/x509.ts";
 import { reasonOf } from "../../src/core/model/errors.ts";
-import type { Proof } from "../../src/ports/certificate-issuer.ts";
+import type { ChallengeResponse } from "../../src/ports/certificate-issuer.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
 const HOST = "shop.example.com";
@@ -159,20 +159,20 @@ class QuickClock extends FakeClock {
 }
 
 async function issue(
-  byDns: boolean,
+  useDnsChallenge: boolean,
   directoryUrl = `${server.url}/directory`,
   clock: FakeClock = new FakeClock(),
   replaces?: string,
 ) {
-  const proofs: Proof[] = [];
-  const issuer = createAcmeIssuer({ directoryUrl, byDns, email: "ops@example.com" }, clock);
+  const proofs: ChallengeResponse[] = [];
+  const issuer = createAcmeIssuer({ directoryUrl, useDnsChallenge: useDnsChallenge, email: "ops@example.com" }, clock);
   const accounts: string[] = [];
   const chainPem = await issuer.issue({
     host: HOST,
     keyPem: newKey(),
     ...(replaces === undefined ? {} : { replaces }),
-    account: { keyPem: newKey(), registered: async (url) => void accounts.push(url) },
-    prove: async (proof) => void proofs.push(proof),
+    account: { keyPem: newKey(), saveAccountUrl: async (url) => void accounts.push(url) },
+    publishChallenge: async (proof) => void proofs.push(proof),
   });
   return { chainPem, accounts, proofs };
 }
@@ -232,9 +232,9 @@ describe("ACME renewal information", () => {
     server.retryAfter = "21600";
     const pem = chain();
     const advice = await createAcmeIssuer(
-      { directoryUrl: `${server.url}/directory`, byDns: false },
+      { directoryUrl: `${server.url}/directory`, useDnsChallenge: false },
       new FakeClock(),
-    ).renewal(pem);
+    ).renewalAdvice(pem);
     expect(advice).toEqual({
       fromMs: Date.parse(window.start),
       untilMs: Date.parse(window.end),
@@ -242,8 +242,8 @@ describe("ACME renewal information", () => {
     });
     expect(server.asked).toEqual([renewalIdOf(pem)]);
     server.renewal = undefined;
-    const settings = { directoryUrl: `${server.url}/directory`, byDns: false };
-    expect(await createAcmeIssuer(settings, new FakeClock()).renewal(pem)).toBeUndefined();
+    const settings = { directoryUrl: `${server.url}/directory`, useDnsChallenge: false };
+    expect(await createAcmeIssuer(settings, new FakeClock()).renewalAdvice(pem)).toBeUndefined();
   });
 
   test("an ACME renewal order names the certificate that it replaces, and is retried without it if the server rejects that", async () => {

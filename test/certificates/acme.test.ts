@@ -68,19 +68,21 @@ afterEach(() => server.forgetAll());
 async function requestCertificate(
   url?: string,
 ): Promise<{ readonly kept: readonly string[]; readonly reason: string }> {
-  const settings = { directoryUrl: `${server.url}/directory`, byDns: false };
+  const settings = { directoryUrl: `${server.url}/directory`, useDnsChallenge: false };
   const issuer = createAcmeIssuer(settings, new FakeClock());
   const kept: string[] = [];
   const account = {
     keyPem: newKey(),
     ...(url === undefined ? {} : { url }),
-    registered: async (made: string) => void kept.push(made),
+    saveAccountUrl: async (made: string) => void kept.push(made),
   };
   const prove = (): Promise<void> => Promise.reject(new Error("nothing is to be proved"));
-  const reason = await issuer.issue({ host: "shop.example.com", keyPem: newKey(), account, prove }).then(
-    () => "",
-    (error: Error) => error.message,
-  );
+  const reason = await issuer
+    .issue({ host: "shop.example.com", keyPem: newKey(), account, publishChallenge: prove })
+    .then(
+      () => "",
+      (error: Error) => error.message,
+    );
   return { kept, reason };
 }
 
@@ -95,7 +97,7 @@ describe("ACME accounts", () => {
     expect(server.accounts).toHaveLength(before);
   });
 
-  test("an ACME account that the server no longer knows is registered again and saved", async () => {
+  test("when the ACME server no longer recognises the account, the client registers again and saves the account", async () => {
     const { kept, reason } = await requestCertificate(`${server.url}/account/gone`);
     expect(kept).toEqual([server.accounts.at(-1)]);
     expect(reason).toContain("rateLimited");

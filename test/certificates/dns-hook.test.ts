@@ -30,8 +30,8 @@ test("a DNS hook gets the action, record name and value as arguments, and succee
 test.each([
   ["fails", "echo no such zone >&2; exit 4", "exit code 4: no such zone"],
   ["is ended by a signal", "kill -TERM $$", "ended by SIGTERM: "],
-  ["hangs in a program of its own", "echo asked; sleep 10", "no end within 1 s: asked"],
-  ["has left one behind that keeps its output", "sleep 10 & echo asked", "no end within 1 s: asked"],
+  ["hangs in a program of its own", "echo asked; sleep 10", "timed out after 1 s: asked"],
+  ["has left one behind that keeps its output", "sleep 10 & echo asked", "timed out after 1 s: asked"],
 ])("a DNS hook that %s is reported as an error with its output", async (_, script, reason) => {
   const path = await hookOf(script);
   await expect(createDnsHook(path, 1_000)("cleanup", "shop.example", "proof")).rejects.toMatchObject({

@@ -9,7 +9,7 @@ import { exitCodeOf, exitCodeOfRun } from "../../src/cli/exit-codes.ts";
 import { parseLabelChanges, parseLabels, parseVariables } from "../../src/cli/labels.ts";
 
 describe("argument preprocessing", () => {
-  test("no arguments and the help command are both turned into --help", () => {
+  test("running davit without arguments or with the help command is the same as davit --help", () => {
     expect(prepareArguments([]).args).toEqual(["--help"]);
     expect(prepareArguments(["help"]).args).toEqual(["--help"]);
     expect(prepareArguments(["help", "node", "add"]).args).toEqual(["node", "add", "--help"]);

@@ -68,7 +68,7 @@ describe("davit backup", () => {
     expect(readdirSync(cwd)).toEqual([]);
   });
 
-  test("davit backup - writes the archive to standard output, unless that is a terminal", async () => {
+  test("`davit backup -` writes the archive to standard output, unless that is a terminal", async () => {
     const { client } = await serve();
     const piped = new Harness({ client });
     expect(await piped.run("backup", "-")).toBe(0);

@@ -55,7 +55,7 @@ describe("read-only commands", () => {
     );
   });
 
-  test("list commands print nodes, stacks, services and tasks as tables", async () => {
+  test("the CLI lists nodes, stacks, services and tasks as tables", async () => {
     const { cli } = await shop();
     for (const words of [
       ["node", "ls"],
@@ -119,7 +119,7 @@ describe("read-only commands", () => {
     expect(JSON.parse(cli.stdout.split("\n")[0] ?? "")).toMatchObject({ seq: 1 });
   });
 
-  test("service logs prefixes lines with task and node, keeps stdout and stderr separate, and reports unreachable nodes", async () => {
+  test("`service logs` prefixes lines with task and node, keeps stdout and stderr separate, and reports unreachable nodes", async () => {
     const { backend, cli } = await shop();
     const first = [...backend.model.state.task.values()].find((task) => task.slot === 2);
     backend.logsOf = (id) =>
@@ -200,7 +200,7 @@ describe("commands that change the cluster", () => {
     expect(cli.stdout).toBe("n1 is empty\n");
   });
 
-  test("node drain lists the remaining tasks on a timeout, and continues in the background after Ctrl-C", async () => {
+  test("`node drain` lists the remaining tasks on a timeout, and the drain continues in the background after Ctrl-C", async () => {
     const { cli } = await shop();
     expect(await cli.run("node", "drain", "n1", "--timeout", "5s")).toBe(5);
     expect(cli.stderr).toMatch(/drain n1: 3 tasks left: shop_\w+\.1/);

@@ -27,7 +27,7 @@ async function run(cwd: string, ...words: string[]) {
 }
 
 describe("export output", () => {
-  test("a complete export prints only manifests on standard output and nothing on standard error", async () => {
+  test("when every setting can be converted, the Kubernetes export prints only manifests, and nothing on standard error", async () => {
     const { code, stdout, stderr } = await run(folderWith(), "--kubernetes");
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout).toMatch(
@@ -36,7 +36,7 @@ describe("export output", () => {
     expect(stdout).toContain("kind: Deployment");
   });
 
-  test("export prints notes on standard error, or includes them in the output with --json", async () => {
+  test("the Kubernetes export prints its notes on standard error, or includes them in the output with --json", async () => {
     const folder = folderWith(`${COMPOSE}    stop_signal: SIGINT\n`);
     const printed = await run(folder, "--kubernetes");
     expect(printed.stderr).toBe(
@@ -130,7 +130,7 @@ describe("exported files", () => {
     expect(readdirSync(join(folder, "out"))).toContain("service-web-published.yaml");
   });
 
-  test("export writes nothing when it would overwrite a file that no export created", async () => {
+  test("`davit export` writes nothing if it would overwrite a file that did not come from an earlier export", async () => {
     const folder = folderWith();
     mkdirSync(join(folder, "out"));
     writeFileSync(join(folder, "out", "service-web.yaml"), "kind: Service\n");

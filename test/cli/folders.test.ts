@@ -37,7 +37,7 @@ function fill(folder: string, files: number): void {
   for (let at = 0; at < files; at++) writeFileSync(join(folder, `${at}`), `${at}`);
 }
 
-test("the first deployment creates the volume for a writable folder, and later changes to the folder have no effect, however large", async () => {
+test("a local folder mounted as writable becomes a volume at the first deployment, and later local changes have no effect, however large", async () => {
   const { folder, deploy, cli } = await projectWith("['./data:/data']");
   expect(await deploy()).toContain("create shop_data: driver local");
   for (const files of [3, 300]) {
@@ -48,7 +48,7 @@ test("the first deployment creates the volume for a writable folder, and later c
   expect(cli.stderr).toContain("'./data' has more than 200 files, too many to copy to the nodes");
 });
 
-test("changes to a :ro folder update the service, and a writable folder that becomes :ro is read from the local disk again", async () => {
+test("changing a local folder mounted with :ro updates the service, and switching a writable mount to :ro reads the local folder again", async () => {
   const { folder, deploy, cli } = await projectWith("['./site:/site:ro']");
   fill(join(folder, "site"), 1);
   await deploy();

@@ -163,7 +163,7 @@ test("an --env value with dollar signs, quotes and a newline reaches the functio
   expect(stack.services[0]?.template.container.env).toEqual({ A: value });
 });
 
-test("--host means the coordinator before `function deploy`, and the function's host name after it", () => {
+test("--host selects the coordinator when it comes before `function deploy`, and sets the function's host name when it comes after", () => {
   const args = ["function", "deploy", "a.ts", "--host", "a.test"];
   expect(prepareArguments(args)).toMatchObject({ host: undefined, args });
   expect(prepareArguments(["--host", "ssh://boss", ...args])).toMatchObject({ host: "ssh://boss", args });

@@ -92,7 +92,7 @@ export class Harness {
       cwd,
       isTerminal,
       hasColor: { stdout: hasColor, stderr: hasColor },
-      canAsk: answers !== undefined,
+      canPrompt: answers !== undefined,
       terminal: this.#terminal(),
       nowMs: () => this.nowMs,
       calendar: async () => createCalendar(),

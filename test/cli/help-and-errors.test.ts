@@ -39,7 +39,7 @@ describe("unknown commands and missing arguments", () => {
     expect(cli.stderr).toContain("davit: there is no flag --hots; did you mean --host?\n");
   });
 
-  test("the help of davit up is shown for davit help up, and for up --help after a global flag", async () => {
+  test("`davit help up` shows the help for `up`, and so does `up --help` after a global flag", async () => {
     for (const typed of ["help up", "--host /run/davit.sock up --help"]) {
       const cli = new Harness();
       expect(await cli.run(...typed.split(" "))).toBe(0);
@@ -69,7 +69,7 @@ describe("misleading results", () => {
     expect(cli.stdout).toBe("stack shop has no jobs\n");
   });
 
-  test("a Compose file without an active service cannot create a stack, and warns before it removes an existing stack's services", async () => {
+  test("deploying a Compose file without active services creates no stack, and warns before removing the services of an existing stack", async () => {
     const cli = await cliWith("name: shop\nservices: {web: {image: web, profiles: [dev]}}\n");
     expect(await cli.run("deploy", "--dry-run")).toBe(2);
     expect(cli.stderr).toContain("cannot deploy shop: no service is active: web needs --profile dev\n");

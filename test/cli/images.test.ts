@@ -90,7 +90,7 @@ test("a token limited to one stack can push and remove only that stack's images,
   expect(await deployed("shop", "app:1")).toMatch(new RegExp(`^(?!${shared.reference})davit`));
 });
 
-test("removing an image that a service version needs removes only its name, and unused images are deleted after their retention period", async () => {
+test("when a service version still needs an image, removing the image drops only its name; unused images are deleted after their retention period", async () => {
   const { push, run, deployed, backend, client } = await user();
   const used = await push(version("a"), "--name", "team/app");
   await deployed("shop", "team/app");
@@ -108,7 +108,7 @@ test("removing an image that a service version needs removes only its name, and 
   expect((await run(["image", "ls"])).stdout).toMatch(/team\/app:latest@\w{12} .*shop_web +earlier/);
 });
 
-test("pushing a multi-platform image sends the nodes' platform, and an image for another platform causes a warning", async () => {
+test("pushing a multi-platform image uploads the variant for the nodes' platform, and pushing an image for another platform causes a warning", async () => {
   const { push, run, write } = await user();
   expect((await push(ociFiles("app:1", [BASE], ["s390x", "amd64", "arm64"]))).platform).toBe("linux/amd64");
   await write(classicFiles("app:1", [BASE], "arm64"));
@@ -203,7 +203,7 @@ test("a service deployed with only an image tag keeps that tag until the next --
   expect(await imageIn("shop")).toBe(pinned("a"));
 });
 
-test("every service that uses a built image gets its digest, even with another spelling or tag, or when added later", async () => {
+test("every service that uses a built image gets the image's digest, even if it writes the name or tag differently or is added later", async () => {
   const compose = `${BUILDS_WEB.replace("build: .", "build: {tags: [team/web:2]}")}  worker: {image: registry.test/web}\n  tagged: {image: team/web:2}\n  other: {image: team/web:1}\n`;
   const { build, edit, images, run } = await registryUser(compose);
   await build("a");
@@ -218,7 +218,7 @@ test("every service that uses a built image gets its digest, even with another s
   });
 });
 
-test("an image stored in the cluster under a registry name takes precedence over the digest pushed to that registry", async () => {
+test("when an image is both stored in the cluster and pushed to a registry under the same name, the cluster's image is used", async () => {
   const { build, push, imageIn, run } = await registryUser();
   await build("a");
   const { reference } = await push(version("a"), "--name", TAG);

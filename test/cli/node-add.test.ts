@@ -175,7 +175,7 @@ describe("davit node add", () => {
     expect(renderScreen(cli.screen)).not.toContain("not known");
   });
 
-  test("the key in an unknown-host-key error can be extracted, and the host is then accepted with that key only", () => {
+  test("the host key can be extracted from an unknown-host-key error, and the host is then accepted with that key only", () => {
     const target = { user: "root", host: "10.0.0.11", port: 2222 };
     const [first, other] = [createKeyPair("").publicKey, createKeyPair("").publicKey].map((line) =>
       Buffer.from(line.split(" ")[1] ?? "", "base64"),
@@ -264,7 +264,7 @@ describe("davit node add", () => {
     expect(await asking.add("admin@n1")).toBe(0);
     expect(asking.cli.asked).toEqual([
       "sudo password of admin on n1: ",
-      "that was not it; sudo password of admin on n1: ",
+      "wrong password; sudo password of admin on n1: ",
     ]);
     const piped = await createJoinFixture({ stdin: "right\n" }, check);
     expect(await piped.add("admin@n1", "--sudo-password-stdin")).toBe(0);

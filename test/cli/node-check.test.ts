@@ -20,7 +20,7 @@ async function startThreeNodes(): Promise<Serving & { readonly cli: Harness; rea
 }
 
 describe("node check", () => {
-  test("node check measures both directions: between all nodes with --all, to and from one given node, or between two given nodes", async () => {
+  test("`node check` measures connections in both directions: for all nodes with --all, for one given node, or between two given nodes", async () => {
     const { cli, asked } = await startThreeNodes();
     expect(await cli.run("node", "check", "--all")).toBe(0);
     expect(asked.splice(0)).toEqual(["n1 n2", "n1 n3", "n2 n1", "n2 n3", "n3 n1", "n3 n2"]);
@@ -30,7 +30,7 @@ describe("node check", () => {
     expect(asked).toEqual(["n1 n3", "n3 n1"]);
   });
 
-  test("node check prints its measurements, and for a bad connection explains the problem, gives a hint and exits with 1", async () => {
+  test("`node check` prints its measurements; for a bad connection it explains the problem, gives a hint and exits with 1", async () => {
     const { cli, backend } = await startThreeNodes();
     const good = backend.measureOf;
     backend.measureOf = (peer) =>

@@ -25,7 +25,7 @@ function shell(script: string, cwd: string, env: Readonly<Record<string, string>
   return { code: child.exitCode, stdout: child.stdout.toString(), stderr: child.stderr.toString() };
 }
 
-test("a slow reader of a pipe receives all of a large CLI output", () => {
+test("large CLI output arrives complete even when the pipe is read slowly", () => {
   const { code, stdout } = shell("$DAVIT stack config --json | (sleep 0.3; cat)", folderWithLargeFile());
   expect(code).toBe(0);
   expect(

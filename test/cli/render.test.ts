@@ -145,7 +145,7 @@ describe("progress", () => {
     expect(progressLines([view], 20, plain)).toEqual(["web: removed"]);
   });
 
-  test("live lines are redrawn in place below permanent output, and never exceed the terminal's height", () => {
+  test("the CLI redraws its live status lines in place below the permanent output, and never exceeds the terminal's height", () => {
     let writes = "";
     const live = new LiveLines({ write: (text) => (writes += text), size: () => ({ columns: 20, rows: 4 }) });
     live.show(["one: starting", "two: starting"]);

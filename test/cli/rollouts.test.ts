@@ -20,7 +20,7 @@ async function deployWeb(strategy: UpdateStrategy): Promise<Serving & { readonly
 }
 
 describe("canary and blue-green rollouts", () => {
-  test("service update returns when a canary awaits promotion and prints the next commands, and rollout promote waits for convergence", async () => {
+  test("when a canary awaits promotion, `service update` prints the next commands and exits; `rollout promote` then waits for the service to converge", async () => {
     const { backend, cli } = await deployWeb(CANARY);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -48,7 +48,7 @@ describe("canary and blue-green rollouts", () => {
     backend.run(5_000);
     expect(await done).toBe(0);
     expect(cli.stderr).toContain(
-      "the old tasks are kept for 10 min. To return to them, run davit rollout abort shop_web",
+      "the old tasks are kept for 10 min. To return to the old tasks, run davit rollout abort shop_web",
     );
     const told = backend.model.told.length;
     const aborted = cli.run("rollout", "abort", "shop_web");

@@ -146,7 +146,7 @@ describe("scheduling", () => {
     expect(cli.stderr).toMatch(/^warning: shop_store: 3 tasks share volume shop_data, .*\n$/);
   });
 
-  test("a node's generic resources can be set and removed, and limit how many tasks reserve them", async () => {
+  test("a node's generic resources can be set and removed, and their amount limits how many tasks can reserve them", async () => {
     const { backend, client, cli } = await shop();
     expect(await cli.run("node", "update", "n1", "--generic", "gpu=2")).toBe(0);
     expect(cli.stdout).toContain("n1 is at 10.0.0.11 and has gpu=2\n");

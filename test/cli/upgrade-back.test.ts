@@ -33,7 +33,7 @@ function upgradedHost() {
   return { host, read, place, back: () => downgradeCoordinator(host.shell, facts, 7) };
 }
 
-test("a coordinator rollback that is killed before any of its steps leaves an intact binary, and the next attempt finishes", async () => {
+test("when a coordinator downgrade is killed at any step, the binary stays intact and the next attempt finishes", async () => {
   const whole = upgradedHost();
   await whole.back();
   expect(whole.read("data/schema")).toContain("--to-schema 7");

@@ -73,7 +73,7 @@ describe("davit upgrade", () => {
     expect(machine.done).toEqual(["restart"]);
   });
 
-  test("davit upgrade starts a coordinator that a killed upgrade left stopped", async () => {
+  test("when an interrupted upgrade has left the coordinator stopped, running davit upgrade again starts it", async () => {
     const machine = new CoordinatorMachine();
     machine.running = "";
     const { run } = await createUpgradeFixture(machine);
@@ -168,7 +168,7 @@ test("an upgrade uses SSH for a node with an incompatible agent, and skips other
   expect(planNodes(nodes).map(({ node, method }) => [node.name, method])).toEqual([
     ["n2", "login"],
     ["n3", "agent"],
-    ["n1", "away"],
+    ["n1", "skip"],
   ]);
 });
 

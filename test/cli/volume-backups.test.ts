@@ -38,7 +38,12 @@ test("volume backup waits for the result, and a failure is reported by the comma
   const first = new Harness({ client });
   const done = first.run("volume", "backup", "shop_data", "--to", "/mnt/nas");
   const description = "5 MiB of 5 MiB were new";
-  const made = { used: { repository: "/mnt/nas", password: "x" }, snapshot: "1a2b3c4d", bytes: 5_000_000, description };
+  const made = {
+    usedSettings: { repository: "/mnt/nas", password: "x" },
+    snapshot: "1a2b3c4d",
+    bytes: 5_000_000,
+    description,
+  };
   const run = await waitForPendingRun(serving);
   await backend.mutate((state) => recordBackup({ ...run, ...made })(state));
   expect(await done, first.stderr).toBe(0);

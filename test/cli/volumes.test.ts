@@ -166,7 +166,7 @@ test("a volume export that fails midway reports the reason", async () => {
   expect(cli.stderr).toContain("cannot export shop_data: tar: ./one: Read error");
 });
 
-test("a volume move that a node rejects does not start, even with --detach", async () => {
+test("when a node rejects a volume move, the move does not start, even with --detach", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -180,7 +180,7 @@ test("a volume move that a node rejects does not start, even with --detach", asy
   expect(backend.model.state.volumeTransfer.size).toBe(0);
 });
 
-test("node drain names the services that stop because of their data, and with --move-volumes moves their volumes first", async () => {
+test("`node drain` lists the services that will stop because their data is on the node; with --move-volumes it moves their volumes first", async () => {
   const { backend, client } = await serve();
   for (const name of ["n1", "n2"]) join(backend, name);
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -206,11 +206,11 @@ test("node drain names the services that stop because of their data, and with --
   const back = new Harness({ client });
   const other = home === "n1" ? "n2" : "n1";
   expect(await back.run("node", "drain", other, "--move-volumes")).not.toBe(0);
-  expect(back.stderr).toMatch(/no other node takes it: .*draining/);
+  expect(back.stderr).toMatch(/no other node is suitable: .*draining/);
   expect(back.stderr).toContain(`cannot drain ${other}: the data of shop_data did not move`);
 });
 
-test("volume ls shows a volume replica with its age, and volume promote switches to it after confirmation once the primary node is lost", async () => {
+test("`volume ls` shows a volume replica's age, and after the primary node is lost, `volume promote` switches to the replica on confirmation", async () => {
   const { backend, client } = await serve();
   const [home, other] = [join(backend, "n1"), join(backend, "n2")];
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));

@@ -66,7 +66,7 @@ describe("waiting for a change", () => {
     expect(shown).toContain("\u001b[32mconverged");
   });
 
-  test("a command that waits for a failed rollout exits with 6, the task's failure reason and a rollback hint", async () => {
+  test("when a rollout fails, the waiting CLI command prints the task's failure reason and a rollback hint, and exits with 6", async () => {
     const { backend, cli } = await deployWeb();
     backend.model.broken.add("web:bad");
     const done = cli.run("service", "update", "shop_web", "--image", "web:bad");
@@ -134,7 +134,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).toContain("n1 was activated in the meantime");
   });
 
-  test("a command that waits for an unschedulable task exits with 6 and the reason", async () => {
+  test("when a task cannot be scheduled, the waiting CLI command prints the reason and exits with 6", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1");
     const cli = new Harness({ client });
@@ -152,7 +152,7 @@ describe("waiting for a change", () => {
     );
   });
 
-  test("a command that times out names the service it waited for and says that the change continues", async () => {
+  test("when the CLI times out waiting for a service, it names the service and says that the change continues", async () => {
     const { cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--timeout", "30s");
     await until(() => cli.stderr.includes("shop_web: converging"));

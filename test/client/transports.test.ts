@@ -13,7 +13,7 @@ import { serviceOf, stackOf } from "../fakes/stacks.ts";
 const SHOP = stackOf("shop", [serviceOf("shop", "web")]);
 
 describe("client transports", () => {
-  test("a dialled stream to the coordinator supports requests, event streams and exec", async () => {
+  test("the API client supports requests, event streams and exec over a stream opened by a custom dial function", async () => {
     const { backend, socketPath, client } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);

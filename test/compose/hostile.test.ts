@@ -208,7 +208,7 @@ describe("fuzzed Compose files", () => {
   );
 
   test(
-    "real Compose files with random parts cut, doubled, inserted or swapped load as a stack or fail with errors, but never crash the loader",
+    "randomly mutated Compose files either load as a stack or fail with errors, but never crash the loader",
     { timeout: FUZZ_TIMEOUT_MS },
     () => {
       const edit = tuple(

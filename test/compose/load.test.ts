@@ -218,7 +218,7 @@ describe("errors in Compose files", () => {
     ["services: {w: {image: a, timeout: 3s}}", "timeout", "known: annotations, attach, "],
     ["services: {w: {image: a}}\nwhat: 3", "what", "known: version, name, services, networks, volumes, "],
   ])(
-    "the error for an unknown key suggests its correct place if there are few, and otherwise lists the known keys: %s",
+    "the error for an unknown Compose key shows where the key belongs if only a few places fit, and otherwise lists the known keys: %s",
     (text, key, hint) => {
       const [problem] = problems(load(text));
       expect(problem).toContain(`${key}: unknown key`);
@@ -226,7 +226,7 @@ describe("errors in Compose files", () => {
     },
   );
 
-  test("the error for a percentage where Compose requires a number names the x-davit key that accepts percentages", () => {
+  test("when a percentage is given where Compose requires a number, the error points to the x-davit key that accepts percentages", () => {
     const text = "services: {w: {image: a, deploy: {rollback_config: {parallelism: 25%}}}}";
     expect(problems(load(text))).toEqual([
       "compose.yaml:1:66 services.w.deploy.rollback_config.parallelism: must be a number, not '25%': set a percentage in x-davit.rollback.parallelism",
@@ -253,7 +253,7 @@ describe("errors in Compose files", () => {
     expect(text).toContain("services.a.depends_on: is circular");
   });
 
-  test("every key of the Compose specification has a support level, or a parent key that is rejected or ignored as a whole", () => {
+  test("every key of the Compose specification has a declared support level, unless its parent key is rejected or ignored as a whole", () => {
     const { paths } = JSON.parse(readFileSync(join(import.meta.dirname, "fixtures/schema-keys.json"), "utf8")) as {
       paths: string[];
     };

@@ -54,7 +54,7 @@ describe("mounts of a missing or empty local folder", () => {
     expect(loaded.stack?.volumes.length).toBe(1);
   });
 
-  test("the volume for a local folder never gets the name of a declared volume or of another folder's volume", () => {
+  test("when a mounted local folder becomes a volume, its name never collides with a declared volume or another folder's volume", () => {
     const text = `${WEB_VOLUMES_PREFIX}['data:/a', './data:/b', './data/db:/c', './data-db:/d']}}\nvolumes: {data: }`;
     const names = volumesOf(text).map(({ name }) => name);
     expect(names[0]).toBe("shop_data");
@@ -72,7 +72,7 @@ describe("mounts of a missing or empty local folder", () => {
     ]);
   });
 
-  test("a mounted local folder inside another writable one causes a warning that the two become separate volumes", () => {
+  test("when a mounted local folder is inside another writable mounted folder, a warning says that the two become separate volumes", () => {
     const text = (outer: string): string =>
       `services: {proxy: {image: a, volumes: ['${outer}']}, watcher: {image: b, volumes: ['./data/logs:/logs:ro']}}`;
     const apart =
@@ -88,7 +88,7 @@ describe("mounts of a missing or empty local folder", () => {
     expect(problems(load(text)).join()).toContain("'./data' does not exist, and create_host_path is false");
   });
 
-  test("a missing mount source whose target looks like a file name causes a warning that suggests creating the file", () => {
+  test("when a mount's source is missing and its target looks like a file name, a warning suggests creating the file", () => {
     expect(warnings(load(`${WEB_VOLUMES_PREFIX}['./app.conf:/etc/app.conf']}}`)).join()).toContain(
       "if it should be a file, create it and deploy again",
     );
@@ -114,7 +114,7 @@ describe("mounts of a small local folder", () => {
     expect(warnings(loaded)).toEqual([]);
   });
 
-  test("a small writable folder becomes a volume that is seeded with its files, keeping their owner and mode", () => {
+  test("a small local folder mounted as writable becomes a volume that starts with the folder's files, including their owner and mode", () => {
     const loaded = load(`${WEB_VOLUMES_PREFIX}['./conf:/etc/app']}}`, { files });
     const [volume] = loaded.stack?.volumes ?? [];
     expect(volume).toMatchObject({ name: "shop_conf", folder: { path: "./conf" } });
@@ -122,7 +122,7 @@ describe("mounts of a small local folder", () => {
     expect(warnings(loaded).join()).toContain("at the first deploy only");
   });
 
-  test("a local folder with a read-only and a writable mount becomes a volume, even if the writing service's profile is inactive", () => {
+  test("a local folder mounted both read-only and writable becomes a volume, even if the service that writes is in an inactive profile", () => {
     const text =
       "services: {web: {image: a, volumes: ['./conf:/w:ro']}, edit: {image: b, profiles: [edit], volumes: ['./conf:/e']}}";
     expect(services(load(text, { files }))["web"]?.template.container.mounts).toEqual([
@@ -161,7 +161,7 @@ describe("declared volumes whose device is a local folder", () => {
     `${WEB_VOLUMES_PREFIX}['${mount}']}}\n${volume(device, more)}`;
 
   test.each(["./db", "db", "${PWD}/db"])(
-    "a declared volume whose device is the local folder %s keeps its name and labels and represents that folder",
+    "when a declared volume uses the local folder %s as its device, the volume represents that folder and keeps its own name and labels",
     (device) => {
       const loaded = load(used(device, ", labels: {a: b}"), { environment: { PWD: "/projects/Shop" } });
       expect(loaded.stack?.volumes).toMatchObject([
@@ -174,7 +174,7 @@ describe("declared volumes whose device is a local folder", () => {
     },
   );
 
-  test("a declared volume and a direct mount of its device folder are the same volume, even if both are read-only", () => {
+  test("when a declared volume uses a local folder as its device, a direct mount of that folder uses the same volume, even if both are read-only", () => {
     const text = `services: {a: {image: a, volumes: ['data:/a:ro']}, b: {image: b, volumes: ['./db:/b:ro']}}\n${volume("./db")}`;
     const loaded = load(text, { files: { "db/first": "1" } });
     const mounted = Object.values(services(loaded)).flatMap(({ template }) => template.container.mounts);
@@ -189,7 +189,7 @@ describe("declared volumes whose device is a local folder", () => {
     ]);
   });
 
-  test("a volume whose device is an absolute path on the node is unchanged, and one whose device is a local file is rejected", () => {
+  test("a volume's device is left unchanged if it is an absolute path on the node, and rejected if it is a local file", () => {
     expect(load(used("/srv/db")).stack?.volumes).toMatchObject([{ driverOpts: { device: "/srv/db" } }]);
     expect(problems(load(used("./db"), { files: { db: "" } })).join()).toContain(
       "'./db' is a file, and the device of shop_data must be a folder",

@@ -6,7 +6,7 @@ import { load, services, warnings } from "./harness.ts";
 
 const STORAGE = "services:\n  web: {image: minio/minio, command: server /data, restart: always}\n";
 
-test("a setup service without a restart policy, next to services that have one, gets a warning and is still restarted", () => {
+test("when a setup service has no restart policy but other services have one, it gets a warning and is still restarted", () => {
   const loaded = load(
     `${STORAGE}  setup:\n    image: minio/mc\n    entrypoint: sh -c "mc mb --ignore-existing s/files"`,
   );
@@ -16,7 +16,7 @@ test("a setup service without a restart policy, next to services that have one, 
   expect(services(loaded)["setup"]?.template.restart.condition).toBe("any");
 });
 
-test("a shell script without a restart policy gets the restart warning even as the only service in its file", () => {
+test("a service that runs a shell script without a restart policy gets a warning, even if it is the only service in the file", () => {
   expect(warnings(load("services:\n  setup: {image: app, command: sh -c 'migrate && seed'}"))).toHaveLength(1);
 });
 
@@ -31,7 +31,7 @@ test.each([
   expect(warnings(load(`${STORAGE}  other:\n    image: app\n    ${key}`))).toEqual([]);
 });
 
-test("a service that another service depends on gets no restart policy warning", () => {
+test("a service gets no warning about a missing restart policy if another service depends on it", () => {
   expect(warnings(load(`${STORAGE}  db: {image: db}\n  app: {image: app, ports: ['80'], depends_on: [db]}`))).toEqual(
     [],
   );

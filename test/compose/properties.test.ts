@@ -75,7 +75,7 @@ describe("merging", () => {
     }
   });
 
-  test("merging three Compose files gives the same stack as merging the printed result of the first two with the third", () => {
+  test("merging three Compose files at once gives the same stack as merging two, printing the result, and merging that with the third", () => {
     const isTurned = property(service, service, service, (a, b, c) => {
       const [x, y, z] = [a, b, c].map((one) => composeOf({ web: one }));
       if (x === undefined || y === undefined || z === undefined) return false;
@@ -118,7 +118,7 @@ describe("equivalent Compose files", () => {
     expect(() => check(isTurned, { numRuns: 300 })).not.toThrow();
   });
 
-  test("equivalent short and long syntax, lists and mappings, and numbers and strings give a service the same hashes", () => {
+  test("a service has the same hashes whichever equivalent Compose syntax it uses: short or long, list or mapping, number or string", () => {
     const short =
       'services: {web: {image: x, ports: ["8080:80"], environment: ["A=1"], labels: [a=1], cap_add: [B, A], mem_limit: 1g, volumes: ["d:/d:ro"], stop_grace_period: 90s}}\nvolumes: {d: }';
     const long =
@@ -187,7 +187,7 @@ describe("printing", () => {
     expect(load(renderCompose(first.merged, "shop")).stack).toEqual(first.stack);
   });
 
-  test("the explained Compose output shows each value's file, line, original text and the origin of its variables", () => {
+  test("a Compose configuration printed with --explain shows each value's file, line and original text, and where its variables came from", () => {
     const loaded = load(
       ["services:\n  web:\n    image: app:${TAG:-v1}\n    user: $NOBODY\n", "services: {web: {hostname: $HOST}}"],
       {

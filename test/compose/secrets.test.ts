@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { MAX_SECRET_BYTES } from "../../src/contract/constants.ts";
 import { renderCompose } from "../../src/compose/render.ts";
-import { encryptedBy } from "../../src/compose/spec/secrets.ts";
+import { detectDecrypter } from "../../src/compose/spec/secrets.ts";
 import { load, type Options, problems } from "./harness.ts";
 
 const USES = "services: {web: {image: nginx, secrets: [db]}}\n";
@@ -79,5 +79,5 @@ test.each([
   ["age-encryption.org is a site\n", undefined],
   ["sops: a note of mine\n", undefined],
 ])("the encryption tool detected for the secret content %j is %s", (text, by) => {
-  expect(encryptedBy(new TextEncoder().encode(text))).toBe(by);
+  expect(detectDecrypter(new TextEncoder().encode(text))).toBe(by);
 });

@@ -18,7 +18,7 @@ function startLog(clock: FakeClock): {
     if (disk.isFull) throw new DiskFullError("the disk is full");
     writes.push(refusals);
   };
-  const log = new AuditLogController(controllerContext(clock), { store: { refused }, epoch: 1 });
+  const log = new AuditLogController(controllerContext(clock), { store: { recordRefusals: refused }, epoch: 1 });
   log.start();
   return { log, writes, disk };
 }
@@ -40,7 +40,7 @@ describe("the log of refused requests", () => {
     expect(writes.length).toBe(1);
   });
 
-  test("refused requests that cannot be written to a full disk are written once there is space", async () => {
+  test("when the disk is full, audit entries for refused requests are written once there is space again", async () => {
     const clock = new FakeClock();
     const { log, writes, disk } = startLog(clock);
     disk.isFull = true;

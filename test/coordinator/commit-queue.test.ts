@@ -59,7 +59,7 @@ describe("the commit queue", () => {
     expect(queue.revision).toBe(1);
   });
 
-  test("changes queued behind a commit are written as one batch, and each sees the results of those before it", async () => {
+  test("changes that queue up during a commit are written as one batch, and each change sees the results of the earlier ones", async () => {
     const store = new GatedStore();
     const { queue } = createQueue(store);
     const first = queue.commit(() => ({ changes: [put("a")], result: 0 }));
@@ -80,7 +80,7 @@ describe("the commit queue", () => {
     expect(seen).toEqual([1, 2]);
   });
 
-  test("a batch passes to the store only the preconditions on records that the batch has not already changed", async () => {
+  test("a batched commit omits the preconditions on records that an earlier change in the same batch has modified", async () => {
     const store = new GatedStore();
     const { queue } = createQueue(store);
     const [a, b] = [asId<"service">("a"), asId<"service">("b")];

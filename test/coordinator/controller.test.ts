@@ -46,7 +46,7 @@ test("a controller runs only after it is started and until it is stopped", async
   expect(await change()).toEqual([2, "stopped"]);
 });
 
-test("a controller run that throws is retried, logged once, and shown in the status until a run succeeds", async () => {
+test("when a controller throws, it is retried, and the error is logged once and shown in the status until a run succeeds", async () => {
   const { clock, context, errors } = setUp();
   let isBroken = true;
   const controller = new Example(context, () => {
@@ -62,7 +62,7 @@ test("a controller run that throws is retried, logged once, and shown in the sta
   expect(controller.status()).toMatchObject({ failures: 0, lastRun: { ok: true } });
 });
 
-test("a job that throws is retried after a delay that doubles up to a minute, and other keys are not delayed", async () => {
+test("when a controller's job throws, it is retried after a delay that doubles up to a minute, and other jobs are not delayed", async () => {
   const { clock, context } = setUp();
   const startMs = clock.bootMs();
   const triesAtS: number[] = [];
@@ -82,7 +82,7 @@ test("a job that throws is retried after a delay that doubles up to a minute, an
   expect(controller.status()).toMatchObject({ failures: 9, lastRun: { ok: false, error: "no answer" } });
 });
 
-test("the success of a job's earlier step does not reset the backoff of its later step", async () => {
+test("when a later step of a controller's job keeps failing, the success of an earlier step does not reset the backoff", async () => {
   const { clock, context } = setUp();
   let step = "copy";
   let failures = 0;

@@ -51,7 +51,7 @@ describe("signing key rotation", () => {
     expect(planKeys(state, nowMs).drop).toEqual([retired]);
   });
 
-  test("a new signing key is due when the state has none", () => {
+  test("a new signing key is needed when the cluster has none", () => {
     expect(planKeys(stateWith(), 1).isNewDue).toBe(true);
   });
 });

@@ -123,7 +123,7 @@ async function startWith(dataDir: string, world: AgentWorld): Promise<void> {
 }
 
 describe("davit restore", () => {
-  test("a backup is restored into a new directory, and a node that has accepted later epochs accepts the restored coordinator", async () => {
+  test("after a backup is restored into a new directory, a node accepts the restored coordinator even if it has seen later epochs", async () => {
     const world = await nodeAfter(chainTo(4));
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
@@ -136,7 +136,7 @@ describe("davit restore", () => {
     expect(world.createCalls).toBe(1);
   });
 
-  test("a restore without a backup makes nodes accept data from a disk snapshot, even after several coordinator starts from it", async () => {
+  test("when the coordinator is reverted to a disk snapshot, a restore without a backup makes nodes accept it, even after several starts", async () => {
     const world = await nodeAfter(chainTo(4));
     const dataDir = folder();
     await writeData(dataDir, chainTo(6, "b", chainTo(2)));
@@ -194,7 +194,7 @@ describe("davit restore", () => {
     expect(existsSync(dataDir)).toBe(false);
   });
 
-  test("a second run finishes a restore that was interrupted while it moved the files into place", async () => {
+  test("when a restore is interrupted while moving files into place, a second run finishes it", async () => {
     const backup = await backupOf(chainTo(2));
     for (const left of [[], ["secret.key"], ["restoring/davit.db"], ["secret.key", "restoring/davit.db"]]) {
       const world = await nodeAfter(chainTo(3));

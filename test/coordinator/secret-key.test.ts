@@ -39,7 +39,7 @@ test("a coordinator's first start can be repeated if it was interrupted before t
   expect(loadSecretKey(folder, random, false)).toEqual(new Uint8Array(32).fill(2));
 });
 
-test("a coordinator's first start that was interrupted after the cluster was stored continues with the same key", () => {
+test("when a coordinator's first start is interrupted after the cluster was stored, the next start uses the same secret key", () => {
   const folder = dataDir("davit.db");
   const random = randomOf();
   const key = loadSecretKey(folder, random, false);

@@ -52,7 +52,7 @@ class MeteredCluster {
   }
 
   async present(meter: UsageController): Promise<UsageView> {
-    const usage = meter.present();
+    const usage = meter.current();
     await this.clock.advance(5_000);
     return await usage;
   }
@@ -74,7 +74,7 @@ test("a node's usage is polled once a minute when there are no clients, and conc
   const meter = await cluster.start();
   await cluster.clock.advance(605_000);
   expect(cluster.asked).toBe(11);
-  const many = Array.from({ length: 50 }, () => meter.present());
+  const many = Array.from({ length: 50 }, () => meter.current());
   const usage = await cluster.present(meter);
   expect(new Set(await Promise.all(many))).toEqual(new Set([usage]));
   expect(usage.services).toMatchObject([{ cpuCores: 0.1, memoryBytes: 64 * 2 ** 20, sentBytesPerSecond: 8_192 }]);
@@ -157,7 +157,7 @@ test("the usage history is loaded after a restart, and starts empty with a warni
   for (const bytes of [whole.subarray(0, 0), whole.subarray(0, -9), Buffer.from(whole).fill(7, 60, 64)]) {
     writeFileSync(join(folder, "usage.gz"), bytes);
     expect(await afterStart()).toEqual([null, null]);
-    expect(cluster.warnings.splice(0)).toEqual(["cannot read the history of usage; it starts empty"]);
+    expect(cluster.warnings.splice(0)).toEqual(["cannot read the usage history; starting with an empty history"]);
   }
 });
 

@@ -70,14 +70,14 @@ test("the remedy for a node that refuses the coordinator warns of its old routes
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");
 });
 
-test("the problem of a node keeps its ID from the first silence until the node is confirmed dead", () => {
+test("the problem reported for a silent node keeps the same ID until the node is confirmed dead", () => {
   const ids = (["silent", "lost", "confirmed dead"] as const).map(
     (presence) => problemsIn({ nodes: [nodeView("n1", { presence, message: presence })] })[0]?.id,
   );
   expect(new Set(ids)).toEqual(new Set([`node_down:${nodeView("n1").id}`]));
 });
 
-test("each failure of a volume is a problem with its own ID, in the volume's stack", () => {
+test("each failure of a volume is reported as a separate problem with its own ID, under the volume's stack", () => {
   const volume: VolumeView = {
     ...VOLUME,
     removedNodes: ["n9"],
@@ -101,7 +101,7 @@ test("each failure of a volume is a problem with its own ID, in the volume's sta
   expect(problems[4]?.remedy).toContain("davit volume move data n1");
 });
 
-test("a volume whose move, second copy and backup are under way has no problem", () => {
+test("no problem is reported for a volume while its move, replication and backup are in progress", () => {
   const volume: VolumeView = {
     ...VOLUME,
     transfer: { from: "n1", to: "n2", isHeld: true },
@@ -111,7 +111,7 @@ test("a volume whose move, second copy and backup are under way has no problem",
   expect(problemsIn({ volumes: [volume] })).toEqual([]);
 });
 
-test("certificates that expire or are not issued are problems, and errors come first", () => {
+test("expiring and unissued certificates are reported as problems, with errors listed first", () => {
   const valid = { state: "valid", hosts: [], index: 1 } as const;
   const expiresIn = (days: number) => ({ notAfter: day(days), notAfterMs: Date.parse(day(days)) });
   const certificates = [
@@ -128,7 +128,7 @@ test("certificates that expire or are not issued are problems, and errors come f
   ]);
 });
 
-test("a controller is a problem from its third failure in a row", () => {
+test("a controller is reported as a problem after three failures in a row", () => {
   const lastRun = { at: day(0), ok: false, error: "the disk is full" };
   const controllers = [2, 3].map((failures) => ({ name: `c${failures}`, state: "idle" as const, lastRun, failures }));
   expect(problemsIn({ controllers })).toMatchObject([

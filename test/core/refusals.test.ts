@@ -26,7 +26,7 @@ describe("refused requests", () => {
     expect(addRefusal(known, refusal("bob", "scale", "shop_web", 12))).toMatchObject({ count: 1, firstAtMs: 12 });
   });
 
-  test("every refused request is counted, and the number of entries per actor is bounded however many subjects it tries", () => {
+  test("the audit log counts every refused request, but keeps a limited number of entries per caller, however many resources the caller tries", () => {
     const requests = fc.array(
       fc.record({ action: fc.constantFrom("scale", "deploy"), subject: fc.integer({ max: 200, min: 0 }) }),
       { maxLength: 400 },

@@ -44,8 +44,8 @@ describe("scale-to-zero planning", () => {
   });
 
   test("no service sleeps while a node is disconnected, but a lost node does not prevent it", () => {
-    expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).idle).toEqual([]);
-    expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).idle).toEqual([ID]);
+    expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).idleServiceIds).toEqual([]);
+    expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).idleServiceIds).toEqual([ID]);
   });
 
   test("a service is not put to sleep if it already sleeps, is at its minimum replicas, or is being updated", () => {
@@ -59,7 +59,7 @@ describe("scale-to-zero planning", () => {
 });
 
 describe("sleeping and waking", () => {
-  test("a sleeping service has its minimum replicas, a woken one has all of them, and both changes emit an event", () => {
+  test("a service runs its minimum replicas while asleep and all replicas once woken, and each transition emits an event", () => {
     const state = stateWith();
     const asleep = scaleDownIdle(state, [ID]);
     expect(asleep.events[0]?.message).toBe("service web asleep: no connections; no task until the next one");

@@ -28,7 +28,7 @@ test("the dashboard keeps showing a task's failure reason during the next attemp
   ]);
 });
 
-test("the problems of a coordinator that reports none are unknown, not empty", () => {
+test("when the coordinator sends no list of problems, the dashboard treats the problems as unknown rather than as an empty list", () => {
   expect(applyWatchState(undefined, { revision: 1 }).problems).toBeUndefined();
   const reported = applyWatchState(undefined, { revision: 1, problems: { set: [], removed: [] } });
   expect(applyWatchState(reported, { revision: 2 }).problems).toEqual(new Map());

@@ -260,7 +260,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     nextRunTime: createCalendar(),
     refusals,
     controllers: () => [refusals.status(), usage.status()],
-    backup: createBackups({ copy, secretKey, queue, chain, clock }),
+    backup: createBackups({ snapshot: copy, secretKey, queue, chain, clock }),
     blobs: new BlobStore(imagesFolder),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     seal: (text) => seal(secretKey, text),

@@ -61,7 +61,7 @@ test("a layer that is corrupted on disk counts as missing after a read detects t
   expect(await store.findMissing([digest], 0)).toEqual([{ digest, offset: 0 }]);
 });
 
-test("a layer is kept while an image uses it, and for a day after a push relied on it", async () => {
+test("an image layer is kept while an image uses it, and for a day after a push last needed it", async () => {
   const { store } = newStore();
   const nowMs = 1_800_000_000_000;
   await store.receive(BLOB, 0, pieces(LAYER));

@@ -106,7 +106,7 @@ describe("schedules", () => {
     });
   });
 
-  test("an exported CronJob drops the schedule's seconds and is suspended if Kubernetes cannot parse the schedule, each with a note", () => {
+  test("an exported CronJob omits the schedule's seconds, and is suspended if Kubernetes cannot parse the schedule; the export notes both", () => {
     const late = scheduled("15 0 3 * * *");
     expect(findManifest(late.manifests, "CronJob backup")["spec"]).toMatchObject({ schedule: "0 3 * * *" });
     expect(late.said).toEqual([
@@ -219,7 +219,7 @@ describe("networks", () => {
     [networkOf("shop", "front"), internal],
   );
 
-  test("an export without network policies notes that services and internal networks are not isolated", () => {
+  test("a Kubernetes export without network policies warns that services and internal networks are not isolated", () => {
     const { manifests, said } = exported(stack);
     expect(manifests.filter(({ kind }) => kind === "NetworkPolicy")).toEqual([]);
     expect(said).toEqual([
@@ -228,7 +228,7 @@ describe("networks", () => {
     ]);
   });
 
-  test("an export with network policies lets a service that has only internal networks reach only their members and DNS", () => {
+  test("with exported network policies, a service on internal networks only can reach just the members of those networks and DNS", () => {
     const { manifests, notes } = exported(stack, { networkPolicies: true });
     expect(notes).toEqual([]);
     const policies = manifests.filter(({ kind }) => kind === "NetworkPolicy").map(({ metadata }) => metadata.name);
@@ -284,7 +284,7 @@ describe("volumes", () => {
     );
   });
 
-  test("a volume that a global service shares with other services is exported as a ReadWriteMany claim", () => {
+  test("when a global service shares a volume with other services, the volume is exported as a ReadWriteMany claim", () => {
     const everywhere = service("agent", { mode: { kind: "global" }, volume: "shop_data" });
     const { manifests, said } = exported(stackOf("shop", [everywhere, service("web", { volume: "shop_data" })]));
     expect(findManifest(manifests, "PersistentVolumeClaim data")["spec"]).toMatchObject({
@@ -294,7 +294,7 @@ describe("volumes", () => {
     expect(JSON.stringify(manifests)).not.toContain("podAffinity");
   });
 
-  test("the hostname of a service that is exported as a StatefulSet is dropped with a note", () => {
+  test("when a service is exported as a StatefulSet, its hostname is dropped with a note", () => {
     const stack = stackOf("shop", [service("queue", { replicas: 1, volume: "shop_queue" }, { hostname: "rabbit" })]);
     const { manifests, said } = exported(stack);
     expect(JSON.stringify(findManifest(manifests, "StatefulSet queue"))).not.toContain("rabbit");
@@ -388,7 +388,7 @@ describe("export options", () => {
     [
       "one port among several that is not named",
       { host: "a.example.org", service: "web" },
-      "has not exactly one known TCP port",
+      "does not have exactly one known TCP port",
     ],
   ])("the export rejects an Ingress for %s", (_, route, reason) => {
     expect(() => exportStack(stack, { ...OPTIONS, ingress: [route] })).toThrow(reason);
@@ -399,7 +399,7 @@ describe("export options", () => {
     expect(() => exportStack(stack, { ...OPTIONS, ingress: [route, route] })).toThrow("it is listed twice");
   });
 
-  test("a port that an Ingress routes to is not also published by a LoadBalancer Service", () => {
+  test("when an exported Ingress routes to a port, no LoadBalancer Service publishes that port as well", () => {
     const { manifests } = exported(stack, { ingress: [{ host: "a.example.org", service: "web", port: 80 }] });
     expect(findManifest(manifests, "Service web-published")["spec"]).toMatchObject({
       type: "LoadBalancer",

@@ -28,13 +28,13 @@ describe("names", () => {
     );
   });
 
-  test("a valid Kubernetes name keeps its spelling when other names convert to it, regardless of their order", () => {
+  test("when several names map to the same Kubernetes name, the one that is already valid stays unchanged, regardless of their order", () => {
     const names = new NameAllocator().allocateAll(["my_db", "my.db", "my-db"]);
     expect(Object.fromEntries(names)).toEqual({ "my-db": "my-db", "my.db": "my-db-2", my_db: "my-db-3" });
     expect(new NameAllocator().allocateAll(["my-db", "my_db", "my.db"])).toEqual(names);
   });
 
-  test("a short name drops only its own stack's prefix, and is never empty", () => {
+  test("shortening a name for Kubernetes removes only the prefix of its own stack, and never gives an empty name", () => {
     expect([shortName("shop_web", "shop"), shortName("shop_", "shop"), shortName("other_web", "shop")]).toEqual([
       "web",
       "shop_",

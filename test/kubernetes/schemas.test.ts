@@ -40,7 +40,7 @@ test("the schema validator reports a manifest kind that has no schema", () => {
   expect(schemaFaults({ apiVersion: "v1", kind: "Thing", metadata: { name: "one" } })).toHaveLength(1);
 });
 
-test("the rule validator detects errors that the schemas allow but an API server rejects", () => {
+test("the Kubernetes rule validator finds errors that pass the schemas but would be rejected by an API server", () => {
   const service = (spec: Manifest["spec"]): Manifest => ({
     apiVersion: "v1",
     kind: "Service",

@@ -45,7 +45,7 @@ function composeFile(image: string): string {
 `;
 }
 
-test("a deploy copies a project's bind-mounted files, services resolve by all their names, and a redeploy updates a read-only folder", async () => {
+test("deploying a Compose project uploads its bind-mounted files and makes all service names resolve, and redeploying updates a read-only folder", async () => {
   const shop = new LabStack(cluster, "ordinary");
   for (const name of ["site", "uploads"]) mkdirSync(join(folder, name));
   for (const path of ["site/index.html", "uploads/first", "app.conf"]) writeFileSync(join(folder, path), "old\n");

@@ -95,7 +95,7 @@ test("a three-line function gets an HTTPS address, and deploying the same file a
   expect(await davit("function", "ls")).toMatch(/hello +1\/1 +1 +https:\/\/hello.test\//);
 });
 
-test("deploying a function that cannot start reports the failing line, and the previous version keeps responding", async () => {
+test("when a deployed function cannot start, the deploy reports the failing line and the previous version keeps responding", async () => {
   writeFileSync(join(cwd, "hello.ts"), `${handlerSource('"new"')}throw new Error("no database");\n`);
   await expect(davit("function", "deploy", "hello.ts", "--host", "hello.test")).rejects.toThrow("hello.ts:4");
   expect(await ask("hello")).toContain("as 65534");

@@ -101,14 +101,14 @@ test("while the coordinator is down, nodes fetch an image from each other, even 
       await Promise.all(nodes.map(loseImages));
       await shop.untilRunning("web", 3, 90_000);
       for (const node of nodes)
-        expect(await lab.on(node, "journalctl -u davit-agent")).toContain("image taken from another node");
+        expect(await lab.on(node, "journalctl -u davit-agent")).toContain("fetched an image from another node");
     }
   } finally {
     await cluster.coordinator.start();
   }
 });
 
-test("image ls reports layers that the coordinator has lost, and nodes fetch the image from each other", async () => {
+test("when the coordinator has lost image layers, `image ls` reports them, and nodes fetch the image from each other", async () => {
   rmSync(stored(), { recursive: true });
   expect(await davit(["image", "ls"])).toContain("not on the coordinator");
   await loseImages("n2");

@@ -62,7 +62,7 @@ function scheduledTimeOf(run: RunView | undefined): number {
 }
 
 describe("job schedules", () => {
-  test("after the coordinator is killed and restarted, a schedule covers its missed times with one run and repeats no run", async () => {
+  test("after the coordinator is killed and restarted, a scheduled job makes up for all missed runs with one run, and repeats none", async () => {
     const everyMs = 4_000;
     await use("cron").mustDeploy({
       tick: script("echo began; sleep 2; echo ended", { schedule: "*/4 * * * * *", job: { history: 30 } }),
@@ -147,7 +147,7 @@ describe("job runs", () => {
     );
   });
 
-  test("a failing run is retried, fails the command with the reason, and keeps its logs after the next run", async () => {
+  test("a failing job run is retried, the CLI command fails with the reason, and the run's logs are kept after the next run", async () => {
     const { coordinator } = cluster;
     const result = await use("fail").deploy({ load: script("echo attempt at $(date +%s%N | cut -c1-13); exit 3") });
     expect(result.exitCode).not.toBe(0);
@@ -186,7 +186,7 @@ describe("job runs", () => {
     expect(await containers("wait")).toBe(1);
   });
 
-  test("a run whose host crashes succeeds on another node, and does not run again when the host returns", async () => {
+  test("when a host crashes during a job run, the run succeeds on another node and is not repeated when the host returns", async () => {
     const { coordinator } = cluster;
     const result = await use("lost").deploy({ long: script("sleep 7; echo over") }, ["--detach"]);
     expect(result.exitCode, result.stderr).toBe(0);

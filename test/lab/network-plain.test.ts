@@ -40,7 +40,7 @@ test("without encryption, services on two hosts reach each other by name, publis
   await stack.remove();
 });
 
-test("a host on which another program uses a published port cannot join and stays unchanged, and it joins once the port is free", async () => {
+test("when another program on a host uses a published port, the join fails without changing the host, and succeeds once the port is free", async () => {
   const stack = new LabStack(cluster, "port");
   const deploy = { placement: { constraints: ["node.hostname == n1"] } };
   await stack.mustDeploy({ web: { image: stack.image("v1"), ports: ["8090:8080"], deploy } });

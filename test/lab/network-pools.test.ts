@@ -124,7 +124,7 @@ test.each(rounds)(
 );
 
 test.each(rounds)(
-  "a start-first update of a single replica fails no new connection and no request through the ingress (round %i)",
+  "during a start-first update of a single replica, no new connection and no ingress request fails (round %i)",
   async () => {
     expect((await update("start-first")).lost).toEqual([]);
   },

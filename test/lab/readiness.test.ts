@@ -21,7 +21,7 @@ afterAll(async () => {
   await cluster.down();
 });
 
-test("a start-first update fails no request for an application that needs ten seconds to start listening", async () => {
+test("no request fails during a start-first update of an application that needs ten seconds to start listening", async () => {
   const stack = new LabStack(cluster, "slow");
   const web = (tag: string): Readonly<Record<string, ServiceText>> => ({
     web: {
@@ -53,7 +53,7 @@ test("a start-first update fails no request for an application that needs ten se
   await stack.remove();
 });
 
-test("a task that listens only on loopback becomes ready after a minute with a warning, and a worker that never listens after ten seconds", async () => {
+test("a task listening only on loopback becomes ready after a minute with a warning, and a worker that never listens becomes ready after ten seconds", async () => {
   const stack = new LabStack(cluster, "hidden");
   const sleep = { image: stack.image("v1"), stop_grace_period: "0s", command: ["sleep", "100000"] };
   const services = {

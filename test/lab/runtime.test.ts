@@ -164,7 +164,7 @@ describe("options that a node's Docker engine does not support", () => {
     ["storage_opt", { storage_opt: { size: "1g" } }, /storage-opt is supported only for overlay over xfs/],
     ["a runtime that is not there", { runtime: "nope" }, /[Uu]nknown runtime specified nope/],
   ])(
-    "an option that Docker cannot apply (%s) fails the attempt with the reason, and the deploy exits with an error",
+    "when Docker cannot apply an option (%s), the task's attempt fails with the reason and the deploy exits with an error",
     async (_, keys, words) => {
       const shop = new LabStack(cluster, "lacks");
       const result = await shop.deploy({ web: { image: shop.image("v1"), ...keys } }, ["--timeout", "8s"], ["data"]);

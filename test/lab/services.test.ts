@@ -204,7 +204,7 @@ describe("service failures", () => {
     await shop.remove();
   });
 
-  test("an update that never becomes healthy pauses and shows the probe's response, and the remaining old task keeps running", async () => {
+  test("when new tasks never become healthy, the update pauses and shows the health probe's response, and the remaining old task keeps running", async () => {
     const shop = stack("sick");
     const web = (tag: string) => ({
       image: shop.image(tag),

@@ -29,7 +29,7 @@ test("a loop runs immediately when it is woken, and again after the delay that t
   expect(ranAtMs.at(-1)).toBe(1_070);
 });
 
-test("several wake-ups during a loop's run cause one more run, which replaces the delay that was returned", async () => {
+test("when a loop is woken several times during a run, it runs once more right away instead of waiting for the returned delay", async () => {
   const first = Promise.withResolvers<number>();
   const { clock, ranAtMs, loop } = loopOf((count) => (count === 1 ? first.promise : Promise.resolve(undefined)));
   loop.wake();

@@ -89,7 +89,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     blobs: new BlobStore(join(dataDir, "images")),
     ...ports,
     refusals,
-    backup: createBackups({ copy: snapshot, secretKey, queue, chain, clock }),
+    backup: createBackups({ snapshot, secretKey, queue, chain, clock }),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     queue,
     store,

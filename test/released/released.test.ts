@@ -46,13 +46,13 @@ function differences(before: unknown, after: unknown, at: string): readonly stri
   );
 }
 
-test("every release in the changelog has a recording", () => {
+test("every release in the changelog has recorded data for the compatibility tests", () => {
   const changelog = readFileSync(join(import.meta.dirname, "..", "..", "CHANGELOG.md"), "utf8");
   expect(RELEASES.toSorted()).toEqual(changelog.match(/(?<=^## )[\d.]+$/gm)?.toSorted());
 });
 
 describe.each(RELEASES)("release %s", (release) => {
-  test("a release's data loads completely, and every API response still contains its recorded values", async () => {
+  test("data from an earlier release loads completely, and every API response still contains the values recorded for that release", async () => {
     const { socketPath, state } = await openRecorded(release);
     const empty = Object.entries(state).filter(([kind, records]) => records.size === 0 && hasKind(release, kind));
     expect(empty.map(([kind]) => kind)).toEqual([]);
@@ -65,7 +65,7 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(found).toEqual([]);
   });
 
-  test("redeploying a release's Compose file changes nothing", async () => {
+  test("redeploying a Compose file that an earlier release deployed changes nothing", async () => {
     const { client } = await openRecorded(release);
     const { registry } = recordedJson(release, "recorded.json") as RecordingInfo;
     const cwd = join(import.meta.dirname, release, "project");
@@ -108,7 +108,7 @@ describe.each(RELEASES)("release %s", (release) => {
 });
 
 describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release %s", (release) => {
-  test("a release's secrets still decrypt to their values", async () => {
+  test("secrets stored by an earlier release still decrypt to their values", async () => {
     const { state, unseal } = await openRecorded(release);
     const values = [...state.secret.values()].map(({ name, value }) => {
       return [name, atob(unseal(state.secretValue.get(value)?.sealed ?? ""))];
@@ -120,7 +120,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     });
   });
 
-  test("a release's volumes keep their replicas, backups and unfinished move", async () => {
+  test("volumes created by an earlier release keep their replicas, backups and unfinished move", async () => {
     const { client } = await openRecorded(release);
     const volumes = Object.fromEntries((await client("GET /v1/volumes")).map((volume) => [volume.name, volume]));
     const copy = { node: expect.any(String), at: expect.any(String) };
@@ -132,7 +132,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     });
   });
 
-  test("a release's pushed images keep their layers and their services", async () => {
+  test("images pushed with an earlier release keep their layers and their services", async () => {
     const { client } = await openRecorded(release);
     expect(await client("GET /v1/images")).toMatchObject([
       { name: "app:1", isCurrent: true, services: ["shop_pushed"] },
@@ -140,7 +140,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     ]);
   });
 
-  test("a release's function is listed with its address and its scheduled job", async () => {
+  test("a function deployed with an earlier release is still listed with its address and its scheduled job", async () => {
     const cli = new Harness({ client: (await openRecorded(release)).client });
     expect(await cli.run("function", "ls"), cli.stderr).toBe(0);
     expect(cli.stdout).toMatch(/https:\/\/hello\.example\.com.* shop_hello +shop_hello-scheduled/);

@@ -99,7 +99,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
     expect(containers(cluster)).toHaveLength(4);
   });
 
-  test("during an engine outage, a task whose process died leaves load balancing and is replaced elsewhere, and no duplicate remains afterwards", () => {
+  test("when a task's process dies during a Docker outage, the task leaves load balancing and is replaced elsewhere, and no duplicate remains afterwards", () => {
     const { cluster, home, container: box } = running(web());
     fail(home);
     home.engine.exit(box, 137);
@@ -156,7 +156,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
     expect(home.engine.running).toEqual([]);
   });
 
-  test("an agent that restarts during an engine outage keeps reporting it, keeps the working task, and notices when that task exits", () => {
+  test("when an agent restarts during a Docker outage, it still reports the outage, keeps the working task, and notices when that task exits", () => {
     const { cluster, home, container: box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
@@ -170,7 +170,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
 });
 
 describe("an engine that stops together with its containers", () => {
-  test("an engine that stops with its containers and restarts within a few seconds causes no task to move", () => {
+  test("when Docker and its containers stop and Docker restarts within a few seconds, no task moves to another node", () => {
     const { cluster, home } = running(web());
     home.engine.daemonDown(false);
     cluster.run(8_000);
@@ -191,7 +191,7 @@ describe("an engine that stops together with its containers", () => {
     expect(tasks(cluster)).toMatchObject([{ node: home.name, healthy: true, reason: "" }]);
   });
 
-  test("a task whose engine has stopped is replaced only after replace_after", () => {
+  test("when Docker stops on a node, a task there is replaced only after its replace_after delay", () => {
     const { cluster, home } = running({ ...web(), replaceAfterMs: 120_000 });
     home.engine.daemonDown(false);
     cluster.run(119_000);
@@ -219,7 +219,7 @@ describe("an engine that stops together with its containers", () => {
     expect(healthyElsewhere(cluster, home)).toBe(1);
   });
 
-  test("an update of a global service skips a node whose engine has stopped, and updates it when the engine is back", () => {
+  test("an update of a global service skips a node where Docker has stopped, and updates that node when Docker is back", () => {
     const global = (image: string): ServiceSpec => web({ mode: { kind: "global" }, image });
     const { cluster, home } = running(global("web:v1"));
     const images = (): unknown => containers(cluster).map(({ request }) => request?.task.container.image);

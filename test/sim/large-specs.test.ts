@@ -87,7 +87,7 @@ test("an update that makes a service too large is refused", async () => {
   await expect(run(cluster, update)).rejects.toThrow("the limit is 2 MiB");
 });
 
-test("tasks that together exceed the maximum frame size all start on one node, without a reconnect", async () => {
+test("when a node's assignments exceed the maximum frame size, all its tasks still start without a reconnect", async () => {
   const { cluster, host } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(MIB / 2, 20)])));
   expect(running(host, "ci_big")).toHaveLength(20);

@@ -68,14 +68,14 @@ function deployEverywhere(cluster: Cluster, machine: CoordinatorMachine = cluste
     .map(({ name }) => name);
 }
 
-test("the coordinator that two of three nodes accept keeps working, and the other coordinator exits", () => {
+test("when two coordinators compete, the one accepted by two of three nodes keeps working and the other exits", () => {
   const { cluster, old } = split(3);
   expect(cluster.machine.refused).toBeUndefined();
   expect(old.refused).toContain("2 of 3 nodes (n2, n3)");
   expect(deployEverywhere(cluster)).toEqual(["n2", "n3"]);
 });
 
-test("a node that refuses the coordinator gets a status message and one event, both with the repair command", () => {
+test("when a node rejects the coordinator, the node's status message and a single event both show the repair command", () => {
   const { cluster, first } = split(3);
   const refusal = cluster.running?.coordinator.refusalOf(first.id);
   expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
@@ -96,7 +96,7 @@ test("a repaired node accepts new tasks even though the old coordinator had a hi
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2", "n3"]);
 });
 
-test("a coordinator that most nodes accept can restart while one node refuses it", () => {
+test("a coordinator can restart while one node rejects it, as long as most nodes accept it", () => {
   const { cluster } = split(3);
   cluster.machine.kill();
   cluster.run(4_000);
@@ -109,7 +109,7 @@ test("a coordinator exits if its only node refuses it", () => {
   expect(readyNodes(cluster, old)).toEqual(["n1"]);
 });
 
-test("two coordinators that are each accepted by one of two nodes both wait and change nothing until a node is repaired", () => {
+test("when two nodes each accept a different coordinator, both coordinators wait and change nothing until one node is repaired", () => {
   const { cluster, old, first } = split(2);
   const before = containersOf(cluster);
   expect([cluster.machine.refused, old.refused]).toEqual([undefined, undefined]);
@@ -123,13 +123,13 @@ test("two coordinators that are each accepted by one of two nodes both wait and 
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2"]);
 });
 
-test("a tie between two coordinators ends when the refusing node is confirmed dead", () => {
+test("a tie between two coordinators ends when the node that accepts the other coordinator is confirmed dead", () => {
   const { cluster } = split(2);
   void cluster.machine.command(confirmDead({ ref: "n1", isConnected: false }));
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
 
-test("an old coordinator changes nothing while the deciding node is off, and exits when that node refuses it", () => {
+test("an old coordinator changes nothing while the node with the deciding vote is off, and exits when that node rejects it", () => {
   const { cluster, old } = split(3, ({ nodes }) => nodes[2]?.powerOff());
   expect(old.refused).toBeUndefined();
   expect(deployEverywhere(cluster, old)).toEqual([]);
@@ -139,7 +139,7 @@ test("an old coordinator changes nothing while the deciding node is off, and exi
   expect(readyNodes(cluster, cluster.machine)).toEqual(["n2", "n3"]);
 });
 
-test("an accepted coordinator keeps working when a node that accepted it is confirmed dead", () => {
+test("a coordinator keeps working when one of the nodes that accepted it is confirmed dead", () => {
   const { cluster } = split(3);
   cluster.nodes[2]?.powerOff();
   cluster.run(20_000);

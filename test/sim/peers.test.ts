@@ -63,7 +63,7 @@ describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
     for (const host of cluster.nodes) expect(routedAddresses(host)).toContain(address);
   });
 
-  test("without a coordinator, the task of a node that lost power leaves the other nodes' routes within seconds, and returns with the node", () => {
+  test("without a coordinator, other nodes stop routing to a powered-off node's task within seconds, and resume when the node returns", () => {
     const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
     victim.powerOff();

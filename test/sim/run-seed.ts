@@ -120,7 +120,7 @@ class Run {
       network.poll();
     };
     simulation.journal.onError = (who, message, { reason = "", service = "", first = "" } = {}) => {
-      if (/^the plan does not come to rest|^a service was overlooked/.test(message))
+      if (/^the plan does not converge|^the planner's cache missed a change/.test(message))
         this.#findings.report("L3", `${who}: ${message}: ${service}: ${first}`);
       if (String(reason).includes("invariant broken")) this.#findings.report("broken", `${who}: ${message}: ${reason}`);
     };

@@ -28,7 +28,7 @@ function hostWithOld() {
   return { host, path, read, names: () => readdirSync(folder).toSorted() };
 }
 
-test("a binary upload that is killed before any of its steps leaves an intact binary, and the next attempt finishes", async () => {
+test("when a binary upload is killed at any step, the installed binary stays intact and the next attempt finishes", async () => {
   const whole = hostWithOld();
   await uploadBinary(whole.host.shell, whole.path, binary);
   const count = whole.host.started;
@@ -52,7 +52,7 @@ test("an agent upload reports progress and speed, and is skipped without compres
   let atMs = 0;
   let packs = 0;
   const source = { sha256: "new", pack: async () => (packs++, new Uint8Array(6_000_000)) };
-  const telling = { note: (message: string) => void notes.push(message), nowMs: () => atMs };
+  const telling = { reportProgress: (message: string) => void notes.push(message), nowMs: () => atMs };
   const shell: HostCommands = {
     target: "n1",
     exec: async (_argv, { onSent } = {}) => {
@@ -70,7 +70,7 @@ test("an agent upload reports progress and speed, and is skipped without compres
     message: "uploaded the agent (6.0 MB, 2.1 MB/s)",
   });
   expect(notes).toEqual([
-    "pack the agent, once for all hosts",
+    "compress the agent, once for all hosts",
     "upload the agent: 6.0 MB",
     "upload the agent: 2.0 of 6.0 MB, 1.4 MB/s",
     "upload the agent: 6.0 of 6.0 MB, 2.1 MB/s",

@@ -160,7 +160,7 @@ describe("~/.ssh/config", () => {
     expect(resolved.agentSocket).toBe(`${home}/.ssh/agent-web.sock`);
   });
 
-  test("an SSH key that needs a hardware security key is skipped and reported", () => {
+  test("an SSH key is skipped and reported if it requires a hardware token", () => {
     const blob = Buffer.from("openssh-key-v1\0\0\0\0\u0004none\0\0\0\u0004none\0\0\0\u001ask-ssh-ed25519@openssh.com");
     put(
       "id_ed25519_sk",
@@ -239,7 +239,7 @@ describe("known hosts", () => {
     expect(verifyHostKey(entries, address, "AAAAone").kind).toBe("unknown");
   });
 
-  test("a known_hosts entry without a port also vouches for its key on other ports, where a different key counts as unknown", () => {
+  test("a known_hosts entry without a port also matches the same key on other ports, while a different key there counts as unknown", () => {
     const address2222 = { host: "web", port: 2222 };
     const lines = knownHostLinesFor("web ssh-ed25519 AAAAone\ndb ssh-ed25519 AAAAdb", address2222);
     expect(lines).toEqual(["web ssh-ed25519 AAAAone"]);

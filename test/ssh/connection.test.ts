@@ -67,7 +67,7 @@ test("an SSH login with an unauthorised key fails with the list of tried keys an
   const host = await startFakeHost({ authorized: [makeKey().publicKey] });
   const failure = await failureOf(open([hopTo(host)]));
   expect(failure.code).toBe("ssh_failed");
-  expect(failure.message).toMatch(/the server took none of the 1 keys: key file ssh-ed25519 SHA256:/);
+  expect(failure.message).toMatch(/the server accepted none of the 1 keys: key file ssh-ed25519 SHA256:/);
   expect(failure.hint).toContain("authorized_keys");
   expect(permanentLoginFailure(failure)).toBe("no-access");
 });
@@ -137,7 +137,7 @@ test("an SSH connection through a jump host closes when the target host disconne
   expect(await connection.closed).toBe("the host closed the connection");
 });
 
-test("the error for a jump host that forbids forwarding names that host and AllowTcpForwarding", async () => {
+test("when a jump host forbids forwarding, the error names that host and the AllowTcpForwarding setting", async () => {
   const jump = await startFakeHost({ authorized: [key.publicKey], allowsTcpForwarding: false });
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const failure = await failureOf(open([hopTo(jump), hopTo(host)]));
@@ -145,7 +145,7 @@ test("the error for a jump host that forbids forwarding names that host and Allo
   expect(failure.hint).toContain("AllowTcpForwarding");
 });
 
-test("missed keep-alives close the SSH connection to a host that stops responding", async () => {
+test("an SSH connection is closed when the host stops answering keep-alives", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const relay = await startRelay(host.target.port);
   const hop = hopTo(host);
@@ -167,7 +167,7 @@ test("an SSH command receives its input and returns its exit code, stdout and st
   expect(result).toEqual({ exitCode: 7, stdout: "a 'b'\n", stderr: "bad\n" });
 });
 
-test("a large input to an SSH command arrives intact, reports progress, and is aborted when the progress callback throws", async () => {
+test("a large input to an SSH command arrives intact with progress reports, and the upload is aborted if the progress callback throws", async () => {
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const shell = new SshHostShell(await open([hopTo(host)]), { rootAccess: "is-root" });
   const stdin = new Uint8Array(3_000_000).map((_, at) => (at * at) % 251);

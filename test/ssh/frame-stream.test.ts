@@ -96,7 +96,7 @@ test("input that is not a valid frame closes the stream with the reason", async 
   expect(await reason).toContain("not JSON");
 });
 
-test("a frame stream reports the connection's close reason as its own", async () => {
+test("when its connection closes, a frame stream reports the same close reason", async () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, Promise.resolve("the host stopped answering"), () => undefined);
   expect(await new Promise<string>((resolve) => stream.onClose(resolve))).toBe("the host stopped answering");

@@ -58,7 +58,7 @@ test("a job that fails releases its semaphore permit", async () => {
   expect(gate.tryAcquire()).toBe(false);
 });
 
-test("the first reconnect is immediate, the next eight wait at most one second, and later ones at most fifteen", () => {
+test("the first SSH reconnect is immediate, the next eight wait at most one second, and later ones at most fifteen seconds", () => {
   expect(nextReconnectMs(0, 0.99)).toBe(0);
   for (let attempt = 1; attempt <= 8; attempt++) expect(nextReconnectMs(attempt, 0.999)).toBeLessThanOrEqual(1_000);
   expect(nextReconnectMs(40, 0.999)).toBeLessThanOrEqual(15_000);

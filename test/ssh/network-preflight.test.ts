@@ -11,7 +11,7 @@ const FEATURES = "overlay yes\nbridge yes\nveth yes\nnf_tables yes\nvxlan yes\nb
 
 describe("network preflight checks", () => {
   test.each(["nf_tables", "vxlan", "br_netfilter"])(
-    "a host whose kernel lacks %s cannot join, and the finding explains what needs it",
+    "a host cannot join if its kernel lacks %s, and the message explains why davit needs it",
     (name) => {
       const [finding] = checkPreflight(
         factsOf({ features: `${FEATURES} yes`.replace(`${name} yes`, `${name} no`) }),
@@ -34,7 +34,7 @@ describe("network preflight checks", () => {
     );
   });
 
-  test("a loopback route to service addresses is accepted on an existing node and is a conflict on any other host", () => {
+  test("preflight accepts a loopback route to service addresses on an existing node, but reports it as a conflict on any other host", () => {
     const routes = "lo 10.210.224.0/19";
     const isInTheWay = (node?: string): boolean =>
       checkPreflight(factsOf({ routes, ...(node === undefined ? {} : { node }) }), context).some(
@@ -52,14 +52,17 @@ describe("network preflight checks", () => {
     );
   });
 
-  test("a listener on a published port blocks the join and is reported with the service, unless the host is already a node", () => {
+  test("when a process listens on a service's published port, the host cannot join and the service is named, unless the host is already a node", () => {
     const published = new Map([
       ["tcp/8100", "shop_web"],
       ["udp/9000", "log_in"],
     ]);
     const listening = "tcp 00000000:1FA4\nudp 0100007F:2328\nudp 00000000:2328\ntcp 0100007F:1FA5\ntcp 00000000:0016";
     expect(
-      checkPreflight(factsOf({ listening }), { ...context, published }).map(({ stops, message }) => [stops, message]),
+      checkPreflight(factsOf({ listening }), { ...context, published }).map(({ isBlocking: stops, message }) => [
+        stops,
+        message,
+      ]),
     ).toEqual([
       [true, "a program on the host uses port 8100/tcp, which shop_web publishes on every node"],
       [true, "a program on the host uses port 9000/udp, which log_in publishes on every node"],
@@ -68,7 +71,7 @@ describe("network preflight checks", () => {
     expect(checkPreflight(member, { ...context, published }).filter(({ where }) => where === "ports")).toEqual([]);
   });
 
-  test("a host that is joined by an IPv6 address is reported, because nodes connect over IPv4", () => {
+  test("preflight reports a problem when a host is added by its IPv6 address, because nodes connect over IPv4", () => {
     expect(checkPreflight(factsOf(), { ...context, host: "2001:db8::11" })[0]).toMatchObject({
       where: "mesh",
       message: "2001:db8::11 is an IPv6 address, but nodes connect to each other with IPv4",
@@ -101,7 +104,7 @@ describe("network tools", () => {
       });
   });
 
-  test("preflight reports a host that cannot get WireGuard, and one that lacks both network tools and a package manager", () => {
+  test("preflight reports a problem when WireGuard cannot be installed, or when both the network tools and a package manager are missing", () => {
     const dnf = { packager: "/usr/bin/dnf", features: `${FEATURES} no`, candidates: "moby-engine" };
     expect(checkPreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
     const none = { packager: "", docker: "/usr/bin/dockerd\nserver 26.1.0 1.45" };

@@ -21,7 +21,7 @@ const dnfHost = { packager: "/usr/bin/dnf", candidates: "docker-cli\nmoby-engine
 
 describe("parsing host facts", () => {
   test("a host's listening ports exclude those bound to loopback", () => {
-    expect(factsOf().listening).toEqual(["tcp/22", "udp/68"]);
+    expect(factsOf().listeningPorts).toEqual(["tcp/22", "udp/68"]);
   });
 
   test("truncated output of the preflight script is rejected", () => {
@@ -87,7 +87,7 @@ describe("preflight checks", () => {
       "sshd",
     ]);
     for (const finding of findings) {
-      expect(finding.stops).toBe(true);
+      expect(finding.isBlocking).toBe(true);
       expect(finding.hint).not.toBe("");
     }
   });
@@ -108,7 +108,7 @@ describe("preflight checks", () => {
     ).toEqual([]);
   });
 
-  test("preflight rejects a host of another cluster and an existing node, but accepts a partially joined host", () => {
+  test("preflight rejects a host that is already a node of this or another cluster, but accepts a partially joined host", () => {
     const node = (clusterId: string, nodeId: string): string => JSON.stringify({ clusterId, nodeId, nodeName: "old" });
     expect(checkPreflight(factsOf({ node: node("d".repeat(25), "x") }), context)[0]?.message).toContain(
       "of another davit cluster",
@@ -126,7 +126,7 @@ describe("preflight checks", () => {
     const node = JSON.stringify({ clusterId: "d".repeat(25), nodeId: "x", nodeName: "old" });
     const left = factsOf({ node, containers: "c1\nc2" });
     const [finding] = checkPreflight(left, context);
-    expect(finding?.message).toContain("has 2 containers of it; no coordinator is connected to it now");
+    expect(finding?.message).toContain("has 2 containers of that cluster; no coordinator is connected to it now");
     expect(finding?.hint).toContain("--take-over");
     expect(finding?.kind).toBe("abandoned_node");
     expect(hasLeftovers(left, context)).toBe(false);
@@ -163,15 +163,15 @@ describe("preflight checks", () => {
       factsOf({ "dpkg-audit": "half configured: tini", "dpkg-lock": "812 apt-get upgrade" }),
       context,
     );
-    expect(findings.map((finding) => [finding.stops, finding.message])).toEqual([
+    expect(findings.map((finding) => [finding.isBlocking, finding.message])).toEqual([
       [false, "an installation of packages was interrupted on the host"],
       [false, "another process is installing packages: 812 apt-get upgrade"],
     ]);
   });
 
-  test("an sshd that forbids forwarding is reported with the resulting limits but does not block the join", () => {
+  test("when sshd forbids forwarding, preflight reports the resulting limits but does not block the join", () => {
     const findings = checkPreflight(factsOf({ sshd: "disableforwarding yes" }), context);
-    expect(findings.map((finding) => finding.stops)).toEqual([false, false]);
+    expect(findings.map((finding) => finding.isBlocking)).toEqual([false, false]);
     expect(findings[0]?.message).toContain("only 8 logs and commands");
   });
 
@@ -181,7 +181,7 @@ describe("preflight checks", () => {
 });
 
 describe("planning the engine installation", () => {
-  test("a running Docker is used as it is, and a stopped one is started", () => {
+  test("joining a host leaves Docker alone if it is running, and starts it if it is stopped", () => {
     expect(planEngine(factsOf({ docker: "/usr/sbin/dockerd\nserver 20.10.24 1.41\nactive" }))).toEqual({
       kind: "present",
       version: "20.10.24",
@@ -261,14 +261,17 @@ OPTIONS="--selinux-enabled \\
     ["they set how logs are kept", "OPTIONS=--log-driver=journald", { "live-restore": true }],
     ["they keep containers running", "OPTIONS=--live-restore", logs],
     ["they are comments", "#OPTIONS=--live-restore --log-driver=x", { "live-restore": true, ...logs }],
-  ])("daemon.json repeats no flag that Docker is started with: %s", (_, options, expected) => {
-    const root = mkdtempSync(join(tmpdir(), "settings-"));
-    mkdirSync(join(root, "etc/sysconfig"), { recursive: true });
-    mkdirSync(join(root, "etc/docker"));
-    writeFileSync(join(root, "etc/sysconfig/docker"), options);
-    execFileSync("sh", ["-euc", daemonConfigScript(root)]);
-    expect(JSON.parse(readFileSync(join(root, "etc/docker/daemon.json"), "utf8"))).toEqual(expected);
-  });
+  ])(
+    "daemon.json omits settings that the Docker daemon already gets as command-line flags: %s",
+    (_, options, expected) => {
+      const root = mkdtempSync(join(tmpdir(), "settings-"));
+      mkdirSync(join(root, "etc/sysconfig"), { recursive: true });
+      mkdirSync(join(root, "etc/docker"));
+      writeFileSync(join(root, "etc/sysconfig/docker"), options);
+      execFileSync("sh", ["-euc", daemonConfigScript(root)]);
+      expect(JSON.parse(readFileSync(join(root, "etc/docker/daemon.json"), "utf8"))).toEqual(expected);
+    },
+  );
 });
 
 test("two networks overlap when one contains the other", () => {

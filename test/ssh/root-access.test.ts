@@ -12,6 +12,6 @@ test.each([
   ["refused", "Sorry, user admin is not allowed to execute '/usr/bin/true' as root on web-1."],
   ["refused", "sudo: I'm sorry admin. I'm afraid I can't do that"],
   ["refused", "sudo: /etc/sudo.conf is owned by uid 1000, should be 0"],
-])("sudo's output is classified as %s when it is: %s", (answer, said) => {
+])("a sudo failure is classified as %s when sudo prints: %s", (answer, said) => {
   expect(classifySudoError(said)).toBe(answer);
 });

@@ -106,10 +106,10 @@ export function describeStore(
       const change = { ...entry, outcome: "ok" } as const;
       await settle(store.commit(commitOf(1, [], { audit: [change, { ...entry, outcome: "refused" }] })));
       const refused = (count: number, atMs: number): Promise<void> =>
-        settle(store.refused(1, [{ ...entry, count, firstAtMs: atMs, lastAtMs: atMs + 1 }]));
+        settle(store.recordRefusals(1, [{ ...entry, count, firstAtMs: atMs, lastAtMs: atMs + 1 }]));
       await refused(3, 10);
       await refused(4, 20);
-      await settle(store.refused(1, [{ ...entry, subject: "db", count: 1, firstAtMs: 30, lastAtMs: 30 }]));
+      await settle(store.recordRefusals(1, [{ ...entry, subject: "db", count: 1, firstAtMs: 30, lastAtMs: 30 }]));
       expect(await settle(store.audit(0, 10))).toEqual([
         { ...change, seq: 1, revision: 1, atMs: 1 },
         { ...entry, outcome: "refused", seq: 2, revision: 1, atMs: 1 },
@@ -117,7 +117,7 @@ export function describeStore(
         { ...entry, subject: "db", outcome: "refused", count: 1, firstAtMs: 30, seq: 5, revision: 1, atMs: 30 },
       ]);
       expect((await settle(store.load())).revision).toBe(1);
-      await expect(settle(store.refused(2, []))).rejects.toMatchObject({ code: "forked_history" });
+      await expect(settle(store.recordRefusals(2, []))).rejects.toMatchObject({ code: "forked_history" });
     });
 
     test("a store numbers events and audit entries in commit order and records the commit's revision and time", async () => {

@@ -80,7 +80,7 @@ async function fill(store: Store): Promise<number> {
 }
 
 describe("durability of acknowledged commits", () => {
-  test(`acknowledged commits survive ${KILLS} kills during writes intact, and no unrequested commit appears`, async () => {
+  test(`after the process is killed ${KILLS} times during writes, all acknowledged commits are intact and no unrequested commit appears`, async () => {
     const lanes = [newDir(), newDir()];
     const runLane = async (dataDir: string, kills: number): Promise<void> => {
       let acknowledged = 0;
@@ -126,7 +126,7 @@ describe("durability of acknowledged commits", () => {
     expect(acknowledgements).toBe(25);
   }, 60_000);
 
-  test("a write-ahead log that is truncated at or within any frame recovers to a prefix of the commits", async () => {
+  test("when the write-ahead log is truncated at any point, the database recovers the commits up to that point", async () => {
     const dir = newDir();
     const source = join(dir, "source");
     const commits = 12;

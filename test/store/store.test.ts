@@ -68,7 +68,7 @@ describe("the SQLite store", () => {
     await store.commit(commitOf(1, [], { audit: old }));
     for (let round = 0; round < 30; round++) {
       const refusals = Array.from({ length: 50 }, (_, at) => ({ ...entry, actor: `a${round}`, subject: `${at}` }));
-      await store.refused(
+      await store.recordRefusals(
         1,
         refusals.map((one) => ({ ...one, count: 1, firstAtMs: 1, lastAtMs: 1 })),
       );
@@ -90,7 +90,7 @@ describe("the SQLite store", () => {
     await store.close();
   });
 
-  test("a second coordinator on the same data directory is rejected with the first one's PID", async () => {
+  test("a second coordinator on the same data directory is rejected, and the error shows the first coordinator's PID", async () => {
     const dir = newDir();
     const store = await open(dir);
     await expect(open(dir)).rejects.toMatchObject({
@@ -210,7 +210,7 @@ describe("a database without its write-ahead log", () => {
     await (await open(dataDir)).close();
   });
 
-  test("a database without its write-ahead log opens if an older davit, which ignores the in-use mark, has started a later epoch in it", async () => {
+  test("a database opens without its write-ahead log if an older davit, which ignores the in-use mark, has since been started on it", async () => {
     const snapshot = await copiedAlone();
     const other = new Database(join(snapshot, "davit.db"));
     other.exec("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (2, 'b', 1)");
@@ -284,7 +284,7 @@ describe("migrations", () => {
     expect(() => migrate(database, MIGRATIONS.slice(0, 2), () => undefined)).toThrow("newer davit");
   });
 
-  test("the newest schema can be downgraded to every version since the released version 7, keeping the data that the older schema can hold", () => {
+  test("the database can be downgraded to every schema version from 7 on, and keeps the data that the older schema can hold", () => {
     for (const to of VERSIONS.filter((version) => version >= 7)) {
       const earlier = new Database(":memory:");
       const known = MIGRATIONS.filter(({ version }) => version <= to);
@@ -324,7 +324,7 @@ describe("migrations", () => {
     expect(undo).toThrow("cannot convert the database to schema");
   });
 
-  test("the pre-migration database replaces leftovers of a killed start and records later epochs, so nodes accept it after a restore", async () => {
+  test("the database copy saved before a migration replaces leftovers of a killed start, and records later epochs so that nodes accept it after a restore", async () => {
     const dir = newDir();
     const path = join(dir, "davit.db");
     const store = await open(dir);
@@ -366,7 +366,7 @@ describe("migrations", () => {
     await expect(downgradeStore(newDir(), 7)).rejects.toMatchObject({ code: "not_found" });
   });
 
-  test("a migration whose SQL differs from the SQL that was applied is rejected", () => {
+  test("a migration is rejected if its SQL has changed since it was applied", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS, () => undefined);
     const altered = MIGRATIONS.map((migration) =>

@@ -49,12 +49,12 @@ describe("the end of daylight saving time", () => {
     ["0,40 2 * * *", ["2027-10-31T00:00Z", "2027-10-31T00:40Z", "2027-11-01T01:00Z"]],
     ["0 2-4 * * *", ["2027-10-31T00:00Z", "2027-10-31T02:00Z", "2027-10-31T03:00Z"]],
     ["0,30 59 2 * * *", ["2027-10-31T00:59Z", "2027-10-31T00:59:30.000Z", "2027-11-01T01:59Z"]],
-  ])("when clocks go back, the schedule %s fires only in the first pass of the repeated hour", (cron, expected) => {
+  ])("when clocks go back and an hour repeats, the schedule %s fires only the first time", (cron, expected) => {
     expect(runTimes(cron, "Europe/Berlin", "2027-10-30T22:00:00Z", expected.length)).toEqual(expected);
   });
 
   test.each(["0 * * * *", "0 0 * * * *", "@hourly"])(
-    "when clocks go back, the hourly schedule %s fires in both passes of the repeated hour",
+    "when clocks go back and an hour repeats, the hourly schedule %s fires both times",
     (cron) => {
       const found = runTimes(cron, "Europe/Berlin", "2027-10-30T23:30:00Z", 3);
       expect(found).toEqual(["2027-10-31T00:00Z", "2027-10-31T01:00Z", "2027-10-31T02:00Z"]);

@@ -119,7 +119,7 @@ export class AgentCore implements SessionShared {
     this.#engineWatch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
     this.#appliedVersions = new AppliedVersions({
       ...loaded,
-      appliedRoutes: () => this.#network.applied,
+      appliedRoutes: () => this.#network.appliedVersion,
       sendFrame: (frame) => this.sendFrame(frame),
       onTaskRemoved: (id) => this.#session?.observe([], [id]),
     });
@@ -151,9 +151,9 @@ export class AgentCore implements SessionShared {
       log: log.with({ part: "peers" }),
       signer,
       newNonce: () => this.newNonce(),
-      fraction: () => random.fraction(),
+      randomFraction: () => random.fraction(),
       hasLease: () => this.lease.isHeld,
-      ready: () => this.ready,
+      readyTaskIds: () => this.ready,
       endpoints: () => endpointsOf(this.routes.sections),
       onChange: () => this.#network.wake(),
     });
@@ -179,7 +179,7 @@ export class AgentCore implements SessionShared {
         this.#reconciler.resume();
         this.#outage.end();
       },
-      failed: (error) => this.#outage.recordFailure(error),
+      onFailure: (error) => this.#outage.recordFailure(error),
       pause: () => this.#reconciler.pause(),
       wake: () => this.#reconciler.wake(),
     };
@@ -202,7 +202,7 @@ export class AgentCore implements SessionShared {
 
   /**
    * Runs until `signal` aborts: connects to Docker, reconciles tasks, follows Docker's events, and reconnects when
-   * needed.
+   * needed. Traffic to services that scale to zero is reported in "called" frames.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#ports.activity?.start(
@@ -238,9 +238,9 @@ export class AgentCore implements SessionShared {
       isConnected: () => this.isConnected,
       hasLease: () => this.lease.isHeld,
     });
-    this.log.info("the host shuts down");
+    this.log.info("the host is shutting down");
     const reason = await this.#hostShutdown.done;
-    this.log.info("the host may go down", { reason });
+    this.log.info("ready for the host shutdown", { reason });
     const hadReadyTasks = this.#readyTasks.markShutdown();
     if (this.#peers === undefined) return;
     this.#peers.readinessChanged();
@@ -260,7 +260,7 @@ export class AgentCore implements SessionShared {
     const session = this.#session === undefined ? "no coordinator connected" : "coordinator connected";
     return this.#engineWatch.unavailableReason === undefined
       ? `${tasks}, ${session}`
-      : `waits for the container engine: ${this.#engineWatch.unavailableReason}`;
+      : `waiting for the container engine: ${this.#engineWatch.unavailableReason}`;
   }
 
   get activeOperations(): readonly string[] {
@@ -294,6 +294,7 @@ export class AgentCore implements SessionShared {
     return this.#ports.signer.sign(welcomeClaims(this.nodeId, challenge, nowMs));
   }
 
+  /** Returns the node's facts, with the current network error as `networkTrouble`. */
   async nodeFacts(): Promise<Welcome["node"]> {
     const facts = { ...(await this.#ports.nodeFacts()), ...this.#outage.facts };
     const { problem } = this.#network;
@@ -311,10 +312,10 @@ export class AgentCore implements SessionShared {
   }
 
   onSessionOpened(session: OpenSession): void {
-    const previous = this.#session;
+    const previousSession = this.#session;
     this.#session = session;
     this.lease.beginSession();
-    previous?.refuse("superseded", "a newer session of the coordinator took its place");
+    previousSession?.refuse("superseded", "a newer session of the coordinator replaced it");
     this.log.info("session opened", { epoch: this.epochs.newest?.epoch });
     // Tasks that were waiting for a coordinator can continue.
     this.#reconciler.wake();
@@ -326,18 +327,21 @@ export class AgentCore implements SessionShared {
     this.log.info("session ended", { reason });
   }
 
-  onAssignmentsReceived(changed: readonly string[]): void {
-    this.#appliedVersions.markChanged(changed);
+  onAssignmentsReceived(changedSections: readonly string[]): void {
+    this.#appliedVersions.markChanged(changedSections);
     this.lease.confirm(this.assignments.position);
     this.#network.wake();
     this.sendProgress();
     this.#reconciler.wake();
-    // The node's section arrives last. Until then, tasks that use these files may still be missing.
+    // The node's own section arrives last. Until then the task list may be incomplete, so no configs or secrets may be
+    // deleted.
     if (this.assignments.node === undefined) return;
     for (const store of [this.#configs, this.#secrets])
       store
         .retain(() => [...this.assignments.tasks.values()])
-        .catch((error: unknown) => this.log.error("cannot drop files", { reason: reasonOf(error) }));
+        .catch((error: unknown) =>
+          this.log.error("cannot delete unused configs and secrets", { reason: reasonOf(error) }),
+        );
   }
 
   onRoutesReceived(): void {
@@ -347,16 +351,16 @@ export class AgentCore implements SessionShared {
   }
 
   #networkInput(): NetworkInput | undefined {
-    const { position } = this.routes;
+    const { position: version } = this.routes;
     const view = networkView(this.assignments.node, this.assignments.tasks, this.routes.sections);
-    if (view === undefined || position === undefined) return undefined;
+    if (view === undefined || version === undefined) return undefined;
     const peers = this.#peers;
     const withPeerHealth = peers === undefined ? view : withEndpointStates(view, (endpoint) => peers.stateOf(endpoint));
     const { activity } = this.#ports;
     return {
       view:
         activity === undefined ? withPeerHealth : { ...withPeerHealth, activations: activity.update(withPeerHealth) },
-      version: position,
+      version,
     };
   }
 
@@ -396,9 +400,9 @@ export class AgentCore implements SessionShared {
 
   /** Closes the session and flushes the run records to disk before the process exits. */
   async close(): Promise<void> {
-    this.#session?.close("the agent stops");
+    this.#session?.close("the agent is stopping");
     await this.runs
       .flush()
-      .catch((error: unknown) => this.log.error("cannot keep attempts", { reason: reasonOf(error) }));
+      .catch((error: unknown) => this.log.error("cannot save task statuses to disk", { reason: reasonOf(error) }));
   }
 }

@@ -15,39 +15,42 @@ type AppliedVersionsInput = {
   /** Returns the newest routes version that has been applied. */
   readonly appliedRoutes: () => DocumentVersion | undefined;
   readonly sendFrame: (frame: AppliedFrame) => void;
-  /** Called when a task that had to be removed is gone and has no status left to report. */
+  /** Called when a task has been removed as requested and has no status left to report. */
   readonly onTaskRemoved: (taskId: TaskId) => void;
 };
 
 export class AppliedVersions {
   readonly #input: AppliedVersionsInput;
-  /** The keys of changed sections whose tasks have not settled since the change. */
-  readonly #pending: Set<string>;
-  #applied: DocumentVersion | undefined;
+  /** The keys of the changed sections that are not applied yet. */
+  readonly #pendingSections: Set<string>;
+  #appliedVersion: DocumentVersion | undefined;
 
   constructor(input: AppliedVersionsInput) {
     this.#input = input;
-    this.#pending = new Set(Object.keys(input.assignments.hashes));
+    this.#pendingSections = new Set(Object.keys(input.assignments.hashes));
   }
 
   /** Marks these sections of the assignments as changed. */
   markChanged(sections: readonly string[]): void {
-    for (const key of sections) this.#pending.add(key);
+    for (const key of sections) this.#pendingSections.add(key);
   }
 
-  /** Call this after each planning pass. A section counts as applied once its task has settled after the change. */
+  /**
+   * Call this after each planning pass. `unsettled` holds the tasks that do not match their assignment yet and have not
+   * reported why. A changed section counts as applied once its task is not among them.
+   */
   onPlanned(unsettled: ReadonlySet<TaskId>): void {
     const { assignments, runs, onTaskRemoved } = this.#input;
-    for (const key of this.#pending) {
+    for (const key of this.#pendingSections) {
       const id = key.slice("task/".length) as TaskId;
       if (unsettled.has(id)) continue;
-      this.#pending.delete(key);
+      this.#pendingSections.delete(key);
       if (assignments.tasks.get(id)?.desired === "remove" && !runs.all.has(id)) onTaskRemoved(id);
     }
     const { position: version } = assignments;
-    if (this.#pending.size > 0 || version === undefined) return;
-    if (this.#applied !== undefined && compareDocumentVersions(this.#applied, version) === 0) return;
-    this.#applied = version;
+    if (this.#pendingSections.size > 0 || version === undefined) return;
+    if (this.#appliedVersion !== undefined && compareDocumentVersions(this.#appliedVersion, version) === 0) return;
+    this.#appliedVersion = version;
     this.report();
   }
 
@@ -63,7 +66,7 @@ export class AppliedVersions {
     sendFrame({
       type: "applied",
       received: assignments.position,
-      applied: this.#applied ?? { epoch: 0, generation: 0 },
+      applied: this.#appliedVersion ?? { epoch: 0, generation: 0 },
       ...routesField,
     });
   }

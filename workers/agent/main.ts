@@ -58,7 +58,7 @@ import { claimState } from "./state/identity.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
 import { IssuerKeys } from "./session/issuer.ts";
 
-/** A third of the unit's WatchdogSec=30. */
+/** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
 /**
  * How often the mesh is checked for outside changes. It is slightly shorter than the interval at which all network
@@ -108,12 +108,12 @@ async function serve(paths: AgentPaths): Promise<number> {
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress, images });
-  const stopping = stopSignal(systemd, core);
+  const stopRequest = stopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
   reporter.start();
   collector.start();
-  await core.run(stopping);
+  await core.run(stopRequest);
   systemd.stopping();
   clearInterval(watchdogTimer);
   reporter.stop();
@@ -204,7 +204,7 @@ function createServiceActivity(conntrack: Conntrack, ingress: IngressController,
     activator: new Activator({ clock, log }),
     clock,
     log,
-    trafficSources: [(services) => conntrack.activeServices(services), (services) => ingress.called(services)],
+    trafficSources: [(services) => conntrack.activeServices(services), (services) => ingress.activeServices(services)],
   });
 }
 
@@ -217,7 +217,7 @@ function createNetworkControllers(
   engine: DockerEngine,
 ): { readonly controllers: readonly NetworkController[]; readonly ingress: IngressController } {
   const run = runOnHost;
-  const finder = new EndpointResolver(resolveHostName, createLog("firewall"));
+  const endpointResolver = new EndpointResolver(resolveHostName, createLog("firewall"));
   const clock = createSystemClock();
   const ingress = createIngress({
     run,
@@ -243,7 +243,7 @@ function createNetworkControllers(
       log: createLog("firewall"),
       conntrack: new Conntrack(run),
       antiSpoofing: new AntiSpoofing(new LinuxBridgePorts(run, engine, createLog("resolver")), createLog("firewall")),
-      endpointsOf: (nodes) => finder.find(nodes),
+      endpointsOf: (nodes) => endpointResolver.resolveAll(nodes),
     }),
     new DnsController({
       run,
@@ -261,17 +261,20 @@ function meshKeyPath(paths: AgentPaths): string {
   return `${paths.configDir}/mesh.key`;
 }
 
-/** This directory is on disk, because containers that start at boot mount its files. */
+/**
+ * Returns the directory for the tasks' resolv.conf files. It is on disk, because containers that start at boot mount
+ * these files.
+ */
 function resolvConfDirectory(paths: AgentPaths): string {
   return `${paths.stateDir}/names`;
 }
 
 /**
- * Starts put the most load on a host, so they are limited to two per core. Stops mostly wait, so their own pool is
- * large and never delays starts.
+ * Returns the concurrency limit for each kind of operation. Starting containers puts the most load on a host, so it is
+ * limited to two per core. Stopping mostly waits, so it has its own large pool and never delays a start.
  */
 function poolLimits(cores: number): PoolLimits {
-  return { look: 8, make: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };
+  return { inspect: 8, change: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };
 }
 
 function publishedPorts(core: AgentCore): ReadonlySet<string> {
@@ -296,18 +299,18 @@ function notifySystemd(systemd: SdNotify, core: AgentCore): void {
  * because Docker and the network stop after the agent.
  */
 function stopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
-  const stopping = new AbortController();
+  const stopRequest = new AbortController();
   const stop = async (): Promise<void> => {
     if (await isHostStopping(runOnHost)) {
       const prepared = core.prepareShutdown();
       notifySystemd(systemd, core);
       await prepared;
     }
-    stopping.abort();
+    stopRequest.abort();
   };
   process.once("SIGTERM", () => void stop());
-  process.once("SIGINT", () => stopping.abort());
-  return stopping.signal;
+  process.once("SIGINT", () => stopRequest.abort());
+  return stopRequest.signal;
 }
 
 /** Returns undefined if the group does not exist. Only root can use the sockets then. */

@@ -5,7 +5,7 @@ import type { AssignmentStore } from "./state/assignment-store.ts";
 import type { RunStore } from "./state/run-store.ts";
 import type { TaskRun } from "./plan/types.ts";
 
-const NONE: ReadonlySet<string> = new Set();
+const NO_TASKS: ReadonlySet<string> = new Set();
 
 export class ReadyTasks {
   readonly #assignments: AssignmentStore;
@@ -20,7 +20,7 @@ export class ReadyTasks {
 
   /** Undefined until the first `refresh` with assignments. */
   get ids(): ReadonlySet<string> | undefined {
-    return this.#isShuttingDown ? NONE : this.#ids;
+    return this.#isShuttingDown ? NO_TASKS : this.#ids;
   }
 
   /**

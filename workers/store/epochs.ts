@@ -1,11 +1,14 @@
-// Stores the epochs (coordinator starts) of a database. Nodes accept only a coordinator whose history contains the
-// newest epoch that they have accepted. A database restored from a backup may lack epochs, which it then adopts from
-// the nodes. Two epochs can have the same number if two coordinators ran.
+// Stores the epochs (coordinator starts) of a database. A node accepts a coordinator only if its history contains the
+// node's newest epoch. A database restored from a backup may lack epochs, which it then adopts from the nodes. Two
+// epochs can have the same number if two coordinators ran.
 
 import type { Database } from "bun:sqlite";
 import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
 
-/** The setting that stores, as JSON, adopted epochs whose number is already used in the epoch table. */
+/**
+ * The name of a setting with a JSON list of adopted epochs. It holds those that cannot be inserted into the epoch
+ * table, because their number is taken.
+ */
 const CONFLICTING_EPOCHS_SETTING = "other-epochs";
 
 /** Returns all known epochs, with this database's newest one last. */
@@ -19,16 +22,16 @@ export function readChain(database: Database): EpochChain {
 /** Adds epochs that nodes have accepted. Returns the newest epoch number; the next start continues from it. */
 export function adoptEpochs(database: Database, epochs: EpochChain, atMs: number): number {
   return database.transaction(() => {
-    const known = new Set(readChain(database).map(keyOf));
-    const missing = epochs.filter((epoch) => !known.has(keyOf(epoch))).toSorted((a, b) => a.epoch - b.epoch);
+    const knownKeys = new Set(readChain(database).map(keyOf));
+    const missingEpochs = epochs.filter((epoch) => !knownKeys.has(keyOf(epoch))).toSorted((a, b) => a.epoch - b.epoch);
     const insert = database.query("INSERT OR IGNORE INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)");
-    const conflicting = missing.filter(({ epoch, nonce }) => insert.run(epoch, nonce, atMs).changes === 0);
-    if (conflicting.length > 0)
+    const conflictingEpochs = missingEpochs.filter(({ epoch, nonce }) => insert.run(epoch, nonce, atMs).changes === 0);
+    if (conflictingEpochs.length > 0)
       database
         .query(
           "INSERT INTO setting (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
         )
-        .run(CONFLICTING_EPOCHS_SETTING, JSON.stringify([...readConflictingEpochs(database), ...conflicting]));
+        .run(CONFLICTING_EPOCHS_SETTING, JSON.stringify([...readConflictingEpochs(database), ...conflictingEpochs]));
     const newest = "SELECT coalesce(max(epoch), 0) AS newest FROM epoch";
     return database.query<{ newest: number }, []>(newest).get()?.newest ?? 0;
   })();

@@ -27,13 +27,17 @@ function handleRequest(request: StoreRequest): StoreReply {
   }
 }
 
+/**
+ * Runs one request. "downgrade" downgrades the schema, "refused" records denied requests, and "copy" takes a snapshot of
+ * the database.
+ */
 function run(request: StoreRequest): unknown {
   if (request.call === "open") {
     path = `${request.dataDir}/davit.db`;
     database = new StoreDatabase(request.dataDir, request.acceptsLoss);
     return database.pragmas();
   }
-  if (request.call === "takeBack") return downgradeDatabase(request.dataDir, request.toVersion);
+  if (request.call === "downgrade") return downgradeDatabase(request.dataDir, request.toVersion);
   if (request.call === "replaceData") return replaceData(request.dataDir, request.from, request.keepIn);
   if (database === undefined) throw new DavitError("internal", "cannot use the store: it is not open");
   switch (request.call) {
@@ -51,9 +55,9 @@ function run(request: StoreRequest): unknown {
       return database.events(request.sinceSeq, request.limit);
     case "audit":
       return database.audit(request.sinceSeq, request.limit);
-    case "refused":
+    case "recordRefusals":
       return database.recordRefusals(request.epoch, request.refusals);
-    case "copy":
+    case "snapshot":
       return database.snapshot();
     case "close":
       database.close();

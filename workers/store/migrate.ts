@@ -22,17 +22,17 @@ export function migrate(
   backup: (fromVersion: number) => void,
 ): readonly number[] {
   const applied = appliedVersions(database, migrations);
-  const missing = migrations.filter(({ version }) => !applied.includes(version));
-  if (missing.length > 0 && applied.length > 0) backup(applied.at(-1) ?? 0);
+  const missingMigrations = migrations.filter(({ version }) => !applied.includes(version));
+  if (missingMigrations.length > 0 && applied.length > 0) backup(applied.at(-1) ?? 0);
   database.transaction(() => {
-    for (const migration of missing) {
+    for (const migration of missingMigrations) {
       database.exec(migration.sql);
       database
         .query("INSERT INTO migration (version, name, hash) VALUES (?, ?, ?)")
         .run(migration.version, migration.name, hashOf(migration));
     }
   })();
-  return missing.map(({ version }) => version);
+  return missingMigrations.map(({ version }) => version);
 }
 
 /**
@@ -45,8 +45,8 @@ export function migrateBack(
   toVersion: number,
   backup: (fromVersion: number) => void,
 ): readonly number[] {
-  const reverted = appliedVersions(database, migrations).filter((version) => version > toVersion);
-  if (reverted.length === 0) return reverted;
+  const revertedVersions = appliedVersions(database, migrations).filter((version) => version > toVersion);
+  if (revertedVersions.length === 0) return revertedVersions;
   const scratchDatabase = new Database(":memory:");
   migrate(
     scratchDatabase,
@@ -61,7 +61,7 @@ export function migrateBack(
       hint: `start the older davit on the copy from before the upgrade: stop the coordinator, remove davit.db-wal, and put davit.db.schema-${toVersion} in the place of davit.db`,
     });
   }
-  backup(reverted.at(-1) ?? 0);
+  backup(revertedVersions.at(-1) ?? 0);
   database.transaction(() => {
     // Drop indexes first, because dropping a table also drops its indexes.
     for (const kind of ["index", "table"])
@@ -69,21 +69,21 @@ export function migrateBack(
         if (schemaObject.type === kind && !targetSchema.has(name)) database.exec(`DROP ${kind} "${name}"`);
     database.query("DELETE FROM migration WHERE version > ?").run(toVersion);
   })();
-  return reverted;
+  return revertedVersions;
 }
 
 /**
- * Returns the versions applied to the database, in order. Throws `storage_failed` if one is unknown or differs from the
- * one in `migrations`.
+ * Returns the versions applied to the database, in order. Throws `storage_failed` if an applied migration is missing
+ * from `migrations` or differs from it.
  */
 function appliedVersions(database: Database, migrations: readonly Migration[]): readonly number[] {
   database.exec(CREATE_MIGRATION_TABLE);
   const applied = database
     .query<{ version: number; hash: string }, []>("SELECT version, hash FROM migration ORDER BY version")
     .all();
-  const known = new Map(migrations.map((migration) => [migration.version, migration]));
+  const migrationsByVersion = new Map(migrations.map((migration) => [migration.version, migration]));
   for (const { version, hash } of applied) {
-    const migration = known.get(version);
+    const migration = migrationsByVersion.get(version);
     if (migration === undefined) {
       throw new DavitError(
         "storage_failed",

@@ -11,11 +11,11 @@ import { syncPath } from "./private-files.ts";
 const DATA_FILE_PATTERN = /^(davit\.db|secret\.key)/;
 
 /**
- * `from` and `keepIn` are folders inside the data directory. Returns whether any old files were kept. Throws `conflict`
- * if a coordinator is running.
+ * `newFilesFolder` and `oldFilesFolder` are inside the data directory. Returns whether any old files were saved. Throws
+ * `conflict` if a coordinator is running.
  */
-export function replaceData(dataDir: string, from: string, keepIn: string): boolean {
-  const [source, keepDirectory] = [join(dataDir, from), join(dataDir, keepIn)];
+export function replaceData(dataDir: string, newFilesFolder: string, oldFilesFolder: string): boolean {
+  const [source, keepDirectory] = [join(dataDir, newFilesFolder), join(dataDir, oldFilesFolder)];
   const unlock = lockFile(join(dataDir, "lock"));
   try {
     const oldFiles = readdirSync(dataDir).filter((name) => DATA_FILE_PATTERN.test(name));

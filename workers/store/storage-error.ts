@@ -42,10 +42,10 @@ export function storageError(thrown: unknown, path: string): DavitError {
       hint: "free some space on the file system of the data directory, then try again. Nothing that was saved is lost",
       cause: thrown,
     });
-  const known = KNOWN_ERRORS.find(([pattern]) => pattern.test(text));
-  const description = known === undefined ? "the database reports an error" : known[1];
+  const knownError = KNOWN_ERRORS.find(([pattern]) => pattern.test(text));
+  const description = knownError === undefined ? "the database reports an error" : knownError[1];
   return new DavitError("storage_failed", `cannot use ${path}: ${description} (${reasonOf(thrown)})`, {
-    hint: known?.[2] ?? "start the coordinator again. If this does not help, check the disk",
+    hint: knownError?.[2] ?? "start the coordinator again. If this does not help, check the disk",
     cause: thrown,
   });
 }

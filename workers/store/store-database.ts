@@ -30,16 +30,17 @@ import { storageError } from "./storage-error.ts";
 import { type Cell, putSql, putValues, TABLES } from "./tables.ts";
 
 /**
- * The number of events, and of audited changes, that are kept. That is weeks of history for a small cluster, and a few
+ * How many events and how many audited changes are kept. That is weeks of history for a small cluster, and a few
  * megabytes.
  */
 export const HISTORY_LIMIT = 10_000;
 /**
- * Audit entries for denied requests have their own limit, so that many denials cannot push out the record of changes.
+ * How many audit entries for denied requests are kept. They have their own limit, so that many denials cannot push out
+ * the record of changes.
  */
 export const REFUSAL_HISTORY_LIMIT = 1_000;
 const IS_REFUSED = "json_extract(record, '$.outcome') = 'refused'";
-/** Trimming needs a table scan, so it runs only once per this many rows. */
+/** The number of written rows between two trims. Trimming needs a table scan, so it does not run on every write. */
 const TRIM_INTERVAL_ROWS = 500;
 /** The write-ahead log is checkpointed after this many 4 KiB pages, which keeps it near 4 MiB. */
 const CHECKPOINT_PAGES = 1_000;
@@ -98,7 +99,7 @@ export class StoreDatabase {
       this.#statement("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(next.epoch, next.nonce, atMs);
       markInUse(this.#database, next.epoch);
     })();
-    // Write the in-use mark to the main file, so that it shows that it needs its log.
+    // Write the in-use mark to the main file. The mark then shows that the file is incomplete without its log.
     this.#database.exec("PRAGMA wal_checkpoint(PASSIVE)");
     addEpochToPreMigrationDatabases(this.#path, next, atMs);
   }
@@ -158,7 +159,7 @@ export class StoreDatabase {
       const newest = this.#newestEpoch();
       if (epoch !== newest) throw staleCoordinatorError(epoch, newest);
       const existing = this.#history<AuditEntry>("audit", 0, Number.MAX_SAFE_INTEGER, IS_REFUSED);
-      const { gone, entries } = combineRefusals(existing, refusals);
+      const { replacedSeqs: gone, entries } = combineRefusals(existing, refusals);
       for (const seq of gone) this.#statement("DELETE FROM audit WHERE seq = ?").run(seq);
       const revision = this.#revision();
       for (const { atMs, ...draft } of entries) this.#insertAudit(revision, atMs, draft);
@@ -234,9 +235,9 @@ export class StoreDatabase {
   }
 
   /** Deletes all but the newest `limit` audit entries that match a condition. */
-  #trimAudit(condition: string, kept: number): void {
+  #trimAudit(condition: string, limit: number): void {
     const oldest = `SELECT seq FROM audit WHERE ${condition} ORDER BY seq DESC LIMIT 1 OFFSET ?`;
-    this.#statement(`DELETE FROM audit WHERE ${condition} AND seq <= (${oldest})`).run(kept);
+    this.#statement(`DELETE FROM audit WHERE ${condition} AND seq <= (${oldest})`).run(limit);
   }
 
   #revision(): number {
@@ -260,7 +261,7 @@ export class StoreDatabase {
 function staleCoordinatorError(ownEpoch: number, newest: number): DavitError {
   return new DavitError(
     "forked_history",
-    `cannot save the change: another coordinator uses this database (its epoch is ${newest}, that of this one ${ownEpoch})`,
+    `cannot save the change: another coordinator uses this database (its epoch is ${newest}, this coordinator's is ${ownEpoch})`,
     {
       hint: "another coordinator was started with this database: stop this one",
     },

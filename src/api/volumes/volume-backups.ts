@@ -72,19 +72,30 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
   };
 }
 
-/** Returns undefined for a volume that has neither backups nor a backup configuration, and for a per-replica volume. */
+/**
+ * Builds the view of a volume's backups. Returns undefined for a volume that has neither backups nor a backup
+ * configuration, and for a per-replica volume.
+ */
 export function volumeBackupView(state: State, volume: Volume): VolumeBackupView | undefined {
   const record = state.volumeBackup.get(volume.id);
   if (volume.perReplica === true || (record === undefined && volume.backup === undefined)) return undefined;
-  const { last, verified, due, run, failed = {} } = record ?? {};
-  const failures = Object.entries(failed).map(([kind, { atMs, message }]) => {
+  const {
+    last: lastBackup,
+    verified: lastVerification,
+    due: dueTimes,
+    run,
+    failed: failuresByKind = {},
+  } = record ?? {};
+  const failures = Object.entries(failuresByKind).map(([kind, { atMs, message }]) => {
     return { kind: kind as BackupRun["kind"], at: iso(atMs), message };
   });
   return {
     ...optionalField("repository", repositoryOf(volume, record)),
-    ...(last === undefined ? {} : { lastAt: iso(last.atMs), snapshot: last.snapshot, bytes: last.bytes }),
-    ...(due?.backup?.atMs === undefined ? {} : { nextAt: iso(due.backup.atMs) }),
-    ...(verified === undefined ? {} : { verifiedAt: iso(verified.atMs) }),
+    ...(lastBackup === undefined
+      ? {}
+      : { lastAt: iso(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),
+    ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: iso(dueTimes.backup.atMs) }),
+    ...(lastVerification === undefined ? {} : { verifiedAt: iso(lastVerification.atMs) }),
     ...(run === undefined ? {} : { run: runView(run) }),
     ...(failures.length === 0 ? {} : { failures }),
   };

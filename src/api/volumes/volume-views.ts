@@ -15,6 +15,10 @@ import type { ApiDependencies } from "../dependencies.ts";
 import { iso, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
+/**
+ * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes, `copy` is the volume's replica on
+ * another node, and `oldOn` lists the nodes with stale data.
+ */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, replacedIn } = volume;
   const { nodeIds: ids = [] } = state.volumePin.get(id) ?? {};
@@ -55,6 +59,7 @@ function replicaView(state: State, { id }: Volume): VolumeView["copy"] {
   };
 }
 
+/** Builds the view of a transfer in progress. `isHeld` means that the volume is locked until its data is in place. */
 function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   const transfer = transferOf(state, id);
   if (transfer === undefined) return undefined;
@@ -88,7 +93,11 @@ export async function volumeSizes(
       const sizes = await backend.volumeSizes(nodeId, names);
       return names.map((volume) => {
         const size = sizes.get(volume);
-        return { volume, node, ...(size === undefined ? { message: "it was not counted in time" } : { bytes: size }) };
+        return {
+          volume,
+          node,
+          ...(size === undefined ? { message: "measuring its size timed out" } : { bytes: size }),
+        };
       });
     } catch (error) {
       return names.map((volume) => ({ volume, node, message: reasonOf(error) }));
@@ -100,13 +109,13 @@ export async function volumeSizes(
 }
 
 /**
- * Lists the pending deletions of volume data. A node that is not known to have data is omitted, unless the deletion
- * failed there.
+ * Lists the pending deletions of volume data. A node is listed only if it is known to have data or the deletion failed
+ * there. `isKept` means that the volume itself still exists.
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   return [...world.state.volumeDeletion.values()]
-    .flatMap(({ id: volume, stack, askedAtMs, copies }) => {
-      const relevantTargets = copies.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
+    .flatMap(({ id: volume, stack, askedAtMs: requestedAtMs, copies: targets }) => {
+      const relevantTargets = targets.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
       const nodes = relevantTargets.map((target) => ({
         node: nodeName(world.state, target.nodeId),
         message: deletionDelayReason(world, volume, target),
@@ -114,7 +123,7 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
       }));
       if (nodes.length === 0) return [];
       const keptField = volumeExists(world.state, volume) ? ({ isKept: true } as const) : {};
-      return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: iso(askedAtMs), nodes }];
+      return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: iso(requestedAtMs), nodes }];
     })
     .sort((a, b) => (a.volume < b.volume ? -1 : 1));
 }

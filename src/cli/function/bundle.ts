@@ -12,7 +12,10 @@ import { makePortable, type SourceMap } from "./portable.ts";
 /** `sources` lists the absolute paths of the files that were read. It may be incomplete. */
 export type BundleResult = Bundle & { readonly sources: readonly string[] };
 
-/** By default the bundler runs macros with the user's permissions. Bun's type definitions lack this option. */
+/**
+ * Build option that disables macros, which would run with the user's permissions. Bun's type definitions lack this
+ * option.
+ */
 const WITHOUT_MACROS = { macros: false } as const;
 
 /**
@@ -53,7 +56,7 @@ export async function bundleFunction(path: string, cwd: string): Promise<BundleR
   const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
   if (bytes > MAX_BUNDLE_BYTES)
     return failure(
-      `has ${formatMib(bytes)} with what it imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or use an image`,
+      `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or use an image`,
       sources,
     );
   const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, map] as const].map(
@@ -69,7 +72,10 @@ function validateSourceFile(path: string): string | undefined {
   return /\.([cm]?[jt]s|[jt]sx)$/.test(path) ? undefined : "is not a TypeScript or JavaScript file";
 }
 
-/** Does not minify, because programs and stack traces use the names of classes and functions. */
+/**
+ * Runs the bundler. The output is not minified, because programs and stack traces use the names of classes and
+ * functions.
+ */
 function build(entry: string): Promise<Bun.BuildOutput> {
   return Bun.build({
     ...WITHOUT_MACROS,

@@ -39,9 +39,9 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   async func(flags, file) {
     const path = resolve(this.cwd, file);
     const name = resolveFunctionName(path, flags.name);
-    const loaded = await loadFunction(this, { name, path, flags });
+    const loadResult = await loadFunction(this, { name, path, flags });
     await checkSafeToDeploy(this, name, flags);
-    await deployStack(this, loaded, flags);
+    await deployStack(this, loadResult, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });
@@ -74,13 +74,13 @@ async function checkSafeToDeploy(context: CliContext, name: string, flags: Funct
 
 async function printAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {
   const routes = await (await context.client())("GET /v1/ingress");
-  for (const { service, host, path, certificate, trouble } of routes) {
+  for (const { service, host, path, certificate, trouble: certificateError } of routes) {
     if (service !== `${functionStackName(name)}_${name}`) continue;
     printResult(context, `https://${host}${path}`);
     if (certificate !== "valid")
       printInfo(
         context,
-        `the certificate for ${host} is not there yet${trouble === undefined ? "" : ` (${trouble})`}. The name must point to a node; see davit certificate ls`,
+        `the certificate for ${host} is not there yet${certificateError === undefined ? "" : ` (${certificateError})`}. The name must point to a node; see davit certificate ls`,
       );
   }
   if (publish !== undefined) printResult(context, `HTTP on port ${publish} of every node`);
@@ -106,8 +106,8 @@ const dev = buildCommand<DevFlags, [string], CliContext>({
     },
   },
   async func(flags, file) {
-    const { runFunctionLocally: develop } = await import("./dev.ts");
-    await develop(this, { name: "dev", path: resolve(this.cwd, file), flags }, flags.port, flags.scheduled);
+    const { runFunctionLocally } = await import("./dev.ts");
+    await runFunctionLocally(this, { name: "dev", path: resolve(this.cwd, file), flags }, flags.port, flags.scheduled);
   },
 });
 

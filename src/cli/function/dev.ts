@@ -12,7 +12,7 @@ import { renderError } from "../render/error.ts";
 import type { BundleResult } from "./bundle.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 
-/** Files are polled, because polling works however an editor saves files, and on shared folders. */
+/** Interval for checking files for changes. Polling works with every editor and on shared folders. */
 const POLL_INTERVAL_MS = 150;
 
 type Variables = Readonly<Record<string, string>>;
@@ -24,26 +24,26 @@ export async function runFunctionLocally(
   port: number,
   isScheduled: boolean,
 ): Promise<void> {
-  const local = new LocalFunction(context, source);
-  const stop = new AbortController();
-  const removeInterruptListener = context.onInterrupt(() => stop.abort());
+  const localFunction = new LocalFunction(context, source);
+  const abortController = new AbortController();
+  const removeInterruptListener = context.onInterrupt(() => abortController.abort());
   try {
-    const version = await local.load();
+    const version = await localFunction.load();
     if (isScheduled) {
-      const child = await local.start(version, { [RUNTIME_VARIABLES.dueAtMs]: String(context.nowMs()) });
-      stop.signal.addEventListener("abort", () => child.kill("SIGKILL"));
+      const child = await localFunction.start(version, { [RUNTIME_VARIABLES.dueAtMs]: String(context.nowMs()) });
+      abortController.signal.addEventListener("abort", () => child.kill("SIGKILL"));
       if ((await child.exited) !== 0) context.process.exitCode = EXIT.failed;
       return;
     }
     const runtimeEnv = { [RUNTIME_VARIABLES.localPort]: String(freePort(port)) };
-    await local.start(version, runtimeEnv);
-    while (!stop.signal.aborted) {
-      await local.reloadIfChanged(runtimeEnv);
+    await localFunction.start(version, runtimeEnv);
+    while (!abortController.signal.aborted) {
+      await localFunction.reloadIfChanged(runtimeEnv);
       await delay(context, POLL_INTERVAL_MS);
     }
   } finally {
     removeInterruptListener();
-    await local.close();
+    await localFunction.close();
   }
 }
 
@@ -74,7 +74,7 @@ class LocalFunction {
   /** The last change time (ctime) of each watched path. */
   readonly #changeTimes = new Map<string, number | undefined>();
   #child: Bun.Subprocess | undefined;
-  #running: Version | undefined;
+  #runningVersion: Version | undefined;
   #lastError = "";
 
   constructor(context: CliContext, source: FunctionSource) {
@@ -108,7 +108,8 @@ class LocalFunction {
     if ([...this.#changeTimes].every(([file, changeTime]) => changeTimeOf(file) === changeTime)) return;
     try {
       const version = await this.load();
-      if (this.#lastError !== "" || !Bun.deepEquals(version, this.#running)) await this.start(version, runtimeEnv);
+      if (this.#lastError !== "" || !Bun.deepEquals(version, this.#runningVersion))
+        await this.start(version, runtimeEnv);
       this.#lastError = "";
     } catch (error) {
       const text = renderError(error, false);
@@ -117,7 +118,10 @@ class LocalFunction {
     }
   }
 
-  /** As in the cluster, the function gets only the configured variables and inherits none from the shell. */
+  /**
+   * Starts a version in a child process. As in the cluster, the function gets only the configured variables and
+   * inherits none from the shell.
+   */
   async start(version: Version, runtimeEnv: Variables): Promise<Bun.Subprocess> {
     await this.#stop();
     const folder = join(this.#tempDir, "bundle");
@@ -125,7 +129,7 @@ class LocalFunction {
     mkdirSync(folder);
     for (const [name, bytes] of version.files) writeFileSync(join(folder, name), bytes);
     const davitCommand = Bun.main.includes("/$bunfs/") ? [process.execPath] : [process.execPath, Bun.main];
-    this.#running = version;
+    this.#runningVersion = version;
     this.#child = Bun.spawn([...davitCommand, RUNTIME_ROLE, folder], {
       cwd: folder,
       env: { ...version.env, ...runtimeEnv, TMPDIR: folder },
@@ -145,7 +149,7 @@ class LocalFunction {
     this.#child?.kill("SIGKILL");
     await this.#child?.exited;
     this.#child = undefined;
-    this.#running = undefined;
+    this.#runningVersion = undefined;
   }
 }
 

@@ -23,13 +23,13 @@ export const FUNCTION_FLAGS = {
     "NAME",
     "serve it over HTTPS under this host name, such as hello.example.org or example.org/hello",
   ),
-  name: stringFlag(
-    "NAME",
-    "the function's name (default: that of the file; for index.ts that of the project's directory)",
-  ),
+  name: stringFlag("NAME", "the function's name (default: the file name; for index.ts, the project directory's name)"),
   publish: stringFlag("PORT", "serve it over HTTP on this port of every node"),
   ...RUN_FLAGS,
-  secret: repeatableFlag("NAME=SECRET", "set an environment variable to a secret of davit secret create"),
+  secret: repeatableFlag(
+    "NAME=SECRET",
+    "set an environment variable to the value of a secret (see davit secret create)",
+  ),
   network: repeatableFlag(
     "NAME",
     "join this network, such as shop_default, to call its services and be called by them",
@@ -51,8 +51,8 @@ export type FunctionFlags = {
 /** The name of the generated Compose file in the loader's messages. */
 export const FLAGS_FILE = "flags";
 /**
- * The length is limited because the name appears twice in the name of the function's job, which can have at most 63
- * characters.
+ * Valid function names. The length is limited because the name appears twice in the name of the function's job, which
+ * can have at most 63 characters.
  */
 const NAME_PATTERN = /^(?!x-)[a-z0-9][a-z0-9-]{0,23}$/;
 

@@ -1,5 +1,6 @@
-// Makes a bundle independent of the project's location and of the current directory, to which the bundler's paths are
-// relative. Unchanged sources then give the same bundle, so no task is replaced, whoever deploys them.
+// Removes machine-specific paths from a bundle. The bundler's output depends on the project's location and on the
+// current directory. Without these paths, unchanged sources give the same bundle on every machine, so deploying them
+// replaces no task.
 
 import { basename, dirname, relative, resolve } from "node:path";
 
@@ -76,15 +77,16 @@ const BASE64_DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz01234
 
 /**
  * Applies column shifts to one line of source map mappings. Each segment starts with twice its distance from the
- * previous one, in base 32 with the lowest digit first (VLQ). Pure.
+ * previous segment, in base 32 with the lowest digit first (VLQ). Pure.
  */
 export function shiftMappings(segments: string, shifts: readonly Shift[]): string {
-  let to = 0;
+  let segmentColumn = 0;
   return segments.replaceAll(/(?<=^|,)[g-z0-9+/]*[A-Za-f]/g, (digits) => {
-    const from = to;
-    to += digits.split("").reduceRight((sum, digit) => sum * 32 + (BASE64_DIGITS.indexOf(digit) % 32), 0) / 2;
-    const between = shifts.filter(({ column }) => column >= from && column < to);
-    return encodeVlq(2 * between.reduce((sum, { offset }) => sum + offset, to - from));
+    const previousColumn = segmentColumn;
+    segmentColumn +=
+      digits.split("").reduceRight((sum, digit) => sum * 32 + (BASE64_DIGITS.indexOf(digit) % 32), 0) / 2;
+    const shiftsInRange = shifts.filter(({ column }) => column >= previousColumn && column < segmentColumn);
+    return encodeVlq(2 * shiftsInRange.reduce((sum, { offset }) => sum + offset, segmentColumn - previousColumn));
   });
 }
 

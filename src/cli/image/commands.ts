@@ -15,14 +15,14 @@ const STACK_FLAG = {
   parse: String,
   optional: true,
   placeholder: "STACK",
-  brief: "only for this stack; default: for all",
+  brief: "limit the image to this stack (default: all stacks)",
 } as const;
 
 const push = buildCommand<PushOptions & { readonly json: boolean }, [string], CliContext>({
   docs: {
     brief: "send a local image or an archive to the cluster",
     fullDescription:
-      "Sends an image of this machine's Docker, or an archive of docker save, to the cluster. Only missing layers are sent, and an interrupted push continues. From the next deployment on, the image's name in a Compose file means this image.",
+      "Sends an image of this machine's Docker, or an archive of docker save, to the cluster. Only missing layers are sent, and an interrupted push continues. From the next deployment on, Compose files that use this name get this image.",
   },
   parameters: {
     positional: oneRef("IMAGE", "name of a local image, FILE.tar, or - for standard input"),
@@ -32,18 +32,18 @@ const push = buildCommand<PushOptions & { readonly json: boolean }, [string], Cl
         parse: String,
         optional: true,
         placeholder: "NAME",
-        brief: "its name in the cluster; default: its own",
+        brief: "image name in the cluster (default: the original name)",
       },
       stack: STACK_FLAG,
       json: JSON_FLAG,
     },
   },
   async func({ json, name, stack }, source) {
-    const { describePushed, pushImages } = await import("./push.ts");
+    const { describePushedImage: describePushed, pushImages } = await import("./push.ts");
     const options = { ...(name === undefined ? {} : { name }), ...(stack === undefined ? {} : { stack }) };
-    const pushed = await pushImages(this, source, options);
-    if (json) printJson(this, pushed);
-    else for (const image of pushed) printResult(this, describePushed(image));
+    const pushedImages = await pushImages(this, source, options);
+    if (json) printJson(this, pushedImages);
+    else for (const image of pushedImages) printResult(this, describePushed(image));
   },
 });
 
@@ -80,7 +80,7 @@ const rm = buildCommand<{ readonly stack?: string }, string[], CliContext>({
   docs: {
     brief: "remove images from the cluster",
     fullDescription:
-      "Removes images from the coordinator and all nodes. One that a kept version of a service needs only loses its name, and goes with that version. Unused images are also removed automatically.",
+      "Removes images from the coordinator and all nodes. If a stored version of a service still uses an image, the image is only untagged, and is deleted together with that version. Unused images are also removed automatically.",
   },
   parameters: { positional: manyRefs("IMAGE", "names of images", imageNames), flags: { stack: STACK_FLAG } },
   async func(flags, ...names) {

@@ -16,7 +16,7 @@ import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../render/units.ts";
 import { type PushedImage, uploadImage } from "./upload.ts";
 
-/** Not /tmp, which is often in memory and so unsuitable for large files. */
+/** Default directory for temporary files. /tmp is often in memory, and so unsuitable for large files. */
 const DEFAULT_TEMP_DIR = "/var/tmp";
 const ARCHIVE_PATH_PATTERN = /^[./]|\.(tar|tgz|gz|zst)$/i;
 const IMAGE_ID_PATTERN = /^(sha256:)?[0-9a-f]{12,64}$/;
@@ -55,7 +55,7 @@ export async function pushLocalImage(
   return await pushArchive(context, image, streamDockerSave(context, name), { name, ...options });
 }
 
-export function describePushed({ reference, sentBytes, sizeBytes }: PushedImage): string {
+export function describePushedImage({ reference, sentBytes, sizeBytes }: PushedImage): string {
   return `${shortReference(reference)} is in the cluster: ${formatBytes(sizeBytes)}, ${sentBytes === 0 ? "nothing to send" : `${formatBytes(sentBytes)} sent`}`;
 }
 
@@ -93,17 +93,17 @@ async function pushArchive(
   const platforms = await clusterPlatforms(context);
   printInfo(context, `reading ${sourceName}`);
   await using archive = await readImageArchive(context, sourceName, input);
-  const pushed: PushedImage[] = [];
+  const pushedImages: PushedImage[] = [];
   for (const [name, image] of chooseImages(sourceName, archive.images, explicitName, platforms)) {
     const incompatibleNodes = [...platforms].flatMap(([platform, nodes]) => (platform === image.platform ? [] : nodes));
     if (incompatibleNodes.length > 0)
       printInfo(
         context,
-        `warning: ${name} is for ${image.platform}, unlike ${incompatibleNodes.map((node) => node.name).join(", ")}. Build it with --platform, or keep its services away from there with a constraint on node.platform.arch`,
+        `warning: ${name} is for ${image.platform}, unlike ${incompatibleNodes.map((node) => node.name).join(", ")}. Build it with --platform, or keep its services off those nodes with a constraint on node.platform.arch`,
       );
-    pushed.push(await uploadImage(context, archive, image, { ...options, name }));
+    pushedImages.push(await uploadImage(context, archive, image, { ...options, name }));
   }
-  return pushed;
+  return pushedImages;
 }
 
 /**

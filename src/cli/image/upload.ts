@@ -10,11 +10,11 @@ import { type CliContext, printInfo, delay } from "../context.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatBytes } from "../render/units.ts";
 
-/** The same level as `docker push`. */
+/** Compression level, the same as in `docker push`. */
 const GZIP_LEVEL = 6;
 /**
- * Delays between retries while the upload makes no progress. Their sum exceeds a restart of the coordinator, and its
- * timeout for a stalled upload.
+ * Delays between retries while the upload makes no progress. In total they are longer than a coordinator restart, and
+ * longer than the coordinator's timeout for a stalled upload.
  */
 const RETRY_DELAYS_MS: readonly number[] = [500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000];
 const TRANSIENT_ERROR_CODES: ReadonlySet<string> = new Set(["unavailable", "timeout", "conflict"]);
@@ -35,11 +35,11 @@ export async function uploadImage(
   const reportedErrors = new Set<string>();
   for (let failures = 0, minRemainingBytes = Infinity; ; failures++) {
     try {
-      const missing = await client("POST /v1/image-uploads", {
+      const missingBlobs = await client("POST /v1/image-uploads", {
         body: { digests: blobs.map(({ digest }) => digest), ...scope },
       });
       const parts = blobs.flatMap((blob) =>
-        missing.filter(({ digest }) => digest === blob.digest).map(({ offset }) => ({ ...blob, offset })),
+        missingBlobs.filter(({ digest }) => digest === blob.digest).map(({ offset }) => ({ ...blob, offset })),
       );
       progress.remainingBytes = parts.reduce((sum, { sizeBytes, offset }) => sum + sizeBytes - offset, 0);
       if (progress.remainingBytes < minRemainingBytes) [failures, minRemainingBytes] = [0, progress.remainingBytes];

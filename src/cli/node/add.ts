@@ -51,7 +51,7 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
       endpoint: {
         ...STRING_FLAG,
         brief:
-          "address at which other nodes reach this one, if it is not the host's own, for example behind NAT (one host only)",
+          "address that other nodes use to reach this node, if it differs from the host's address, for example behind NAT (one host only)",
         placeholder: "HOST[:PORT]",
       },
       acceptHostKey: { kind: "boolean", brief: "accept new host keys without asking", default: false },
@@ -107,20 +107,20 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
   const results = await Promise.allSettled(targets.map((target) => joinHost(job, target)));
   printer.close();
   removeInterruptListener();
-  const joined = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
-  if (flags.json) printJson(this, joined);
-  else for (const node of joined) printResult(this, `${node.name} (${node.address}) is ${node.presence}`);
+  const joinedNodes = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+  if (flags.json) printJson(this, joinedNodes);
+  else for (const node of joinedNodes) printResult(this, `${node.name} (${node.address}) is ${node.presence}`);
   if (abort.signal.aborted) {
     printInfo(this, "stopped: run the same command again to continue where each host stopped");
     this.process.exitCode = EXIT.detached;
     return;
   }
-  if (joined.length > 0 && !flags.json) await suggestRebalance(this);
+  if (joinedNodes.length > 0 && !flags.json) await suggestRebalance(this);
   const failures = results.flatMap((result, index): Failure[] =>
     result.status === "rejected" ? [{ target: targets[index] ?? "", error: result.reason }] : [],
   );
   if (failures.length === 0) return;
-  if (wereKeysRejected && joined.length === 0 && failures.every(({ error }) => isUnknownHostKeyError(error)))
+  if (wereKeysRejected && joinedNodes.length === 0 && failures.every(({ error }) => isUnknownHostKeyError(error)))
     throw new DavitError("ssh_failed", "no host was added: you did not accept the host keys");
   throw combineFailures(failures, targets.length);
 }
@@ -147,10 +147,10 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
   try {
     const { lockedKeys, skippedKeys, ...access } = await resolveSshTarget(job, target);
     const client = await context.client();
-    const member = (await client("GET /v1/nodes")).find(
+    const existingMember = (await client("GET /v1/nodes")).find(
       (node) => node.presence === "ready" && hasAddress(node, access),
     );
-    if (member !== undefined) return reportExistingMember(job, target, member);
+    if (existingMember !== undefined) return reportExistingMember(job, target, existingMember);
     for (let request = buildJoinRequest(job, access); ;) {
       const failedSteps: JoinProgress[] = [];
       try {
@@ -177,7 +177,7 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
 }
 
 function reportExistingMember({ printer }: JoinJob, target: string, node: NodeView): NodeView {
-  printer.printLine(`${target}  it is node ${node.name} already: nothing to do`);
+  printer.printLine(`${target}  already joined as node ${node.name}: nothing to do`);
   return node;
 }
 
@@ -231,7 +231,7 @@ async function promptForRetry(
 ): Promise<JoinRequest | undefined> {
   const key = newHostKeyOf(error);
   if (key === undefined) return await prompts.promptForRetry(request, lockedKeys, error);
-  return context.canAsk && (await hostKeys.confirm(target, key)) ? withHostKey(request, key) : undefined;
+  return context.canPrompt && (await hostKeys.confirm(target, key)) ? withHostKey(request, key) : undefined;
 }
 
 /**
@@ -246,7 +246,7 @@ async function findExistingMember(
   if (!(error instanceof DavitError) || error.details.length !== 1) return undefined;
   const name = error.details[0]?.node;
   const node = name === undefined ? undefined : await client("GET /v1/nodes/{ref}", { ref: name });
-  // If the node has a different address, the user must decide which one is right.
+  // If the node is registered with a different address, the user must decide which address is right.
   return node !== undefined && hasAddress(node, request) ? node : undefined;
 }
 
@@ -286,7 +286,7 @@ function combineFailures(failures: readonly Failure[], total: number): unknown {
     `${failures.length} of ${total} hosts could not be added`,
     {
       details: failures.flatMap(detailsOf),
-      hint: "repair it, then run the same command again: it continues with these hosts",
+      hint: "fix the problems, then run the same command again: it continues with these hosts",
     },
   );
 }

@@ -5,7 +5,7 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import type { CliContext } from "../context.ts";
 
-type BoundVolume = { readonly volume: VolumeView; readonly users: readonly string[] };
+type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
 /**
  * Returns the volumes in use whose data is only on this node, each with the services that use it there. Sleeping
@@ -22,14 +22,14 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
   );
   const idleNames = new Set([...sleeping, ...scheduled].map((service) => service.name));
   return (await client("GET /v1/volumes")).flatMap((volume) => {
-    const users = runningTasks.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
-    if (volume.nodes.includes(name)) users.push(...(volume.services ?? []).filter((user) => idleNames.has(user)));
-    if (users.length === 0 || volume.nodes.some((other) => other !== name)) return [];
-    return [{ volume, users: [...new Set(users)].sort() }];
+    const services = runningTasks.filter((task) => task.volumes.includes(volume.name)).map(({ service }) => service);
+    if (volume.nodes.includes(name)) services.push(...(volume.services ?? []).filter((user) => idleNames.has(user)));
+    if (services.length === 0 || volume.nodes.some((other) => other !== name)) return [];
+    return [{ volume, services: [...new Set(services)].sort() }];
   });
 }
 
 /** Formats the services and their volumes, such as "shop_db (shop_data); shop_web (shop_files)". */
 export function formatBoundVolumes(volumes: readonly BoundVolume[]): string {
-  return volumes.map(({ volume, users }) => `${users.join(", ")} (${volume.name})`).join("; ");
+  return volumes.map(({ volume, services: users }) => `${users.join(", ")} (${volume.name})`).join("; ");
 }

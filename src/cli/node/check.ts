@@ -24,7 +24,7 @@ export const nodeCheck = buildCommand<Flags, string[], CliContext>({
       all: { kind: "boolean", brief: "test the connections between all nodes", default: false },
       throughput: {
         kind: "boolean",
-        brief: "measure the speed, which fills each connection for a second",
+        brief: "measure the speed, which saturates each connection for a second",
         default: false,
       },
       json: JSON_FLAG,
@@ -83,7 +83,10 @@ export function selectPairs(
   return selectedPairs;
 }
 
-/** Reports an unreachable node as a failed check instead of throwing, so that the other pairs are still tested. */
+/**
+ * Checks one pair of nodes. An unreachable node is reported as a failed check, so that the other pairs are still
+ * tested. `wayOut` is the API's field name for the hint.
+ */
 async function checkPair(
   from: NodeView,
   to: NodeView,

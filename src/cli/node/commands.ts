@@ -35,9 +35,9 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const client = await this.client();
     const nodes = await client("GET /v1/nodes");
     if (json) return printJson(this, nodes);
-    const joining = await listIfSupported(client("GET /v1/joins"));
+    const joins = await listIfSupported(client("GET /v1/joins"));
     // A host gets its node record shortly before its join ends, so avoid listing it twice.
-    const joiningHosts = joining.filter(({ address }) => !nodes.some((node) => node.address === address));
+    const joiningHosts = joins.filter(({ address }) => !nodes.some((node) => node.address === address));
     if (nodes.length + joiningHosts.length === 0)
       printResult(this, "there are no nodes yet; add one with davit node add user@host");
     else {
@@ -47,8 +47,8 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
         renderNodes([...nodes, ...joiningHosts], coordinator, this.nowMs(), paintFor(this.hasColor.stdout)),
       );
     }
-    for (const removed of await listIfSupported(client("GET /v1/removed-nodes"))) {
-      const line = renderRemovedNode(removed);
+    for (const removedNode of await listIfSupported(client("GET /v1/removed-nodes"))) {
+      const line = renderRemovedNode(removedNode);
       if (line !== "") printInfo(this, line);
     }
   },
@@ -58,7 +58,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 export function renderRemovedNode({ name, address, state, message }: RemovedNodeView): string {
   const reason = message === "" ? "" : ` (${message})`;
   if (state === "cleaning")
-    return `${name} (${address}) is removed; its host is cleaned when it answers: until then old containers may run there${reason}`;
+    return `${name} (${address}) is removed; its host is cleaned up when it is reachable: until then old containers may run there${reason}`;
   if (state === "given_up")
     return `${name} (${address}) is removed, but its host was not cleaned, and davit no longer tries${reason}. Join it again, or run davit node rm ${name} to hide this`;
   return "";
@@ -79,6 +79,7 @@ export function renderNodes(
   );
 }
 
+/** Returns a node's table row. `engineTrouble` is the error of its container engine, if any. */
 function nodeRow(
   node: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,
@@ -149,7 +150,7 @@ const nodeInspect = buildCommand<InspectFlags, [string], CliContext>({
     positional: NODE_REF,
     flags: {
       agent: { kind: "boolean", brief: "include the state that the node itself reports", default: false },
-      json: { kind: "boolean", brief: "print exactly what the API answers, for scripts", default: false },
+      json: { kind: "boolean", brief: "print the unmodified API response, for scripts", default: false },
     },
   },
   async func({ agent, json }, ref) {
@@ -176,7 +177,7 @@ const nodeLabel = buildCommand<Record<never, never>, string[], CliContext>({
 
 /** davit node pause: stops placing new tasks on a node. Running tasks stay. */
 const nodePause = buildCommand<Record<never, never>, [string], CliContext>({
-  docs: { brief: "place no new tasks on a node; those it has stay" },
+  docs: { brief: "place no new tasks on a node; its current tasks keep running" },
   parameters: { positional: NODE_REF, flags: {} },
   async func(_flags, ref) {
     const { name } = await setAvailability(this, ref, "pause");
@@ -212,7 +213,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "where its SSH server is now; the host key must be the same",
+        brief: "new SSH address of the node; the host key must be the same",
         placeholder: "HOST[:PORT]",
       },
       name: { kind: "parsed", parse: String, optional: true, brief: "its new name", placeholder: "NAME" },
@@ -220,7 +221,7 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "address at which other nodes reach this one, for example behind NAT; none: the node's own again",
+        brief: "address that other nodes use to reach this node, for example behind NAT; none resets it",
         placeholder: "HOST[:PORT]",
       },
       generic: {

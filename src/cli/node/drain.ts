@@ -26,7 +26,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
   docs: {
     brief: "move a node's tasks to other nodes, and wait until it is empty",
     fullDescription:
-      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped at once. With --deadline they continue until then, and then everything that is still on the node is stopped. Services with local data on the node stop until davit node activate: davit lists them first. With --move-volumes their data moves to other nodes before, one volume after the other.",
+      "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped at once. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until davit node activate: davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time.",
   },
   parameters: {
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
@@ -88,7 +88,7 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
     attempted.add(name);
   }
   const unmovedVolumes = (await findBoundVolumes(context, node)).map(({ volume }) => volume.name);
-  if (unmovedVolumes.length === 0 || yes || context.canAsk) return true;
+  if (unmovedVolumes.length === 0 || yes || context.canPrompt) return true;
   throw new DavitError("conflict", `cannot drain ${node.name}: the data of ${unmovedVolumes.join(", ")} did not move`, {
     hint: "run the command again with --yes to stop these services",
   });
@@ -109,7 +109,7 @@ async function confirmDrain(context: CliContext, ref: string, yes: boolean): Pro
     context,
     `these services stop until ${name} is active again, because their data is there: ${formatBoundVolumes(affectedVolumes)}\n  to move the data first: davit node drain ${name} --move-volumes; one volume: davit volume move ${first?.volume.name}`,
   );
-  return yes || !context.canAsk || (await askYesNo(context, `Drain ${name}?`));
+  return yes || !context.canPrompt || (await askYesNo(context, `Drain ${name}?`));
 }
 
 /** Waits until all tasks have left the node, and prints the result. Throws `timeout`. */
@@ -122,21 +122,21 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
       for (const task of remaining) seenTaskNames.add(task.name);
       if (remaining.length > 0) await requireDraining(context, node);
       return {
-        left: remaining,
+        remaining,
         isDrained: remaining.length === 0 || (await isBlockedByEngine(context, node, remaining)),
       };
     },
     isDone: ({ isDrained }) => isDrained,
-    describe: ({ left: remaining }) => renderRemainingTasks(node.name, remaining),
+    describe: ({ remaining }) => renderRemainingTasks(node.name, remaining),
     timeoutMs,
     operation: "the drain",
     progressCommand: `davit ps --node ${node.name}`,
   });
   if (lastState === undefined) return;
-  const { left: remaining, isDrained } = lastState;
+  const { remaining: remainingTasks, isDrained } = lastState;
   if (!isDrained)
-    throw new DavitError("timeout", `drain ${renderRemainingTasks(node.name, remaining)}`, {
-      details: remaining
+    throw new DavitError("timeout", `drain ${renderRemainingTasks(node.name, remainingTasks)}`, {
+      details: remainingTasks
         .filter((task) => task.reason !== "")
         .map((task) => ({ where: task.name, message: task.reason })),
       hint: `the drain continues in the background: davit ps --node ${node.name} shows what is left; davit node activate ${node.name} ends it`,
@@ -145,7 +145,10 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     context,
     (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
-  printResult(context, remaining.length === 0 ? `${node.name} is empty` : renderUnstoppedTasks(node.name, remaining));
+  printResult(
+    context,
+    remainingTasks.length === 0 ? `${node.name} is empty` : renderUnstoppedTasks(node.name, remainingTasks),
+  );
 }
 
 /** Throws `conflict` if somebody has ended the drain. */
@@ -160,21 +163,21 @@ async function requireDraining(context: CliContext, { id, name }: NodeView): Pro
 }
 
 /**
- * Returns true if all these tasks should stop, but the node cannot stop them because its Docker engine does not
- * respond.
+ * Returns true if all these tasks should stop, but the node cannot stop them because its Docker engine does not respond
+ * (`engineTrouble` is set).
  */
 async function isBlockedByEngine(
   context: CliContext,
   { id }: NodeView,
-  remaining: readonly TaskView[],
+  remainingTasks: readonly TaskView[],
 ): Promise<boolean> {
-  if (remaining.some(({ desired }) => desired === "running")) return false;
+  if (remainingTasks.some(({ desired }) => desired === "running")) return false;
   const client = await context.client();
   return (await client("GET /v1/nodes/{ref}", { ref: id })).engineTrouble !== undefined;
 }
 
-function renderUnstoppedTasks(name: string, remaining: readonly TaskView[]): string {
-  const names = remaining.map((task) => task.name).join(", ");
+function renderUnstoppedTasks(name: string, remainingTasks: readonly TaskView[]): string {
+  const names = remainingTasks.map((task) => task.name).join(", ");
   return `${name} is drained, but Docker does not answer there. These tasks may run until it does: ${names}`;
 }
 
@@ -185,10 +188,10 @@ function reportUnschedulableTasks(context: CliContext, tasks: readonly TaskView[
       printInfo(context, `${task.name} has no other node: ${task.reason}`);
 }
 
-function renderRemainingTasks(name: string, remaining: readonly TaskView[]): string {
-  const names = remaining.slice(0, MAX_LISTED_TASKS).map((task) => task.name);
-  const ellipsis = remaining.length > MAX_LISTED_TASKS ? ", …" : "";
-  return `${name}: ${remaining.length} ${remaining.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
+function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[]): string {
+  const names = remainingTasks.slice(0, MAX_LISTED_TASKS).map((task) => task.name);
+  const ellipsis = remainingTasks.length > MAX_LISTED_TASKS ? ", …" : "";
+  return `${name}: ${remainingTasks.length} ${remainingTasks.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
 }
 
 /** Ended tasks stay in the node's task list as history, and completed tasks never move. Neither block the drain. */

@@ -29,8 +29,8 @@ export function newHostKeyOf(error: unknown): NewHostKey | undefined {
 }
 
 /**
- * Adds an accepted key to the request. Only this key is trusted, not a different one that the host may present on the
- * next attempt.
+ * Adds an accepted key to the request. If the host presents a different key on the next attempt, that key is not
+ * trusted.
  */
 export function withHostKey(request: JoinRequest, { knownHostsLine }: NewHostKey): JoinRequest {
   return { ...request, knownHosts: [...request.knownHosts, knownHostsLine] };
@@ -54,46 +54,46 @@ export class HostKeyPrompt {
   readonly #pendingTargets: Set<string>;
   readonly #unconfirmedKeys = new Map<
     string,
-    { readonly key: NewHostKey; readonly answer: (confirm: boolean) => void }
+    { readonly key: NewHostKey; readonly resolve: (isAccepted: boolean) => void }
   >();
-  readonly #ask: (keys: readonly NewHostKey[]) => Promise<boolean>;
+  readonly #prompt: (keys: readonly NewHostKey[]) => Promise<boolean>;
 
-  constructor(targets: readonly string[], ask: (keys: readonly NewHostKey[]) => Promise<boolean>) {
+  constructor(targets: readonly string[], prompt: (keys: readonly NewHostKey[]) => Promise<boolean>) {
     this.#targets = targets;
     this.#pendingTargets = new Set(targets);
-    this.#ask = ask;
+    this.#prompt = prompt;
   }
 
   /** Records that this host will present no more new keys. */
   markSettled(target: string): void {
-    if (this.#pendingTargets.delete(target)) this.#askIfComplete();
+    if (this.#pendingTargets.delete(target)) this.#promptIfComplete();
   }
 
   /** Resolves with the user's answer. The user is asked once every other host is settled or has presented its key. */
   confirm(target: string, key: NewHostKey): Promise<boolean> {
     return new Promise((resolve) => {
-      this.#unconfirmedKeys.set(target, { key, answer: resolve });
+      this.#unconfirmedKeys.set(target, { key, resolve });
       this.#pendingTargets.delete(target);
-      this.#askIfComplete();
+      this.#promptIfComplete();
     });
   }
 
   /** Cancels the waiting confirmations, which resolve with false. */
   cancel(): void {
-    for (const { answer } of this.#unconfirmedKeys.values()) answer(false);
+    for (const { resolve } of this.#unconfirmedKeys.values()) resolve(false);
     this.#unconfirmedKeys.clear();
   }
 
-  #askIfComplete(): void {
+  #promptIfComplete(): void {
     if (this.#pendingTargets.size > 0 || this.#unconfirmedKeys.size === 0) return;
     const batch = new Map(this.#unconfirmedKeys);
     this.#unconfirmedKeys.clear();
-    const onAnswer = (confirm: boolean): void => {
+    const onAnswer = (isAccepted: boolean): void => {
       // The accepted host may be a jump host, and then the next host presents its own key.
-      if (confirm) for (const target of batch.keys()) this.#pendingTargets.add(target);
-      for (const { answer } of batch.values()) answer(confirm);
+      if (isAccepted) for (const target of batch.keys()) this.#pendingTargets.add(target);
+      for (const { resolve } of batch.values()) resolve(isAccepted);
     };
     const keys = this.#targets.flatMap((target) => batch.get(target)?.key ?? []);
-    this.#ask(keys).then(onAnswer, () => onAnswer(false));
+    this.#prompt(keys).then(onAnswer, () => onAnswer(false));
   }
 }

@@ -8,7 +8,7 @@ import { type Paint, paintFor } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatDuration } from "../render/units.ts";
 
-/** The duration of shorter steps is not printed. */
+/** Minimum duration of a step for which the duration is printed. */
 const MIN_SHOWN_DURATION_MS = 100;
 /** Without a terminal, the interval between progress lines for a slow step. */
 const PROGRESS_INTERVAL_MS = 10_000;
@@ -40,17 +40,17 @@ export class JoinProgressPrinter {
    */
   step(target: string, progress: JoinProgress, skipResultLine = false): void {
     const { state, step, message, elapsedMs } = progress;
-    const running = this.#runningSteps.get(target) ?? new Map<string, RunningStep>();
-    this.#runningSteps.set(target, running);
+    const hostSteps = this.#runningSteps.get(target) ?? new Map<string, RunningStep>();
+    this.#runningSteps.set(target, hostSteps);
     if (state === "started") {
       const line = `${target}  ${step}: ${sanitize(message)} …`;
-      const lastPrintedMs = running.get(step)?.lastPrintedMs ?? 0;
+      const lastPrintedMs = hostSteps.get(step)?.lastPrintedMs ?? 0;
       const isProgressLineDue = !this.#context.isTerminal && elapsedMs - lastPrintedMs >= PROGRESS_INTERVAL_MS;
-      running.set(step, { line, lastPrintedMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
+      hostSteps.set(step, { line, lastPrintedMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
       if (isProgressLineDue) this.printLine(line);
       return this.#draw();
     }
-    running.delete(step);
+    hostSteps.delete(step);
     if (skipResultLine) return this.#draw();
     const durationSuffix = elapsedMs >= MIN_SHOWN_DURATION_MS ? ` (${formatDuration(elapsedMs)})` : "";
     const description = `${state === "skipped" ? "nothing to do: " : ""}${sanitize(message)}${durationSuffix}`;
@@ -81,16 +81,16 @@ export class JoinProgressPrinter {
   }
 
   #runningLines(): readonly string[] {
-    return [...this.#runningSteps.values()].flatMap((running) => [...running.values()].map(({ line }) => line));
+    return [...this.#runningSteps.values()].flatMap((hostSteps) => [...hostSteps.values()].map(({ line }) => line));
   }
 
-  /** Pauses output while `ask` prompts the user. Lines from that time are printed afterwards. */
-  async withOutputPaused<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+  /** Pauses output while `prompt` runs. Lines from that time are printed afterwards. */
+  async withOutputPaused<Answer>(prompt: () => Promise<Answer>): Promise<Answer> {
     this.close();
     const bufferedLines: string[] = [];
     this.#bufferedLines = bufferedLines;
     try {
-      return await ask();
+      return await prompt();
     } finally {
       this.#bufferedLines = undefined;
       for (const line of bufferedLines) this.printLine(line);

@@ -32,7 +32,7 @@ export class JoinPrompts {
     lockedKeys: readonly LockedKey[],
     error: unknown,
   ): Promise<JoinRequest | undefined> {
-    if (!(error instanceof DavitError) || !this.#context.canAsk) return undefined;
+    if (!(error instanceof DavitError) || !this.#context.canPrompt) return undefined;
     const kinds = new Set([error, ...error.details].map(({ kind }) => kind));
     if (kinds.has("abandoned_node") && request.takeOver !== true)
       return await this.runExclusive(() => this.#confirmTakeOver(request, error));
@@ -44,8 +44,8 @@ export class JoinPrompts {
   }
 
   /** Runs one prompt at a time, and pauses progress output meanwhile. */
-  runExclusive<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
-    return this.#queue.run(() => this.#printer.withOutputPaused(ask));
+  runExclusive<Answer>(prompt: () => Promise<Answer>): Promise<Answer> {
+    return this.#queue.run(() => this.#printer.withOutputPaused(prompt));
   }
 
   async #confirmTakeOver(request: JoinRequest, error: DavitError): Promise<JoinRequest | undefined> {
@@ -54,7 +54,7 @@ export class JoinPrompts {
   }
 
   async #askSudoPassword(request: JoinRequest, wasWrong: boolean): Promise<JoinRequest | undefined> {
-    const retryPrefix = wasWrong ? "that was not it; " : "";
+    const retryPrefix = wasWrong ? "wrong password; " : "";
     const question = `${retryPrefix}sudo password of ${request.user} on ${request.host}: `;
     const sudoPassword = await this.#context.ask(question, { hidden: true });
     return sudoPassword === undefined || sudoPassword === "" ? undefined : { ...request, sudoPassword };

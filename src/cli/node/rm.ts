@@ -12,7 +12,7 @@ import { findBoundVolumes, formatBoundVolumes } from "./bound-volumes.ts";
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
 
 export const nodeRm = buildCommand<Flags, [string], CliContext>({
-  docs: { brief: "remove a node from the cluster, and davit with its containers from the host" },
+  docs: { brief: "remove a node from the cluster, and uninstall davit and its containers from the host" },
   parameters: {
     positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
     flags: {
@@ -27,14 +27,14 @@ export const nodeRm = buildCommand<Flags, [string], CliContext>({
 
 async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: string): Promise<void> {
   const client = await this.client();
-  const removed = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
-  if (removed !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
-    await client("DELETE /v1/removed-nodes/{ref}", { ref: removed.id });
+  const removedNode = (await listIfSupported(client("GET /v1/removed-nodes"))).find((node) => node.name === ref);
+  if (removedNode !== undefined && !(await client("GET /v1/nodes")).some((node) => node.name === ref)) {
+    await client("DELETE /v1/removed-nodes/{ref}", { ref: removedNode.id });
     return printResult(this, `${ref} was removed before; davit leaves its host as it is`);
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
-  if (!yes && this.canAsk && !(await confirmRemoval(this, node, options.volumes)))
+  if (!yes && this.canPrompt && !(await confirmRemoval(this, node, options.volumes)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
   const removeInterruptListener = this.onInterrupt(() => abort.abort());

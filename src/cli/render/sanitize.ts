@@ -4,7 +4,7 @@
 /**
  * Matches davit's own colour codes (color.ts). Because of the capture group, `split` returns them at the odd indexes.
  */
-// eslint-disable-next-line no-control-regex -- the escape character is what is looked for
+// eslint-disable-next-line no-control-regex -- the pattern must match the escape character
 const COLOR_CODES = /(\u001b\[(?:3[1-3]|39|90)m)/;
 const CONTROL_CHARACTERS = /[^\P{Cc}\n\t]/gu;
 

@@ -7,7 +7,7 @@ import { type Paint, paintFor, plain, type Tone } from "./color.ts";
 import { truncate, renderTable } from "./table.ts";
 import { formatAge, shortId, shortImage } from "./units.ts";
 
-/** Longer reasons are shortened; `--json` shows them in full. */
+/** Maximum width of the REASON column. `--json` shows longer reasons in full. */
 const MAX_REASON_COLUMNS = 100;
 
 export function printTasks(context: CliContext, tasks: readonly TaskView[]): void {

@@ -8,7 +8,7 @@ export const USAGE_ORDERS = ["cpu", "memory", "network", "name"] as const;
 export type UsageLayout = { readonly sort: (typeof USAGE_ORDERS)[number]; readonly tasks: boolean };
 
 /** The value to sort by for each --sort order. Rows are sorted in descending order, and ties stay sorted by name. */
-const SORT_KEYS: Readonly<Record<UsageLayout["sort"], (figures: UsageMetrics) => number>> = {
+const SORT_KEYS: Readonly<Record<UsageLayout["sort"], (metrics: UsageMetrics) => number>> = {
   // Rounded as displayed, so that idle rows do not change places.
   cpu: ({ cpuCores = 0 }) => Math.round(cpuCores * 100),
   memory: ({ memoryBytes = 0 }) => memoryBytes,
@@ -17,8 +17,8 @@ const SORT_KEYS: Readonly<Record<UsageLayout["sort"], (figures: UsageMetrics) =>
 };
 const RESOURCE_COLUMNS = ["CPU", "MEMORY", "IN", "OUT"];
 
-export function missingNodeWarnings({ missing }: UsageView): readonly string[] {
-  return missing.map(({ node, reason }) => `warning: ${node} is not included: ${reason}`);
+export function missingNodeWarnings({ missing: missingNodes }: UsageView): readonly string[] {
+  return missingNodes.map(({ node, reason }) => `warning: ${node} is not included: ${reason}`);
 }
 
 export function usageLines(usage: UsageView, layout: UsageLayout): readonly string[] {

@@ -50,6 +50,7 @@ const serviceLs = buildCommand<LsFlags, [], CliContext>({
   },
 });
 
+/** Renders the table of services. `asleep` means that the service is scaled to zero. */
 export function renderServices(services: readonly ServiceView[]): string {
   const rows = services.map((service) => [
     shortId(service.id),
@@ -181,9 +182,9 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     if (Object.keys(patch).length === 0)
       throw new DavitError("invalid_input", "nothing to change: give --image, --env-add, --env-rm or --force");
     const client = await this.client();
-    const before = await client("GET /v1/services/{ref}", { ref });
+    const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
-    if (service.index === before.index)
+    if (service.index === serviceBeforeUpdate.index)
       printResult(this, `nothing to change: ${service.name} is already like this (version ${service.version})`);
     else if (flags.force && Object.keys(patch).length === 1)
       printResult(this, `replacing the tasks of ${service.name}`);
@@ -245,7 +246,7 @@ const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliCon
   docs: {
     brief: "show for each node whether it can run a service's task, and why",
     fullDescription:
-      "Shows where the scheduler would place the service's waiting task, or one more task if none is waiting. Nodes that can run it come first, the best one at the top. Each has several scores, the most important at the left. Lower is better.",
+      "Shows where the scheduler would place the service's waiting task, or one more task if none is waiting. Eligible nodes are listed first, with the best node at the top. Each node has several scores, in order of importance. Lower is better.",
   },
   parameters: {
     positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
@@ -265,7 +266,8 @@ function renderExplanation({ summary, waiting, nodes }: ServiceExplainView): str
     return `${tasks.length} ${tasks.length === 1 ? "task waits" : "tasks wait"}: ${reason} (${names})`;
   });
   const [first] = waiting;
-  // The summary describes only one task, so a reason that all waiting tasks share replaces it.
+  // The summary describes only one task. If several tasks wait for the same reason, print that reason instead of the
+  // summary.
   const isSharedReason = waiting.length === 1 && first !== undefined && summary.endsWith(first.reason);
   const lines = isSharedReason
     ? first.tasks.length > 1

@@ -97,8 +97,8 @@ async function findRunningTask(client: DavitClient, ref: string): Promise<TaskVi
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
     return [await client("GET /v1/tasks/{ref}", { ref }).catch(() => Promise.reject(error))];
   });
-  const running = tasks.find((task) => task.state === "running" && task.unseenSince === undefined);
-  if (running !== undefined) return running;
+  const runningTask = tasks.find((task) => task.state === "running" && task.unseenSince === undefined);
+  if (runningTask !== undefined) return runningTask;
   throw new DavitError("unavailable", `cannot run the command in ${ref}: none of its tasks is running`, {
     hint: `davit service ps ${ref} shows why`,
   });

@@ -136,9 +136,14 @@ async function build(
     );
     return { image };
   }
-  const { clusterPlatforms, describePushed, nodePlatforms, pushLocalImage } = await import("../image/push.ts");
-  // Build for the nodes' platform if they all have the same one. On a laptop with another architecture, docker's
-  // default would run on no node.
+  const {
+    clusterPlatforms,
+    describePushedImage: describePushed,
+    nodePlatforms,
+    pushLocalImage,
+  } = await import("../image/push.ts");
+  // Build for the nodes' platform if all nodes share it. On a laptop with another architecture, an image for docker's
+  // default platform would run on no node.
   const [platform, ...otherPlatforms] = (await (hasRegistry ? nodePlatforms : clusterPlatforms)(context)).keys();
   const platformOption = platform === undefined || otherPlatforms.length > 0 ? {} : { platform };
   printInfo(context, `${service}: building ${image}`);
@@ -152,9 +157,9 @@ async function build(
   const digests = new Map<string, string | undefined>();
   for (const name of registryNames(spec))
     digests.set(normalizeImageName(name), await pushToRegistry(context, service, name));
-  const [pushed] = hasRegistry ? [] : await pushLocalImage(context, image, { stack });
-  if (pushed !== undefined) printInfo(context, `${service}: ${describePushed(pushed)}`);
-  return { image: pushed?.reference ?? image, digests };
+  const [pushedImage] = hasRegistry ? [] : await pushLocalImage(context, image, { stack });
+  if (pushedImage !== undefined) printInfo(context, `${service}: ${describePushed(pushedImage)}`);
+  return { image: pushedImage?.reference ?? image, digests };
 }
 
 /** Pushes an image and returns its digest. Other programs installed as `docker` may print no digest. */

@@ -28,7 +28,7 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
   docs: {
     brief: "deploy or update a stack from Compose files",
     fullDescription:
-      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and those that are no longer in the files are removed: --dry-run shows it all. Without --name the stack is called like the directory. Ctrl-C stops the waiting, not the deployment.",
+      "Deploys or updates a stack from Compose files. Unchanged services are not touched, and services that are no longer in the files are removed. --dry-run shows the plan. Without --name the stack is named after the directory. Ctrl-C stops the waiting, not the deployment.",
   },
   parameters: {
     aliases: { f: "file" },
@@ -53,8 +53,8 @@ export const deploy = buildCommand<DeployFlags, [], CliContext>({
     } = await readCompose(this, flags, async () => {
       const client = await this.client();
       const volumes = await client("GET /v1/volumes");
-      return (name, folder, declared) =>
-        volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declared));
+      return (name, folder, declaredName) =>
+        volumes.some((volume) => volume.stack === name && (volume.folder === folder || volume.name === declaredName));
     });
     const stack = await buildImages(this, loadedStack, builds, flags);
     const secretValues = await readSecrets(this, secrets);

@@ -12,15 +12,15 @@ export function parsePushedDigest(output: string): string | undefined {
 }
 
 /**
- * Returns the digest that `service` uses when `image` is not rebuilt. A service that already uses this tag keeps its
- * reference, with or without a digest. Any other service gets the digest of one that uses the tag.
+ * Returns the digest that `service` uses when `image` is not rebuilt. If the service already uses this tag, it keeps
+ * its reference, with or without a digest. Otherwise it gets the digest from another service with this tag.
  */
 export function deployedDigest(
-  deployed: readonly DeployedService[],
+  deployedServices: readonly DeployedService[],
   service: string,
   image: string,
 ): string | undefined {
-  const servicesWithTag = deployed
+  const servicesWithTag = deployedServices
     .map((deployedService) => ({ service: deployedService.name, ...splitDigest(deployedService.image) }))
     .filter(({ name }) => normalizeImageName(name) === normalizeImageName(image));
   return (

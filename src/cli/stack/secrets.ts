@@ -13,8 +13,8 @@ import type { CliContext } from "../context.ts";
 type Program = { readonly argv: readonly string[]; readonly directory: string };
 
 /**
- * Runs the programs one at a time, because each may prompt for a passphrase. Throws `invalid_input` if one returns no
- * valid value.
+ * Reads the secrets in order, because each program may prompt for a passphrase. Throws `invalid_input` if a program
+ * returns no valid value.
  */
 export async function readSecrets(
   context: CliContext,
@@ -24,7 +24,7 @@ export async function readSecrets(
   for (const source of sources) {
     const bytes = await readSecretValue(context, source);
     const problem = secretValueProblem(bytes);
-    if (problem !== undefined) throw secretReadError(source, `its value ${problem}`, "look at what the program prints");
+    if (problem !== undefined) throw secretReadError(source, `its value ${problem}`, "check the program's output");
     const labels = Object.keys(source.labels).length === 0 ? {} : { labels: source.labels };
     secrets.push({ name: source.name, ...labels, data: Buffer.from(bytes).toString("base64") });
   }

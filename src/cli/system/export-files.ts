@@ -9,13 +9,16 @@ import { HEADER_LINE, printManifest, printNotes } from "../../kubernetes/print.t
 
 const NOTES_FILE = "notes.txt";
 
-/** Returns the names of files from an earlier export that are no longer needed. Throws `already_exists` before anything is written. */
+/**
+ * Writes the files, and returns the names of stale files from an earlier export. If a file would overwrite a user's
+ * file, throws `already_exists` before anything is written.
+ */
 export function writeManifests(
   cwd: string,
   outputDir: string,
   manifests: readonly Manifest[],
   notes: readonly Note[],
-): { readonly stale: readonly string[] } {
+): { readonly staleFiles: readonly string[] } {
   const directory = resolve(cwd, outputDir);
   const files = new Map(
     manifests.map((manifest) => [
@@ -33,7 +36,7 @@ export function writeManifests(
     if (conflictingFiles.length > 0) throw conflictingFilesError(outputDir, conflictingFiles);
     mkdirSync(directory, { recursive: true });
     for (const [file, content] of files) writeFileSync(join(directory, file), content);
-    return { stale: exportedFiles.filter((file) => !files.has(file)).sort() };
+    return { staleFiles: exportedFiles.filter((file) => !files.has(file)).sort() };
   } catch (error) {
     if (error instanceof DavitError) throw error;
     throw new DavitError("storage_failed", `cannot write ${outputDir}: ${reasonOf(error)}`, {

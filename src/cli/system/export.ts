@@ -40,7 +40,7 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
   docs: {
     brief: "convert a stack to Kubernetes manifests",
     fullDescription:
-      "Converts a stack to Kubernetes manifests and prints them. What cannot be converted is listed on standard error and at the top of the manifests. docs/kubernetes.md shows how each part of a stack is converted.",
+      "Converts a stack to Kubernetes manifests and prints them. Settings that cannot be converted are listed on standard error and at the top of the manifests. docs/kubernetes.md shows how each part of a stack is converted.",
   },
   parameters: {
     aliases: { f: "file", o: "output" },
@@ -128,7 +128,7 @@ async function outputManifests(context: CliContext, flags: Flags, { manifests, n
   if (flags.output === undefined) context.process.stdout.write(printManifests(manifests, notes));
   else {
     const { writeManifests } = await import("./export-files.ts");
-    const { stale } = writeManifests(context.cwd, flags.output, manifests, notes);
+    const { staleFiles: stale } = writeManifests(context.cwd, flags.output, manifests, notes);
     for (const name of stale)
       printInfo(
         context,

@@ -19,7 +19,10 @@ import { type CliContext, printResult } from "../context.ts";
 import { PACKAGED_BINARY } from "./unit.ts";
 
 const DEFAULT_PATH = "/usr/local/bin/davit";
-/** Used if the default path is a symlink, which means that another installer, usually npm, owns it. */
+/**
+ * The install path if the default path is a symlink. A symlink means that another installer, usually npm, owns the
+ * default path.
+ */
 const FALLBACK_PATH = "/usr/local/lib/davit/davit";
 const AGENT_BINARY_PATTERN = /^davit-linux-(x64|arm64)$/;
 
@@ -65,7 +68,7 @@ function hasSameContent(path: string, otherPath: string): boolean {
 
 /**
  * Removes the binaries of an earlier `davit install`, which would shadow the package's binary in PATH. `unit` is the
- * text of the unit that started them.
+ * text of the systemd unit that started them.
  */
 export function removeInstalledBinaries(context: CliContext, unit: string): void {
   const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unit.includes(`ExecStart=${candidate} `));

@@ -90,8 +90,8 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   const isNew = !existsSync(`${dataDir}/davit.db`);
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
   writeFileIfChanged(this, OPTIONS_FILE, options);
-  // The options file is written before the unit: a unit of version 0.1.0 contains its own options, and stays valid
-  // until it is replaced.
+  // The options file is written before the systemd unit. A unit from version 0.1.0 contains its own options, so it
+  // stays valid until it is replaced.
   if (binary !== PACKAGED_BINARY) writeFileIfChanged(this, UNIT_PATH, renderUnit(binary));
   else if (previousUnit !== "") rmSync(UNIT_PATH);
   const socket = `${dataDir}/davit.sock`;
@@ -115,7 +115,8 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
 }
 
 /**
- * Restores the previous unit when the package's binary fails to start the coordinator, for example because it is older.
+ * Restores the previous unit after the package's binary has failed to start the coordinator, for example because that
+ * binary is older.
  */
 function restorePreviousUnit(context: CliContext, unit: string): void {
   writeFileIfChanged(context, UNIT_PATH, unit);

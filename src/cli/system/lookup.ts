@@ -11,7 +11,7 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
   docs: {
     brief: "show the address of a service, and which of its tasks get new connections",
     fullDescription:
-      "Shows the address of a service, and which of its tasks get new connections. The column TRAFFIC says yes if the task gets new connections, waiting if it is not ready or its node is lost, and no if it is stopping. If no task is ready, tasks that were ready when their node was lost still get them.",
+      "Shows the address of a service, and which of its tasks get new connections. The column TRAFFIC says yes if the task gets new connections, waiting if it is not ready or its node is lost, and no if it is stopping. If no task is ready, connections go to the tasks that were ready when their node was lost.",
   },
   parameters: {
     positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
@@ -25,6 +25,7 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
   },
 });
 
+/** Labels for an endpoint's load-balancing state: "in" rotation, "waiting" until it is ready, or "out" of rotation. */
 const TRAFFIC_LABELS = { in: "yes", waiting: "waiting", out: "no" } as const;
 
 export function renderEndpoints({ service, address, ports, endpoints }: EndpointsView, paint: Paint = plain): string {

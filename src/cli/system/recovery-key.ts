@@ -9,9 +9,9 @@ import { formatAge, formatBytes } from "../render/units.ts";
 
 export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: {
-    brief: "print the key that opens the copies of the coordinator's state on the nodes",
+    brief: "print the key that decrypts the coordinator's state backups on the nodes",
     fullDescription:
-      "The coordinator sends encrypted copies of its state to all nodes. This key opens them, also when the coordinator is lost: davit up --restore-from user@node. Keep it outside of the cluster. Whoever has it and root on one node controls the cluster. Only the key goes to standard output; the copies are listed on standard error.",
+      "The coordinator sends encrypted backups of its state to all nodes. This key decrypts them, even if the coordinator is lost: davit up --restore-from user@node. Keep it outside of the cluster. Anyone with this key and root access to one node controls the cluster. Only the key goes to standard output; the backups are listed on standard error.",
   },
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {
@@ -22,8 +22,9 @@ export const recoveryKey = buildCommand<{ readonly json: boolean }, [], CliConte
   },
 });
 
-function renderStateBackups({ copies }: RecoveryView, nowMs: number): string {
-  const rows = copies.map(({ node, at, sizeBytes = 0, problem = "" }) =>
+/** Renders the table of state backups, which the API calls `copies`. */
+function renderStateBackups({ copies: backups }: RecoveryView, nowMs: number): string {
+  const rows = backups.map(({ node, at, sizeBytes = 0, problem = "" }) =>
     at === undefined
       ? [node, "-", "-", problem || "not sent yet"]
       : [node, `${formatAge(at, nowMs)} ago`, formatBytes(sizeBytes), problem],

@@ -1,5 +1,5 @@
-// Defines `davit restore`, which restores the coordinator from a backup, on the same or another machine. It shows what
-// the nodes run that is not in the backup, and asks once for confirmation.
+// Defines `davit restore`, which restores the coordinator from a backup, on the same or another machine. It lists the
+// running tasks that are not in the backup, and asks once for confirmation.
 
 import { existsSync, readFileSync } from "node:fs";
 import { homedir, networkInterfaces } from "node:os";
@@ -27,28 +27,34 @@ type Flags = {
   readonly dataDir?: string;
   readonly force: boolean;
   readonly yes: boolean;
+  /** Hidden flag: the restore is part of `davit up --restore-from`. */
   readonly isForUp: boolean;
 };
 
-/** Errors that only mean that an earlier run already restored the data. */
+/** Error codes that only indicate that an earlier run has already restored the data. */
 const ALREADY_RESTORED_CODES: readonly ErrorCode[] = ["already_exists"];
 /**
- * Errors that `davit up --restore-from` ignores: it also starts with the existing data if that is newer than the
- * backup.
+ * Error codes that `davit up --restore-from` ignores. If the existing data is newer than the backup, the coordinator
+ * starts with the existing data.
  */
 const IGNORED_CODES_FOR_UP: readonly ErrorCode[] = ["already_exists", "out_of_sequence"];
 
 export const restore = buildCommand<Flags, [string?], CliContext>({
   docs: {
-    brief: "start the coordinator's data from a backup, also on another machine",
+    brief: "restore the coordinator's data from a backup, on this or another machine",
     fullDescription:
-      "Puts the state of a file of davit backup in place, and makes the nodes accept it. Containers keep running, also those that were started after the backup: davit shows what becomes of them and asks once. If davit runs as a systemd service here (run the command with sudo), the service is restarted with this state. Otherwise start it with davit up. With --from, the state comes from the newest encrypted copy on a node. Without FILE and --from, the present data stays and the nodes accept it, for example after the coordinator's machine was set back to a snapshot.",
+      "Restores the state from a file that davit backup wrote, and makes the nodes accept it. Containers keep running, including those started after the backup: davit shows what will happen to them and asks once. If davit runs as a systemd service here (run the command with sudo), the service is restarted with this state. Otherwise start it with davit up. With --from, the state comes from the newest encrypted backup on a node. Without FILE and --from, the current data is kept and the nodes accept it, for example after the coordinator's machine was reverted to a snapshot.",
   },
   parameters: {
     positional: {
       kind: "tuple",
       parameters: [
-        { brief: "file of davit backup; - reads standard input", parse: String, placeholder: "FILE", optional: true },
+        {
+          brief: "file that davit backup wrote; - reads standard input",
+          parse: String,
+          placeholder: "FILE",
+          optional: true,
+        },
       ],
     },
     flags: {
@@ -56,23 +62,23 @@ export const restore = buildCommand<Flags, [string?], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "restore the newest copy of the state that this node keeps, instead of a file; needs the recovery key",
+        brief: "restore the newest state backup on this node, instead of a file; needs the recovery key",
         placeholder: "USER@NODE",
       },
       dataDir: {
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "data directory (default: that of the service, otherwise that of davit up)",
+        brief: "data directory (default: the service's directory, or else the default of davit up)",
         placeholder: "DIR",
       },
       force: {
         kind: "boolean",
-        brief: "replace newer data, and take the nodes from a coordinator that runs",
+        brief: "replace newer data, and take over the nodes from a running coordinator",
         default: false,
       },
       yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
-      isForUp: { kind: "boolean", brief: "davit up continues", default: false, hidden: true },
+      isForUp: { kind: "boolean", brief: "run as part of davit up --restore-from", default: false, hidden: true },
     },
     aliases: { y: "yes" },
   },
@@ -90,8 +96,8 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   if (service === undefined) {
     // Without a terminal, such as in a container, `davit up` continues unconfirmed. This is safe because it does not
     // replace newer data.
-    const yes = flags.yes || (flags.isForUp && !this.canAsk);
-    const isRestored = await restoreData(this, request, yes).catch(
+    const skipConfirmation = flags.yes || (flags.isForUp && !this.canPrompt);
+    const isRestored = await restoreData(this, request, skipConfirmation).catch(
       ignoreErrors(this, flags.isForUp ? IGNORED_CODES_FOR_UP : []),
     );
     if (isRestored && !flags.isForUp) printStartCommand(this, dataDir, backup);
@@ -117,21 +123,21 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
 async function restoreData(
   context: CliContext,
   request: { readonly dataDir: string; readonly force: boolean; readonly backup?: UnpackedBackup },
-  yes: boolean,
+  skipConfirmation: boolean,
 ): Promise<boolean> {
-  const prepared = await (await context.restorer()).prepare(request);
+  const preparedRestore = await (await context.restorer()).prepare(request);
   try {
-    printResult(context, renderPreview(prepared.preview, request.backup));
-    if (!yes && !(await confirmRestore(context))) {
-      await prepared.discard();
+    printResult(context, renderPreview(preparedRestore.preview, request.backup));
+    if (!skipConfirmation && !(await confirmRestore(context))) {
+      await preparedRestore.discard();
       printInfo(context, "nothing was changed");
       return false;
     }
   } catch (error) {
-    await prepared.discard();
+    await preparedRestore.discard();
     throw error;
   }
-  const oldDataPath = await prepared.finish();
+  const oldDataPath = await preparedRestore.finish();
   if (oldDataPath !== undefined) printInfo(context, `the data that was there before is in ${oldDataPath}`);
   return true;
 }
@@ -162,7 +168,9 @@ function renderPreview(
     host,
     tasks === undefined ? `no answer: ${problem}` : tasks === 1 ? "1 task" : `${tasks} tasks`,
   ]);
-  const nodesWithNewerBackup = nodes.filter(({ newerCopy }) => newerCopy !== undefined).map(({ name }) => name);
+  const nodesWithNewerBackup = nodes
+    .filter(({ newerCopy: newerBackup }) => newerBackup !== undefined)
+    .map(({ name }) => name);
   return [
     `${source}, revision ${revision}, cluster ${clusterId}`,
     ...(rows.length === 0 ? ["it has no nodes"] : [renderTable(["NODE", "ADDRESS", "RUNS"], rows)]),
@@ -177,7 +185,7 @@ function renderPreview(
 
 /** Reads the newest state backup from a node, and decrypts it with the recovery key. */
 async function readBackupFromNode(context: CliContext, node: string): Promise<Uint8Array> {
-  const [{ openUserRootShell }, { readStateBackup: readStateCopy }] = await Promise.all([
+  const [{ openUserRootShell }, { readStateBackup }] = await Promise.all([
     import("../../ssh/user-shell.ts"),
     import("../../ssh/state-backup-scripts.ts"),
   ]);
@@ -185,7 +193,7 @@ async function readBackupFromNode(context: CliContext, node: string): Promise<Ui
     Promise.reject(withSshHint(error, node)),
   );
   try {
-    const encryptedBackup = await readStateCopy(shell);
+    const encryptedBackup = await readStateBackup(shell);
     const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.ask("Recovery key: "));
     if (key === undefined)
       throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
@@ -219,13 +227,13 @@ function defaultDataDir({ env }: CliContext): string {
 }
 
 /**
- * Throws if the running coordinator has connected nodes. One without connected nodes (as after an installation), or one
- * that does not respond, is stopped without asking.
+ * Throws if the running coordinator has connected nodes. A coordinator without connected nodes (as after an
+ * installation), or an unresponsive coordinator, is stopped without asking.
  */
 async function throwIfNodesConnected({ env }: CliContext, { dataDir }: InstalledService): Promise<void> {
   const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, env);
   const nodes = await client("GET /v1/nodes").catch(() => []);
-  // A coordinator that its nodes reject has no ready nodes.
+  // If the nodes reject this coordinator, none of them is ready.
   if (!nodes.some(({ presence }) => presence === "ready")) return;
   throw new DavitError("conflict", "cannot restore: the coordinator on this machine is running, with connected nodes", {
     hint: "to replace its state, use --force: davit keeps the old files beside the new ones",
@@ -242,12 +250,12 @@ function restoreServiceOptions(
   );
   const addresses = new Set(["0.0.0.0", "[::]", ...localAddresses]);
   const machine = { hasAddress: (address: string) => addresses.has(address), hasFile: existsSync };
-  const { flags, skipped } = restoredOptions(currentFlags, manifest.options ?? {}, machine);
+  const { flags, skipped: skippedFlags } = restoredOptions(currentFlags, manifest.options ?? {}, machine);
   writeFileIfChanged(context, OPTIONS_FILE, renderOptions(flags));
-  if (Object.keys(skipped).length > 0)
+  if (Object.keys(skippedFlags).length > 0)
     printInfo(
       context,
-      `options of the old machine that do not fit here: ${flagsToArgs(skipped).join(" ")}. Set others with davit install`,
+      `options of the old machine that do not fit here: ${flagsToArgs(skippedFlags).join(" ")}. Set others with davit install`,
     );
 }
 

@@ -12,7 +12,10 @@ import { DATA_DIR, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./
 
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;
 const PACKAGED_UNIT_PATH = `/usr/lib/systemd/system/${UNIT_NAME}`;
-/** Even with a large database, a coordinator responds within about two seconds. */
+/**
+ * How long to wait for the coordinator after it starts. Even with a large database, it responds within about two
+ * seconds.
+ */
 const READY_TIMEOUT_MS = 15_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
@@ -41,7 +44,7 @@ export function isServiceActive(): boolean {
   }
 }
 
-/** Starts the service. After many starts in a short time, systemd refuses further ones until `reset-failed` is run. */
+/** Starts the service. After many starts in a short time, systemd refuses to start it until `reset-failed` is run. */
 export function startService(): void {
   try {
     systemctl("start", UNIT_NAME);

@@ -10,16 +10,16 @@ export type UpFlags = Readonly<Record<string, string>>;
 export const UNIT_NAME = "davit.service";
 /** The binary of the Debian package, which also ships the unit. */
 export const PACKAGED_BINARY = "/usr/lib/davit/davit";
-/** The unit reads this file at each start. */
+/** The file with the coordinator's options. The unit reads it at each start. */
 export const OPTIONS_FILE = "/etc/default/davit";
 /** The default data directory. */
 export const DATA_DIR = INSTALLED_DATA_DIR;
 const OPTIONS_VARIABLE = "DAVIT_OPTIONS";
 
 /**
- * `binary` is the path of davit. Older versions accept the options in the same way. The coordinator starts before an
- * agent on the same machine, and therefore stops after it, so that tasks can move to other nodes when the machine shuts
- * down.
+ * Renders the unit for the davit binary at the path `binary`. The unit also works with older davit versions. The
+ * coordinator starts before an agent on the same machine, and therefore stops after the agent. So tasks can move to
+ * other nodes when the machine shuts down.
  */
 export function renderUnit(binary: string): string {
   return `[Unit]

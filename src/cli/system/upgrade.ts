@@ -7,7 +7,7 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
-import { unknownToAgent } from "../../core/protocol/agent-features.ts";
+import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printInfo, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
@@ -38,8 +38,8 @@ const COORDINATOR_TIMEOUT_MS = 15_000;
 /** How long to wait for nodes to reconnect after a restart of the coordinator. They normally connect within seconds. */
 const NODE_RECONNECT_TIMEOUT_MS = 60_000;
 /**
- * A node that stays silent longer than this without being marked as lost is probably disconnected together with other
- * nodes.
+ * How long to wait for silent nodes to become ready or lost. If it takes longer, several nodes are probably
+ * disconnected at once.
  */
 const SILENT_NODE_TIMEOUT_MS = 15_000;
 const RESUME_HINT = "then run the same command again to continue. davit upgrade --back returns to the previous version";
@@ -65,7 +65,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
       back: { kind: "boolean", brief: "return to the version before the last upgrade", default: false },
       dryRun: { kind: "boolean", brief: "check and show the plan, change nothing", default: false },
       yes: { kind: "boolean", brief: "do not ask for confirmation", default: false },
-      binary: { ...STRING_FLAG, brief: "new davit (default: the one that runs this command)", placeholder: "FILE" },
+      binary: { ...STRING_FLAG, brief: "new davit (default: this binary)", placeholder: "FILE" },
       user: {
         ...STRING_FLAG,
         brief: "SSH user for the nodes (default: the one given to davit node add)",
@@ -178,7 +178,7 @@ async function downgradeCluster(
   facts: CoordinatorFacts,
   upgrader: NodeUpgrader,
 ): Promise<void> {
-  if (facts.unit === "" || !facts.hasPrevious) {
+  if (facts.unit === "" || !facts.hasPreviousBinary) {
     if (facts.unit !== "" && (await hasDifferentBinary(context, flags, facts)))
       return printResult(context, "nothing to do: the coordinator does not run this version of davit");
     throw new DavitError("not_found", "cannot return to the previous version: it is not on the coordinator's machine", {
@@ -191,9 +191,9 @@ async function downgradeCluster(
   const formats = facts.previousFormats;
   const nodes = await listNodesIfReachable(context, facts);
   await checkServicesSupported(context, nodes, formats.protocol);
-  // Agents that report no protocol already have the previous version.
+  // Skip disconnected agents that report no protocol: they already have the previous version.
   const steps = planNodes(nodes).filter(
-    ({ method, node }) => method === "agent" || (method === "away" && node.protocol !== undefined),
+    ({ method, node }) => method === "agent" || (method === "skip" && node.protocol !== undefined),
   );
   const isPackaged = facts.package !== "";
   if (!(await confirmPlan(context, flags, renderPlan(isPackaged ? "package" : "replace", steps)))) return;
@@ -227,7 +227,7 @@ async function hasDifferentBinary(
 async function checkServicesSupported(
   context: CliContext,
   nodes: readonly NodeView[],
-  protocol: number,
+  previousProtocol: number,
 ): Promise<void> {
   if (nodes.length === 0) return;
   const client = await context.client();
@@ -236,9 +236,9 @@ async function checkServicesSupported(
   );
   throwIfProblems(
     services.flatMap(({ name, spec }) => {
-      const unsupportedFeature = unknownToAgent(protocol, spec.template);
+      const unsupportedFeature = findUnsupportedFeature(previousProtocol, spec.template);
       if (unsupportedFeature === undefined) return [];
-      const message = `the previous version does not know ${unsupportedFeature}`;
+      const message = `the previous version does not support ${unsupportedFeature}`;
       return [{ where: name, message, hint: "change or remove the service first" }];
     }),
   );
@@ -250,7 +250,7 @@ async function upgradeNodes(
   steps: readonly NodeStep[],
   isDowngrade: boolean,
 ): Promise<void> {
-  for (const step of steps.filter(({ method }) => method !== "away")) {
+  for (const step of steps.filter(({ method }) => method !== "skip")) {
     try {
       await upgrader.upgrade(step, isDowngrade);
     } catch (error) {
@@ -262,7 +262,7 @@ async function upgradeNodes(
       });
     }
   }
-  const disconnectedNodes = steps.filter(({ method }) => method === "away").map(({ node }) => node.name);
+  const disconnectedNodes = steps.filter(({ method }) => method === "skip").map(({ node }) => node.name);
   if (disconnectedNodes.length > 0)
     printInfo(
       context,
@@ -272,8 +272,8 @@ async function upgradeNodes(
 }
 
 /**
- * Throws unless the coordinator already runs this version. Without root on the coordinator's machine, only nodes can be
- * upgraded, and only to the coordinator's version.
+ * Throws unless the coordinator already runs this version. Without root on the coordinator's machine, this command can
+ * only upgrade nodes to the coordinator's version.
  */
 async function requireSameVersion(context: CliContext): Promise<void> {
   const client = await context.client();
@@ -336,7 +336,7 @@ async function listNodesIfReachable(context: CliContext, { unit }: CoordinatorFa
 async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeView[]): Promise<void> {
   const client = await context.client();
   const expectedNames = nodesBefore.filter(({ presence }) => presence === "ready").map(({ name }) => name);
-  const missing = await poll(context, {
+  const missingNodesOrError = await poll(context, {
     read: () =>
       client("GET /v1/nodes").then(
         (nodes) => nodes.filter(({ name, presence }) => expectedNames.includes(name) && presence !== "ready"),
@@ -345,12 +345,12 @@ async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeV
     isDone: ({ length }) => length === 0,
     timeoutMs: NODE_RECONNECT_TIMEOUT_MS,
   });
-  if (missing.length === 0) return;
+  if (missingNodesOrError.length === 0) return;
   throw new DavitError(
     "timeout",
-    typeof missing === "string"
-      ? `the coordinator does not answer after the upgrade: ${missing}`
-      : `nodes that are not ready after the upgrade: ${missing.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
+    typeof missingNodesOrError === "string"
+      ? `the coordinator does not answer after the upgrade: ${missingNodesOrError}`
+      : `nodes that are not ready after the upgrade: ${missingNodesOrError.map(({ name, message }) => `${name} (${message})`).join(", ")}`,
     { hint: `see journalctl -u davit on the coordinator's machine; ${RESUME_HINT}` },
   );
 }
@@ -362,7 +362,7 @@ async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeV
 async function areNodesUpToDate(context: CliContext, steps: readonly NodeStep[]): Promise<boolean> {
   const { version, protocol } = await (await context.client())("GET /v1/version");
   return steps.every(
-    ({ node, method }) => method === "away" || (node.agentVersion === version && node.protocol === protocol),
+    ({ node, method }) => method === "skip" || (node.agentVersion === version && node.protocol === protocol),
   );
 }
 

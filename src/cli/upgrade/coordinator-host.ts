@@ -68,7 +68,7 @@ export type CoordinatorFacts = {
   readonly binary: string;
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
-  readonly hasPrevious: boolean;
+  readonly hasPreviousBinary: boolean;
   /** The formats that the installed and the previous binary support. */
   readonly installedFormats: Formats;
   readonly previousFormats: Formats;
@@ -79,7 +79,7 @@ export type CoordinatorFacts = {
   readonly machine: string;
 };
 
-/** The script hashes binaries of 120 MB, which is slow on a busy host. */
+/** Timeout of the inspection script. It hashes binaries of 120 MB, which is slow on a busy host. */
 const INSPECT_TIMEOUT_MS = 180_000;
 
 /**
@@ -143,7 +143,7 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
     runningHash: fact("running"),
     binary: fact("binary"),
     installedHash: fact("installed"),
-    hasPrevious: fact("previous") !== "",
+    hasPreviousBinary: fact("previous") !== "",
     installedFormats: parseFormats(fact("installedFormats")),
     previousFormats: parseFormats(fact("previousFormats")),
     package: fact("package"),
@@ -189,7 +189,7 @@ for other in "$(dirname "$binary")"/davit-linux-*.previous; do [ ! -e "$other" ]
 mv -f "$binary.previous" "$binary"
 systemctl start "$unit"`;
 
-/** Starts the previous version with the current data. */
+/** Restores the previous binary and starts it with the current data. */
 export async function downgradeCoordinator(
   shell: HostCommands,
   { binary, unit, dataDir }: CoordinatorFacts,

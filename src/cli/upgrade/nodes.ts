@@ -31,8 +31,8 @@ export class NodeUpgrader {
   }
 
   /**
-   * Returns a problem for each node that needs an SSH login but has no key available. Whether a key is accepted only
-   * shows at login.
+   * Returns a problem for each node that needs an SSH login but has no key available. It does not check whether the
+   * node accepts the key.
    */
   async findLoginProblems(steps: readonly NodeStep[]): Promise<readonly ErrorDetail[]> {
     const problems: ErrorDetail[] = [];
@@ -50,9 +50,9 @@ export class NodeUpgrader {
   }
 
   /** Resolves when the node is ready with the new agent. Rejects with the coordinator's error. */
-  async upgrade({ node, method }: NodeStep, previous: boolean): Promise<void> {
+  async upgrade({ node, method }: NodeStep, isDowngrade: boolean): Promise<void> {
     const client = await this.#context.client();
-    const versionOption = previous ? { previous } : {};
+    const versionOption = isDowngrade ? { previous: isDowngrade } : {};
     const onProgress = (progress: Parameters<JoinProgressPrinter["step"]>[1]): void =>
       this.#printer.step(node.name, progress);
     try {
@@ -114,12 +114,12 @@ async function readJoinUsers(client: DavitClient): Promise<ReadonlyMap<string, s
   const users = new Map<string, string>();
   for (let since = 0; ;) {
     const page = await client("GET /v1/audit", { since });
-    const last = page.at(-1);
-    if (last === undefined) return users;
+    const lastEntry = page.at(-1);
+    if (lastEntry === undefined) return users;
     for (const { action, subject, message } of page) {
       const user = action === "node.add" ? /^joined ([^@\s]+)@/.exec(message)?.[1] : undefined;
       if (user !== undefined) users.set(subject, user);
     }
-    since = last.seq;
+    since = lastEntry.seq;
   }
 }

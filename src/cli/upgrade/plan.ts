@@ -11,14 +11,17 @@ const RESERVED_DISK_BYTES = 64 * 1024 * 1024;
 /** A binary to install. */
 export type TargetBinary = { readonly path: string; readonly sha256: string; readonly bytes: number };
 
-/** `restart`: the new binary is installed already, but the old one is still running. */
+/**
+ * The action for the coordinator. `restart` means that the new binary is already installed, but the old binary is still
+ * running.
+ */
 export type CoordinatorStep = "none" | "restart" | "replace";
 
 /**
- * `agent`: upgrade through the agent, with the cluster's key. `login`: upgrade over SSH as a user, because the agent is
- * too old. `away`: skip the node, because it is disconnected.
+ * How a node is upgraded. `agent`: through the agent, with the cluster's key. `login`: over SSH as a user, because the
+ * agent is too old. `skip`: not at all, because the node is disconnected.
  */
-export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "login" | "away" };
+export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "login" | "skip" };
 
 /** Decides what to do with the coordinator, or returns why it cannot be upgraded. */
 export function planCoordinator(
@@ -56,14 +59,14 @@ export function planCoordinator(
 export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
   const steps = nodes.map((node): NodeStep => {
     // An agent that is incompatible with the coordinator can still be replaced over SSH.
-    if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "login" : "away" };
+    if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "login" : "skip" };
     return { node, method: (node.protocol ?? 1) > 1 ? "agent" : "login" };
   });
   return steps.toSorted((a, b) => rank(a) - rank(b) || (a.node.name < b.node.name ? -1 : 1));
 }
 
 function rank({ method }: NodeStep): number {
-  return method === "away" ? 1 : 0;
+  return method === "skip" ? 1 : 0;
 }
 
 /** Returns the problems on nodes: no binary for the architecture, or too little disk space. */
@@ -72,7 +75,7 @@ export function findNodeProblems(
   targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
 ): readonly ErrorDetail[] {
   return steps.flatMap(({ node, method }): readonly ErrorDetail[] => {
-    if (method === "away") return [];
+    if (method === "skip") return [];
     const architecture = architectureOf(node.platform.arch);
     const target = targets.get(architecture);
     if (target === undefined)

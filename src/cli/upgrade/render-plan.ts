@@ -12,8 +12,8 @@ const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", stri
 
 const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
   agent: "replace and restart the agent, unless it already has this version",
-  login: "the same, over SSH with your keys",
-  away: "not connected: skip",
+  login: "replace and restart the agent over SSH, with your keys",
+  skip: "not connected: skip",
 };
 
 export function renderPlan(step: keyof typeof COORDINATOR_STEP_LABELS, steps: readonly NodeStep[]): string {

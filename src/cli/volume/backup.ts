@@ -38,7 +38,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
   docs: {
     brief: "back up a volume now, and wait until it is done",
     fullDescription:
-      "Services keep running. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can name the place, a schedule, and commands to run before and after: see docs/volume-backups.md.",
+      "Services keep running. The first backup copies everything, later ones only what has changed. Example: davit volume backup shop_data --to n2:/srv/backups. A Compose file can set the repository, a schedule, and commands to run before and after: see docs/volume-backups.md.",
   },
   parameters: {
     positional: VOLUME_ARGUMENT,
@@ -48,12 +48,13 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
         parse: String,
         optional: true,
         brief:
-          "where to: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups go there too",
+          "backup repository: NODE:/PATH, /PATH, sftp:USER@HOST:/PATH or s3:https://HOST/BUCKET; later backups also use it",
         placeholder: "PLACE",
       },
       verify: {
         kind: "boolean",
-        brief: "make no backup: restore the newest one beside the volume, compare them, and delete the copy",
+        brief:
+          "verify the newest backup instead: restore it beside the volume, compare them, and delete the restored data",
         default: false,
       },
       ...BACKUP_WAIT_FLAGS,
@@ -76,7 +77,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
   docs: {
     brief: "replace the data of a volume with a backup",
     fullDescription:
-      "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another one, with the backup.",
+      "The backup is copied beside the volume while its services run. Then they stop, and start again with the restored data. If the node of a volume is lost, --node starts its services on another node, from the backup.",
   },
   parameters: {
     positional: VOLUME_ARGUMENT,
@@ -88,7 +89,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
         brief: "ID of the backup (default: the newest)",
         placeholder: "ID",
       },
-      node: { ...NODE_FLAG, brief: "node to restore it to (default: the one that has the volume)" },
+      node: { ...NODE_FLAG, brief: "node to restore it to (default: the volume's current node)" },
       yes: { kind: "boolean", brief: "do not ask", default: false },
       ...BACKUP_WAIT_FLAGS,
     },
@@ -195,12 +196,12 @@ async function waitForRun(
     isDone: hasRunEnded,
     describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
     timeoutMs: flags.timeout,
-    operation: "this",
+    operation: "the operation",
     progressCommand: `davit volume inspect ${ref}`,
   });
   if (backup === undefined) return false;
   if (!hasRunEnded(backup))
-    throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it is not over yet`, {
+    throw new DavitError("timeout", `${backup.run?.kind} of ${ref}: it has not finished yet`, {
       hint: `it continues in the background: davit volume inspect ${ref}`,
     });
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
@@ -214,7 +215,7 @@ export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
   const { lastAt, failures = [], run } = backup;
   const failure = failures.find((candidate) => isCurrentFailure(candidate, backup));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
-  if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next one waits"}`;
+  if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next backup is waiting"}`;
   return failure === undefined
     ? age
     : `${age}, ${failure.kind} failed: ${truncate(failure.message, MAX_MESSAGE_COLUMNS)}`;

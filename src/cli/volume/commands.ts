@@ -52,18 +52,33 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   },
 });
 
+/**
+ * Renders the table of volumes. In the API, `copy` is the volume's replica, and `oldOn` lists the nodes with stale
+ * data. `replaced` marks a volume that holds the data from before an import or restore.
+ */
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
   const rows = volumes.map(
-    ({ name, driver, nodes, removedNodes = [], copy, oldOn = [], services = [], backup, replaced, transfer }) => {
+    ({
+      name,
+      driver,
+      nodes,
+      removedNodes = [],
+      copy,
+      oldOn: staleDataNodes = [],
+      services = [],
+      backup,
+      replaced,
+      transfer,
+    }) => {
       const replicaNodes = copy === undefined ? [] : [copy.node];
       const locations = [
         ...nodes,
         ...removedNodes.map((node) => `${node} (removed)`),
         ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
-        ...oldOn.map((node) => `${node} (old copy)`),
+        ...staleDataNodes.map((node) => `${node} (old copy)`),
         ...(transfer === undefined ? [] : [renderTransferTarget(transfer)]),
       ];
-      const sizeCells = [...nodes, ...replicaNodes, ...oldOn].map((node) => renderSize(sizes, name, node));
+      const sizeCells = [...nodes, ...replicaNodes, ...staleDataNodes].map((node) => renderSize(sizes, name, node));
       return [
         name,
         driver,
@@ -134,15 +149,15 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
   },
   async func({ keepData, detach, timeout }, ...refs) {
     const client = await this.client();
-    const removed = new Set<string>();
+    const removedNames = new Set<string>();
     for (const ref of refs) {
       const { id, name, external } = await client("GET /v1/volumes/{ref}", { ref });
       const keepsData = keepData || external;
       await client("DELETE /v1/volumes/{ref}", { ref: id, data: !keepsData });
       printResult(this, `removed volume ${name}${keepsData ? "; its data stays" : ""}`);
-      removed.add(name);
+      removedNames.add(name);
     }
-    if (!keepData && !detach) await waitForDeletions(this, ({ volume }) => removed.has(volume), timeout);
+    if (!keepData && !detach) await waitForDeletions(this, ({ volume }) => removedNames.has(volume), timeout);
   },
 });
 
@@ -301,14 +316,14 @@ export async function waitForDeletions(
   timeoutMs: number,
 ): Promise<void> {
   const client = await context.client();
-  const remaining = await waitForChange<readonly VolumeDeletionView[]>(context, {
+  const remainingDeletions = await waitForChange<readonly VolumeDeletionView[]>(context, {
     read: async () => (await listIfSupported(client("GET /v1/volume-deletions"))).filter(matches),
     isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
     timeoutMs,
     operation: "the deletion",
     progressCommand: "davit volume ls",
   });
-  for (const line of renderDeletions(remaining ?? [])) printInfo(context, line);
+  for (const line of renderDeletions(remainingDeletions ?? [])) printInfo(context, line);
 }
 
 /** davit volume promote VOLUME: starts the volume's services from its volume replica. */
@@ -316,7 +331,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   docs: {
     brief: "start the services of a volume from its second copy, because its node is lost",
     fullDescription:
-      "For volumes with x-davit.copies: 2. Says how old the copy is, and asks. What was written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume forget.",
+      "For volumes with x-davit.copies: 2. Shows the age of the copy and asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume forget.",
   },
   parameters: {
     positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
@@ -325,14 +340,14 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   },
   async func({ yes }, ref) {
     const client = await this.client();
-    const { id, name, copy, nodes } = await client("GET /v1/volumes/{ref}", { ref });
-    if (copy?.at !== undefined) {
-      const age = formatAge(copy.at, this.nowMs());
+    const { id, name, copy: replica, nodes } = await client("GET /v1/volumes/{ref}", { ref });
+    if (replica?.at !== undefined) {
+      const age = formatAge(replica.at, this.nowMs());
       printInfo(
         this,
-        `the copy of ${name} on ${copy.node} is ${age} old: what was written later is only on ${nodes.join()}`,
+        `the copy of ${name} on ${replica.node} is ${age} old: what was written later is only on ${nodes.join()}`,
       );
-      if (!yes && this.canAsk && !(await askYesNo(this, "Use the copy?")))
+      if (!yes && this.canPrompt && !(await askYesNo(this, "Use the copy?")))
         return printInfo(this, "nothing was changed");
     }
     const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);

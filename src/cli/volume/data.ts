@@ -131,14 +131,17 @@ export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], Cli
   docs: {
     brief: "move a volume and its services to another node",
     fullDescription:
-      "Most of the data is copied while the services run. Then they stop, the rest is copied and compared, and they start on the new node. Volumes that one service mounts move together. An interrupted move continues automatically. To cancel a move, move the volume to the node that has the data now. The old copy stays until davit volume prune.",
+      "Most of the data is copied while the services run. Then they stop, the rest is copied and compared, and they start on the new node. All volumes of the same service are moved together. An interrupted move continues automatically. To cancel a move, move the volume to the node that has the data now. The old copy stays until davit volume prune.",
   },
   parameters: {
     positional: {
       kind: "tuple",
       parameters: [
         ...oneRef("VOLUME", "name, ID or start of the ID", volumeNames).parameters,
-        { ...oneRef("NODE", "the new node; default: the best one", nodeNames).parameters[0], optional: true },
+        {
+          ...oneRef("NODE", "the new node; default: chosen by the scheduler", nodeNames).parameters[0],
+          optional: true,
+        },
       ],
     },
     flags: TRANSFER_WAIT_FLAGS,
@@ -178,7 +181,7 @@ export async function waitForTransfer(
     isDone: ({ transfer }) => transfer === undefined || hasFailedRepeatedly(transfer),
     describe: (volume) => describeTransfer(volume, sleeping),
     timeoutMs: flags.timeout ?? Infinity,
-    operation: "this",
+    operation: "the transfer",
     progressCommand: `davit volume inspect ${name}`,
   });
   if (transferred === undefined) return false;

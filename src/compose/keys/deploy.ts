@@ -26,7 +26,7 @@ export const DEPLOY_KEYS: KeyTable = {
   [`${DEPLOY}.resources`]: davit,
   [`${DEPLOY}.resources.limits`]: davit,
   ...rowsUnder(`${DEPLOY}.resources.limits`, keyRow("engine"), "cpus memory pids"),
-  [`${DEPLOY}.resources.reservations`]: keyRow("davit", "what the scheduler reserves on the node"),
+  [`${DEPLOY}.resources.reservations`]: keyRow("davit", "resources that the scheduler reserves on the node"),
   ...rowsUnder(`${DEPLOY}.resources.reservations`, davit, "cpus memory"),
   [`${DEPLOY}.resources.reservations.generic_resources`]: keyRow("davit", "", { merge: "unique" }),
   [`${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`]: davit,

@@ -26,6 +26,7 @@ type FieldMappings = {
   readonly container?: FieldOf<ContainerSpec>;
   readonly template?: FieldOf<TaskTemplate>;
   readonly placement?: FieldOf<PlacementSpec>;
+  /** The service's endpoint settings, which the spec stores under `reach`. */
   readonly reach?: FieldOf<EndpointSpec>;
   readonly spec?: FieldOf<ServiceSpec>;
 };

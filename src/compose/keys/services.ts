@@ -38,14 +38,14 @@ import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
 const engine = keyRow("engine");
 const davit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });
-const windowsOnly = "it is only for Windows containers";
-const buildElsewhere = keyRow("refused", "build and push the image with docker buildx, and leave build out");
-const oneInterface = "a task has only one network interface";
+const windowsOnlyNote = "it is only for Windows containers";
+const unsupportedBuildOption = keyRow("refused", "build and push the image with docker buildx, and leave build out");
+const singleInterfaceNote = "a task has only one network interface";
 const staticAddress = keyRow(
   "ignored",
-  "davit assigns the addresses; if the file uses this one elsewhere, write the service's name there",
+  "davit assigns the addresses; if the file uses this address elsewhere, write the service's name there",
 );
-const S = "services.*";
+const SERVICE = "services.*";
 
 const DIRECT_KEYS = {
   annotations: keyRow("engine", "Docker 24 or newer on the nodes", { merge: "named", runtime: ["annotations", mapOf] }),
@@ -53,7 +53,7 @@ const DIRECT_KEYS = {
   blkio_config: keyRow("engine", "", { runtime: ["blkio", readBlockIo] }),
   build: keyRow(
     "davit",
-    "davit deploy --build builds the image and sends it to the cluster, or to the registry that image: names",
+    "davit deploy --build builds the image and sends it to the cluster, or to the registry in its image name",
     {
       merge: "build",
     },
@@ -67,8 +67,8 @@ const DIRECT_KEYS = {
     merge: "configs",
   }),
   container_name: keyRow("davit", "a DNS name for other services; the container itself is called service.slot.id"),
-  cpu_count: keyRow("refused", `${windowsOnly}; use cpus`),
-  cpu_percent: keyRow("refused", `${windowsOnly}; use cpus`),
+  cpu_count: keyRow("refused", `${windowsOnlyNote}; use cpus`),
+  cpu_percent: keyRow("refused", `${windowsOnlyNote}; use cpus`),
   cpu_period: keyRow("engine", "", { runtime: ["cpuPeriodUs", readMicros] }),
   cpu_quota: keyRow("engine", "", { runtime: ["cpuQuotaUs", readMicros] }),
   cpu_rt_period: keyRow("engine", "", { runtime: ["cpuRealtimePeriodUs", readMicros] }),
@@ -76,7 +76,7 @@ const DIRECT_KEYS = {
   cpu_shares: keyRow("engine", "", { runtime: ["cpuShares", wholeNumber(0, 262_144)] }),
   cpus: keyRow("engine", "a limit; deploy.resources.limits.cpus takes precedence"),
   cpuset: keyRow("engine", "", { runtime: ["cpuset", readCpuset] }),
-  credential_spec: keyRow("refused", windowsOnly),
+  credential_spec: keyRow("refused", windowsOnlyNote),
   depends_on: keyRow("davit", "the order at the first start and at each change of the stack; see docs/scheduling.md", {
     merge: "named",
   }),
@@ -93,7 +93,7 @@ const DIRECT_KEYS = {
   environment: keyRow("engine", "", { merge: "named" }),
   expose: keyRow(
     "davit",
-    "ports that start a service with x-davit.scale, and by which it is ready; containers on a common network reach all ports",
+    "ports that are checked for readiness and that wake a service with x-davit.scale; containers on a common network reach all ports",
     {
       merge: "texts",
     },
@@ -122,7 +122,7 @@ const DIRECT_KEYS = {
   ipc: keyRow("engine", "none, private, shareable, host", {
     runtime: ["ipcMode", namespaceOf(["none", "private", "shareable", "host"])],
   }),
-  isolation: keyRow("refused", windowsOnly),
+  isolation: keyRow("refused", windowsOnlyNote),
   label_file: keyRow("davit", "read on the machine where davit deploy runs", { merge: "texts" }),
   labels: keyRow("engine", "labels of the containers; deploy.labels are the service's", { merge: "named" }),
   links: keyRow("davit", "sets the start order; with db:mysql, this service also reaches db as mysql", {
@@ -204,67 +204,70 @@ const DIRECT_KEYS = {
 
 /** All service keys of the Compose specification, including nested keys. */
 export const SERVICE_KEYS: KeyTable = {
-  ...Object.fromEntries(Object.entries(DIRECT_KEYS).map(([key, row]) => [`${S}.${key}`, row])),
-  [`${S}.blkio_config.weight`]: engine,
+  ...Object.fromEntries(Object.entries(DIRECT_KEYS).map(([key, row]) => [`${SERVICE}.${key}`, row])),
+  [`${SERVICE}.blkio_config.weight`]: engine,
   ...rowsUnder(
-    `${S}.blkio_config`,
+    `${SERVICE}.blkio_config`,
     keyRow("engine", "", { merge: "paths" }),
     "weight_device device_read_bps device_read_iops device_write_bps device_write_iops",
   ),
-  ...rowsUnder(`${S}.blkio_config.weight_device`, engine, "path weight"),
-  ...rowsUnder(`${S}.blkio_config.device_read_bps`, engine, "path rate"),
-  ...rowsUnder(`${S}.blkio_config.device_read_iops`, engine, "path rate"),
-  ...rowsUnder(`${S}.blkio_config.device_write_bps`, engine, "path rate"),
-  ...rowsUnder(`${S}.blkio_config.device_write_iops`, engine, "path rate"),
-  ...rowsUnder(`${S}.build`, davit, "context dockerfile dockerfile_inline"),
-  ...rowsUnder(`${S}.build`, mergedByName, "args labels extra_hosts"),
-  ...rowsUnder(`${S}.build`, davit, "cache_from tags target network platforms shm_size no_cache pull"),
-  [`${S}.build.additional_contexts`]: { ...buildElsewhere, merge: "named" },
+  ...rowsUnder(`${SERVICE}.blkio_config.weight_device`, engine, "path weight"),
+  ...rowsUnder(`${SERVICE}.blkio_config.device_read_bps`, engine, "path rate"),
+  ...rowsUnder(`${SERVICE}.blkio_config.device_read_iops`, engine, "path rate"),
+  ...rowsUnder(`${SERVICE}.blkio_config.device_write_bps`, engine, "path rate"),
+  ...rowsUnder(`${SERVICE}.blkio_config.device_write_iops`, engine, "path rate"),
+  ...rowsUnder(`${SERVICE}.build`, davit, "context dockerfile dockerfile_inline"),
+  ...rowsUnder(`${SERVICE}.build`, mergedByName, "args labels extra_hosts"),
+  ...rowsUnder(`${SERVICE}.build`, davit, "cache_from tags target network platforms shm_size no_cache pull"),
+  [`${SERVICE}.build.additional_contexts`]: { ...unsupportedBuildOption, merge: "named" },
   ...rowsUnder(
-    `${S}.build`,
-    buildElsewhere,
+    `${SERVICE}.build`,
+    unsupportedBuildOption,
     "cache_to entitlements isolation privileged provenance sbom secrets ssh ulimits",
   ),
-  ...rowsUnder(`${S}.configs`, davit, "source target uid gid mode"),
-  ...rowsUnder(`${S}.depends_on.*`, davit, "condition restart required"),
-  ...rowsUnder(`${S}.devices`, engine, "source target permissions"),
-  ...rowsUnder(`${S}.env_file`, davit, "path required"),
-  [`${S}.env_file.format`]: keyRow("davit", "raw: values are taken literally, without quotes and variables"),
-  ...rowsUnder(`${S}.extends`, davit, "file service"),
-  ...rowsUnder(`${S}.gpus`, engine, "capabilities count device_ids driver options"),
-  [`${S}.healthcheck.test`]: keyRow("davit", "", { merge: "replace" }),
-  ...rowsUnder(`${S}.healthcheck`, davit, "interval timeout retries start_period start_interval disable"),
-  ...rowsUnder(`${S}.logging`, engine, "driver options"),
-  [`${S}.networks.*.aliases`]: keyRow("davit", "", { merge: "texts" }),
-  [`${S}.networks.*.priority`]: keyRow("ignored", oneInterface),
-  [`${S}.networks.*.gw_priority`]: keyRow("ignored", oneInterface),
-  [`${S}.networks.*.driver_opts`]: keyRow("ignored", oneInterface),
-  [`${S}.networks.*.interface_name`]: keyRow("refused", oneInterface),
-  [`${S}.networks.*.ipv4_address`]: staticAddress,
-  [`${S}.networks.*.ipv6_address`]: staticAddress,
-  [`${S}.networks.*.link_local_ips`]: keyRow("refused", oneInterface, { merge: "texts" }),
-  [`${S}.networks.*.mac_address`]: keyRow("refused", "davit assigns the addresses"),
-  ...rowsUnder(`${S}.ports`, davit, "target published protocol"),
-  [`${S}.ports.host_ip`]: keyRow("davit", "an IPv4 address; `::` means every address"),
-  [`${S}.ports.mode`]: keyRow(
+  ...rowsUnder(`${SERVICE}.configs`, davit, "source target uid gid mode"),
+  ...rowsUnder(`${SERVICE}.depends_on.*`, davit, "condition restart required"),
+  ...rowsUnder(`${SERVICE}.devices`, engine, "source target permissions"),
+  ...rowsUnder(`${SERVICE}.env_file`, davit, "path required"),
+  [`${SERVICE}.env_file.format`]: keyRow("davit", "raw: values are taken literally, without quotes and variables"),
+  ...rowsUnder(`${SERVICE}.extends`, davit, "file service"),
+  ...rowsUnder(`${SERVICE}.gpus`, engine, "capabilities count device_ids driver options"),
+  [`${SERVICE}.healthcheck.test`]: keyRow("davit", "", { merge: "replace" }),
+  ...rowsUnder(`${SERVICE}.healthcheck`, davit, "interval timeout retries start_period start_interval disable"),
+  ...rowsUnder(`${SERVICE}.logging`, engine, "driver options"),
+  [`${SERVICE}.networks.*.aliases`]: keyRow("davit", "", { merge: "texts" }),
+  [`${SERVICE}.networks.*.priority`]: keyRow("ignored", singleInterfaceNote),
+  [`${SERVICE}.networks.*.gw_priority`]: keyRow("ignored", singleInterfaceNote),
+  [`${SERVICE}.networks.*.driver_opts`]: keyRow("ignored", singleInterfaceNote),
+  [`${SERVICE}.networks.*.interface_name`]: keyRow("refused", singleInterfaceNote),
+  [`${SERVICE}.networks.*.ipv4_address`]: staticAddress,
+  [`${SERVICE}.networks.*.ipv6_address`]: staticAddress,
+  [`${SERVICE}.networks.*.link_local_ips`]: keyRow("refused", singleInterfaceNote, { merge: "texts" }),
+  [`${SERVICE}.networks.*.mac_address`]: keyRow("refused", "davit assigns the addresses"),
+  ...rowsUnder(`${SERVICE}.ports`, davit, "target published protocol"),
+  [`${SERVICE}.ports.host_ip`]: keyRow("davit", "an IPv4 address; `::` means every address"),
+  [`${SERVICE}.ports.mode`]: keyRow(
     "davit",
     "ingress (default): published on every node; host: published on the task's node only",
   ),
-  [`${S}.ports.name`]: keyRow("davit", "used in SRV records if it is a valid DNS label: `_web._tcp.shop`"),
-  [`${S}.ports.app_protocol`]: keyRow("davit", "also used in SRV records; davit forwards plain TCP or UDP"),
-  ...rowsUnder(`${S}.post_start`, davit, "command user privileged working_dir environment"),
-  ...rowsUnder(`${S}.pre_stop`, davit, "command user privileged working_dir environment"),
-  ...rowsUnder(`${S}.secrets`, davit, "source target uid gid mode"),
-  ...rowsUnder(`${S}.ulimits.*`, engine, "soft hard"),
-  ...rowsUnder(`${S}.volumes`, davit, "type source target read_only bind volume tmpfs"),
-  [`${S}.volumes.consistency`]: keyRow("ignored", "it is only for Docker Desktop"),
-  [`${S}.volumes.image`]: keyRow("not yet", "put the files into the service's image"),
-  [`${S}.volumes.bind.create_host_path`]: keyRow("davit", "default: true; a missing directory is created on the node"),
-  [`${S}.volumes.bind.propagation`]: engine,
-  [`${S}.volumes.bind.recursive`]: keyRow("not yet", "bind mounts always include the mounts below them"),
-  [`${S}.volumes.bind.selinux`]: keyRow("ignored", "label the directory on the nodes"),
-  [`${S}.volumes.volume.nocopy`]: engine,
-  [`${S}.volumes.volume.subpath`]: keyRow("engine", "Docker 26 or newer on the nodes"),
-  [`${S}.volumes.volume.labels`]: keyRow("ignored", "set the labels under volumes: at the top level"),
-  ...rowsUnder(`${S}.volumes.tmpfs`, engine, "size mode"),
+  [`${SERVICE}.ports.name`]: keyRow("davit", "used in SRV records if it is a valid DNS label: `_web._tcp.shop`"),
+  [`${SERVICE}.ports.app_protocol`]: keyRow("davit", "also used in SRV records; davit forwards plain TCP or UDP"),
+  ...rowsUnder(`${SERVICE}.post_start`, davit, "command user privileged working_dir environment"),
+  ...rowsUnder(`${SERVICE}.pre_stop`, davit, "command user privileged working_dir environment"),
+  ...rowsUnder(`${SERVICE}.secrets`, davit, "source target uid gid mode"),
+  ...rowsUnder(`${SERVICE}.ulimits.*`, engine, "soft hard"),
+  ...rowsUnder(`${SERVICE}.volumes`, davit, "type source target read_only bind volume tmpfs"),
+  [`${SERVICE}.volumes.consistency`]: keyRow("ignored", "it is only for Docker Desktop"),
+  [`${SERVICE}.volumes.image`]: keyRow("not yet", "put the files into the service's image"),
+  [`${SERVICE}.volumes.bind.create_host_path`]: keyRow(
+    "davit",
+    "default: true; a missing directory is created on the node",
+  ),
+  [`${SERVICE}.volumes.bind.propagation`]: engine,
+  [`${SERVICE}.volumes.bind.recursive`]: keyRow("not yet", "bind mounts always include the mounts below them"),
+  [`${SERVICE}.volumes.bind.selinux`]: keyRow("ignored", "label the directory on the nodes"),
+  [`${SERVICE}.volumes.volume.nocopy`]: engine,
+  [`${SERVICE}.volumes.volume.subpath`]: keyRow("engine", "Docker 26 or newer on the nodes"),
+  [`${SERVICE}.volumes.volume.labels`]: keyRow("ignored", "set the labels under volumes: at the top level"),
+  ...rowsUnder(`${SERVICE}.volumes.tmpfs`, engine, "size mode"),
 };

@@ -15,7 +15,7 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   networks: keyRow("davit", "services without a common network cannot reach each other"),
   volumes: davit,
   configs: davit,
-  secrets: keyRow("davit", "only those that a service uses are read; see docs/secrets.md"),
+  secrets: keyRow("davit", "a secret is read only if a service uses it; see docs/secrets.md"),
   include: keyRow("davit", "with its own project directory and env files; remote files are refused"),
   models: keyRow("refused", "run the model as a separate service"),
   ...rowsUnder("include", davit, "path project_directory env_file"),
@@ -38,14 +38,14 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   "volumes.*.external.name": legacyExternal,
   "volumes.*.x-davit.per_replica": keyRow(
     "davit",
-    "true: each replica has a volume of its own, which it keeps; default: all replicas share one",
+    "true: each replica keeps its own volume; default: all replicas share one volume",
   ),
   ...BACKUP_KEYS,
   "volumes.*.x-davit.copies": keyRow("davit", "2: another node keeps a recent copy of the data; default: 1"),
   "volumes.*.x-davit.copy_every": keyRow("davit", "time between two copies; default: 5m, minimum: 1m"),
   "volumes.*.x-davit.auto_promote": keyRow(
     "davit",
-    "if the node is lost for 5m, its services start from the copy, unless that lacks more than this time; default: never",
+    "if the node is lost for 5m, its services start from the copy, unless the copy is further behind than this duration; default: never",
   ),
   ...rowsUnder("configs.*", davit, "file content environment"),
   "configs.*.external": keyRow("not yet", "give the file, its content or an environment variable"),
@@ -66,5 +66,5 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   ),
   "secrets.*.labels": mergedByName,
   "secrets.*.external.name": legacyExternal,
-  ...rowsUnder("secrets.*", keyRow("refused", "davit keeps secrets itself"), "driver driver_opts template_driver"),
+  ...rowsUnder("secrets.*", keyRow("refused", "davit stores secrets itself"), "driver driver_opts template_driver"),
 };

@@ -1,7 +1,7 @@
 // Reads `blkio_config` into I/O limits for block devices. Pure.
 
 import type { BlockIoLimits, DeviceRate } from "../../contract/container.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
 const PATTERN = "services.*.blkio_config";
@@ -26,7 +26,7 @@ export function readBlockIo(reader: Reader, node: ComposeNode | undefined, path:
 
 function readWeights(reader: Reader, map: MapNode, path: string): BlockIoLimits["weightDevices"] | undefined {
   const node = get(map, "weight_device");
-  if (written(node) === undefined) return undefined;
+  if (nonNull(node) === undefined) return undefined;
   return reader.list(node, `${path}.weight_device`).flatMap((item, index) => {
     const keyPath = `${path}.weight_device[${index}]`;
     const entry = reader.section(item, keyPath, `${PATTERN}.weight_device`);
@@ -45,7 +45,7 @@ function readRates(
   inBytes: boolean,
 ): readonly DeviceRate[] | undefined {
   const node = get(map, key);
-  if (written(node) === undefined) return undefined;
+  if (nonNull(node) === undefined) return undefined;
   return reader.list(node, path).flatMap((item, index) => {
     const keyPath = `${path}[${index}]`;
     const entry = reader.section(item, keyPath, `${PATTERN}.${key}`);

@@ -2,7 +2,7 @@
 // they only receive pushed ones. Pure.
 
 import { builtImageName } from "../../core/model/image.ts";
-import { type ComposeNode, get, type MapNode, textNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, textNode, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import type { Reader } from "./reader.ts";
@@ -43,7 +43,7 @@ export type BuildContext = {
 export function readBuild(context: BuildContext, stack: string, name: string, service: MapNode): BuildSpec | undefined {
   const { reader } = context;
   const path = `services.${name}.build`;
-  const node = written(get(service, "build"));
+  const node = nonNull(get(service, "build"));
   if (node === undefined) return undefined;
   const image = reader.text(get(service, "image"), `services.${name}.image`) ?? builtImageName(`${stack}_${name}`);
   const map = node.kind === "scalar" ? expandShortSyntax(node) : reader.section(node, path, PATTERN);

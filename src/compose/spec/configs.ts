@@ -9,7 +9,7 @@ import {
   MAX_STACK_CONFIG_BYTES,
 } from "../../core/model/mounts.ts";
 import type { ReadFile } from "../tree/disk.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { namedEntries, type Reader } from "./reader.ts";
@@ -55,20 +55,20 @@ export function readLocalFile(
 export class Configs {
   readonly #input: ConfigInput;
   /** Contents by config key. Undefined means that the config is invalid and the problem was already reported. */
-  readonly #declared = new Map<string, Contents | undefined>();
-  readonly #used = new Map<string, ConfigFile>();
+  readonly #contentsByKey = new Map<string, Contents | undefined>();
+  readonly #usedConfigs = new Map<string, ConfigFile>();
   #totalBytes = 0;
 
   constructor(input: ConfigInput, root: MapNode) {
     this.#input = input;
     const { reader } = input;
     for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "configs"), "configs")))
-      this.#declared.set(key, this.#readDeclared(keyAt, node, `configs.${key}`));
+      this.#contentsByKey.set(key, this.#readDeclared(keyAt, node, `configs.${key}`));
   }
 
   /** The contents of all mounted configs, sorted by ID. */
-  get used(): readonly ConfigFile[] {
-    return [...this.#used.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+  get usedConfigs(): readonly ConfigFile[] {
+    return [...this.#usedConfigs.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
   /** Reads the `configs` key of a service. */
@@ -111,10 +111,10 @@ export class Configs {
     const { reader, environment } = this.#input;
     const map = reader.section(node, path, "configs.*");
     if (map?.entries.has("external") === true) return undefined;
-    const specified = ["file", "content", "environment"].filter((key) => written(get(map, key)) !== undefined);
-    if (specified.length !== 1)
+    const sourceKeys = ["file", "content", "environment"].filter((key) => nonNull(get(map, key)) !== undefined);
+    if (sourceKeys.length !== 1)
       return reader.problem(keyAt, path, "needs exactly one of file, content and environment");
-    const [key = ""] = specified;
+    const [key = ""] = sourceKeys;
     const text = reader.text(get(map, key), `${path}.${key}`);
     const at = get(map, key)?.at ?? keyAt;
     if (text === undefined) return undefined;
@@ -129,15 +129,15 @@ export class Configs {
     const map = item.kind === "map" ? reader.section(item, path, "services.*.configs") : undefined;
     const source = reader.text(map === undefined ? item : get(map, "source"), path);
     if (source === undefined) return reader.problem(item.at, path, "needs source, the name of a config");
-    if (!this.#declared.has(source))
+    if (!this.#contentsByKey.has(source))
       return reader.problem(
         item.at,
         path,
-        `config '${source}' is not declared under configs: at the top level${reader.near(source, this.#declared.keys())}`,
+        `config '${source}' is not declared under configs: at the top level${reader.didYouMean(source, this.#contentsByKey.keys())}`,
       );
-    const contents = this.#declared.get(source);
-    const specified = reader.text(get(map, "target"), `${path}.target`) ?? source;
-    const target = specified.startsWith("/") ? specified : `/${specified}`;
+    const contents = this.#contentsByKey.get(source);
+    const targetPath = reader.text(get(map, "target"), `${path}.target`) ?? source;
+    const target = targetPath.startsWith("/") ? targetPath : `/${targetPath}`;
     const mode = reader.mode(get(map, "mode"), `${path}.mode`);
     const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER_ID_RANGE);
     const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER_ID_RANGE);
@@ -177,7 +177,7 @@ export class Configs {
     if (bytes.length > MAX_CONFIG_BYTES)
       return reader.problem(at, path, `'${name}' is ${TOO_LARGE}: put it into the image`);
     const id = hash(bytes);
-    if (this.#used.has(id)) return id;
+    if (this.#usedConfigs.has(id)) return id;
     this.#totalBytes += bytes.length;
     if (this.#totalBytes > MAX_STACK_CONFIG_BYTES)
       return reader.problem(
@@ -185,7 +185,7 @@ export class Configs {
         path,
         `the stack's configs are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
       );
-    this.#used.set(id, { id, data: Buffer.from(bytes).toString("base64") });
+    this.#usedConfigs.set(id, { id, data: Buffer.from(bytes).toString("base64") });
     return id;
   }
 }

@@ -6,26 +6,26 @@ import {
   type ServiceLink,
   type ServiceSpec,
 } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { type Links, linkDependencies, isInCycle } from "./links.ts";
 import type { Reader } from "./reader.ts";
 
 /**
- * Returns the dependencies of each service, by service key. `active` holds the services that the selected profiles
- * enable; `all` holds every service in the file.
+ * Returns the dependencies of each service, by service key. `activeServices` are enabled by the selected profiles;
+ * `allServices` are all services in the file.
  */
 export function readDependencies(
   reader: Reader,
-  active: readonly (readonly [string, MapNode])[],
-  all: ReadonlySet<string>,
+  activeServices: readonly (readonly [string, MapNode])[],
+  allServices: ReadonlySet<string>,
   links: Links,
 ): ReadonlyMap<string, readonly Dependency[]> {
-  const names = new Set(active.map(([key]) => key));
+  const names = new Set(activeServices.map(([key]) => key));
   const dependencies = new Map<string, readonly Dependency[]>();
-  for (const [key, service] of active)
-    dependencies.set(key, readDependsOn(reader, service, `services.${key}.depends_on`, names, all));
+  for (const [key, service] of activeServices)
+    dependencies.set(key, readDependsOn(reader, service, `services.${key}.depends_on`, names, allServices));
   const edges = new Map([...dependencies].map(([key, list]) => [key, list.map(({ service }) => service)]));
-  for (const [key, service] of active)
+  for (const [key, service] of activeServices)
     if (isInCycle(edges, key)) {
       const at = service.entries.get("depends_on")?.keyAt ?? service.at;
       reader.problem(
@@ -34,17 +34,20 @@ export function readDependencies(
         "is circular: the service depends on itself, directly or through others",
       );
     }
-  checkJobCycles(reader, active);
-  const linked = linkDependencies(reader, active, links, edges);
+  checkJobCycles(reader, activeServices);
+  const dependenciesFromLinks = linkDependencies(reader, activeServices, links, edges);
   return new Map(
-    [...dependencies].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? []).map(defaultDependency)]]),
+    [...dependencies].map(([key, list]) => [
+      key,
+      [...list, ...(dependenciesFromLinks.get(key) ?? []).map(defaultDependency)],
+    ]),
   );
 }
 
 /** Reports cycles in `x-davit.after`. */
-function checkJobCycles(reader: Reader, active: readonly (readonly [string, MapNode])[]): void {
-  const edges = new Map(active.map(([key, service]) => [key, jobsBefore(service)]));
-  for (const [key, service] of active)
+function checkJobCycles(reader: Reader, activeServices: readonly (readonly [string, MapNode])[]): void {
+  const edges = new Map(activeServices.map(([key, service]) => [key, predecessorJobs(service)]));
+  for (const [key, service] of activeServices)
     if (isInCycle(edges, key))
       reader.problem(
         get(mapAt(service, "x-davit"), "after")?.at ?? service.at,
@@ -54,7 +57,7 @@ function checkJobCycles(reader: Reader, active: readonly (readonly [string, MapN
 }
 
 /** Returns the raw entries of `x-davit.after`. They are validated where jobs are read. */
-function jobsBefore(service: MapNode): readonly string[] {
+function predecessorJobs(service: MapNode): readonly string[] {
   const after = get(mapAt(service, "x-davit"), "after");
   const items = after?.kind === "list" ? after.items : [after];
   return items.flatMap((item) => (item?.kind === "scalar" ? item.text : []));
@@ -66,23 +69,23 @@ function mapAt(map: MapNode | undefined, key: string): MapNode | undefined {
 }
 
 /**
- * Adds dependencies and links to the specs, with full service names. A service that others wait for with
- * service_completed_successfully defaults to restart on-failure. With restart always it would never complete.
+ * Adds dependencies and links to the specs, with full service names. If other services wait for a service with
+ * service_completed_successfully, its restart policy defaults to on-failure. With "always" it would never complete.
  */
 export function withDependencies(
   services: readonly ServiceSpec[],
-  active: readonly (readonly [string, MapNode])[],
+  activeServices: readonly (readonly [string, MapNode])[],
   dependencies: ReadonlyMap<string, readonly Dependency[]>,
   links: Links,
 ): readonly ServiceSpec[] {
-  const nameOf = new Map(active.map(([key], index) => [key, services[index]?.name ?? key]));
+  const nameOf = new Map(activeServices.map(([key], index) => [key, services[index]?.name ?? key]));
   const mustComplete = new Set(
     [...dependencies.values()]
       .flat()
       .flatMap(({ service, condition }) => (condition === "service_completed_successfully" ? [service] : [])),
   );
   return services.map((spec, index): ServiceSpec => {
-    const [key, map] = active[index] ?? ["", undefined];
+    const [key, map] = activeServices[index] ?? ["", undefined];
     const list = (dependencies.get(key) ?? []).filter(({ service }) => nameOf.has(service));
     const dependsOn = list.map((dependency): Dependency => ({
       ...dependency,
@@ -102,20 +105,20 @@ export function withDependencies(
 
 /** Omits links without an alias, because the name of a service resolves anyway. */
 function linksOf({ stack = "" }: ServiceSpec, links: readonly ServiceLink[]): Pick<ServiceSpec, "links"> {
-  const aliased = links.filter(({ name, service }) => name !== service);
-  return aliased.length === 0
+  const aliasedLinks = links.filter(({ name, service }) => name !== service);
+  return aliasedLinks.length === 0
     ? {}
-    : { links: aliased.map(({ name, service }) => ({ name, service: `${stack}_${service}` })) };
+    : { links: aliasedLinks.map(({ name, service }) => ({ name, service: `${stack}_${service}` })) };
 }
 
 function readDependsOn(
   reader: Reader,
   service: MapNode,
   path: string,
-  active: ReadonlySet<string>,
-  all: ReadonlySet<string>,
+  activeServices: ReadonlySet<string>,
+  allServices: ReadonlySet<string>,
 ): readonly Dependency[] {
-  const node = written(get(service, "depends_on"));
+  const node = nonNull(get(service, "depends_on"));
   if (node === undefined) return [];
   const entries =
     node.kind === "map"
@@ -126,9 +129,9 @@ function readDependsOn(
         });
   for (const { at, dependency } of entries) {
     const { service: name, required } = dependency;
-    if (active.has(name)) continue;
-    const reason = all.has(name) ? `'${name}' is not in an active profile` : `there is no service '${name}'`;
-    const hint = all.has(name) ? ": activate one with --profile" : reader.near(name, all);
+    if (activeServices.has(name)) continue;
+    const reason = allServices.has(name) ? `'${name}' is not in an active profile` : `there is no service '${name}'`;
+    const hint = allServices.has(name) ? ": activate one with --profile" : reader.didYouMean(name, allServices);
     if (required) reader.problem(at, path, `${reason}${hint}`);
     else reader.warning(at, path, `${reason}: davit does not wait for it`);
   }
@@ -146,7 +149,7 @@ function readEntry(reader: Reader, name: string, at: SourceLocation, node: Compo
   const map = reader.section(node, path, "services.*.depends_on.*");
   const dependency: Dependency = {
     service: name,
-    condition: reader.word(get(map, "condition"), `${path}.condition`, DEPENDENCY_CONDITIONS) ?? "service_started",
+    condition: reader.oneOf(get(map, "condition"), `${path}.condition`, DEPENDENCY_CONDITIONS) ?? "service_started",
     required: reader.bool(get(map, "required"), `${path}.required`) ?? true,
     restart: reader.bool(get(map, "restart"), `${path}.restart`) ?? false,
   };

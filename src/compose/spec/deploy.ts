@@ -40,7 +40,7 @@ export function readMode(
   jobKeys: JobKeys,
   path: string,
 ): ServiceMode {
-  const declaredMode = reader.word(get(deploy, "mode"), `${path}.deploy.mode`, [
+  const declaredMode = reader.oneOf(get(deploy, "mode"), `${path}.deploy.mode`, [
     "replicated",
     "global",
     "replicated-job",
@@ -116,10 +116,10 @@ export function readResources(
   const pattern = `${PATTERN}.resources`;
   const map = reader.section(get(deploy, "resources"), keyPath, pattern);
   const limits = reader.section(get(map, "limits"), `${keyPath}.limits`, `${pattern}.limits`);
-  const reserved = reader.section(get(map, "reservations"), `${keyPath}.reservations`, `${pattern}.reservations`);
+  const reservations = reader.section(get(map, "reservations"), `${keyPath}.reservations`, `${pattern}.reservations`);
   const cpuRange = { min: 0, max: 4_096, whole: false } as const;
   const pidsRange = { min: -1, max: 4_194_304, whole: true } as const;
-  const memory = readMemory(reader, service, { limits, reservations: reserved }, path);
+  const memory = readMemory(reader, service, { limits, reservations }, path);
   return {
     limits: {
       cpus:
@@ -135,11 +135,11 @@ export function readResources(
       ),
     },
     reservations: {
-      cpus: reader.number(get(reserved, "cpus"), `${keyPath}.reservations.cpus`, cpuRange) ?? 0,
+      cpus: reader.number(get(reservations, "cpus"), `${keyPath}.reservations.cpus`, cpuRange) ?? 0,
       memoryBytes: memory.reservedBytes,
       generic: readGenericResources(
         reader,
-        get(reserved, "generic_resources"),
+        get(reservations, "generic_resources"),
         `${keyPath}.reservations.generic_resources`,
       ),
     },
@@ -174,7 +174,7 @@ export function readRestart(
   if (map === undefined && get(service, "restart") === undefined) return fallback;
   if (map === undefined) return readShortRestart(reader, get(service, "restart"), `${path}.restart`);
   return {
-    condition: CONDITION_BY_KEYWORD[reader.word(get(map, "condition"), `${keyPath}.condition`, CONDITIONS) ?? "any"],
+    condition: CONDITION_BY_KEYWORD[reader.oneOf(get(map, "condition"), `${keyPath}.condition`, CONDITIONS) ?? "any"],
     delayMs: reader.duration(get(map, "delay"), `${keyPath}.delay`) ?? DEFAULT_RESTART.delayMs,
     maxAttempts: reader.number(get(map, "max_attempts"), `${keyPath}.max_attempts`, COUNT) ?? 0,
     windowMs: reader.duration(get(map, "window"), `${keyPath}.window`) ?? 0,
@@ -192,7 +192,7 @@ function readShortRestart(reader: Reader, node: ComposeNode | undefined, path: s
   return DEFAULT_RESTART;
 }
 
-/** Compose allows only a number here. A percentage belongs in the x-davit extension. */
+/** Reads `parallelism`. Compose allows only a number here; a percentage belongs in the x-davit extension. */
 function readParallelism(reader: Reader, map: MapNode, keyPath: string, key: string): number | undefined {
   const node = get(map, "parallelism");
   if (node?.kind !== "scalar" || !/^\d+%$/.test(node.text)) return reader.number(node, `${keyPath}.parallelism`, COUNT);
@@ -218,9 +218,9 @@ export function readUpdate(
   return {
     parallelism: readParallelism(reader, map, keyPath, key) ?? DEFAULT_UPDATE.parallelism,
     delayMs: reader.duration(get(map, "delay"), `${keyPath}.delay`) ?? DEFAULT_UPDATE.delayMs,
-    order: reader.word(get(map, "order"), `${keyPath}.order`, ["stop-first", "start-first"]) ?? DEFAULT_UPDATE.order,
+    order: reader.oneOf(get(map, "order"), `${keyPath}.order`, ["stop-first", "start-first"]) ?? DEFAULT_UPDATE.order,
     failureAction:
-      reader.word(get(map, "failure_action"), `${keyPath}.failure_action`, actions) ?? DEFAULT_UPDATE.failureAction,
+      reader.oneOf(get(map, "failure_action"), `${keyPath}.failure_action`, actions) ?? DEFAULT_UPDATE.failureAction,
     maxFailureRatio:
       reader.number(get(map, "max_failure_ratio"), `${keyPath}.max_failure_ratio`, { min: 0, max: 1, whole: false }) ??
       0,

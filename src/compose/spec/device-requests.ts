@@ -1,7 +1,7 @@
 // Reads `gpus` and `deploy.resources.reservations.devices` into Docker device requests. Pure.
 
 import type { DeviceRequest } from "../../contract/container.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
 const ALL_DEVICES = -1;
@@ -32,7 +32,7 @@ function asMap(node: ComposeNode | undefined): MapNode | undefined {
 }
 
 function readGpus(reader: Reader, node: ComposeNode | undefined, path: string): readonly DeviceRequest[] {
-  if (node === undefined || written(node) === undefined) return [];
+  if (node === undefined || nonNull(node) === undefined) return [];
   if (node.kind === "scalar") {
     if (node.text === "all") return [{ count: ALL_DEVICES, capabilities: [["gpu"]], options: {} }];
     reader.problem(node.at, path, `'${node.text}' is neither all nor a list of device requests`);

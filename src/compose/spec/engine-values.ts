@@ -1,5 +1,6 @@
-// Validates values that the container engine would check only when it creates or starts a container. A value that every
-// engine rejects is a problem. A value that only some reject, or that cannot work, is a warning. Pure.
+// Validates values that the container engine would check only when it creates or starts a container. If every engine
+// rejects a value, it is reported as a problem. If only some engines reject it, or it cannot work, it gets a warning.
+// Pure.
 
 import { isIP } from "node:net";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
@@ -15,9 +16,9 @@ const CAPABILITIES =
   "ALL AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID SYSLOG SYS_ADMIN SYS_BOOT SYS_CHROOT SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG WAKE_ALARM".split(
     " ",
   );
-/** The engine accepts no lower memory limit. */
+/** The lowest memory limit that the engine accepts. */
 const MIN_MEMORY_BYTES = 6 * 1024 * 1024;
-/** Linux rejects longer hostnames. */
+/** The longest hostname that Linux accepts. */
 const MAX_HOSTNAME_BYTES = 64;
 
 /** Accepts a signal name, with or without SIG, or a number. */
@@ -38,7 +39,7 @@ export function readCapabilities(reader: Reader, node: ComposeNode, path: string
       reader.warning(
         node.at,
         path,
-        `'${text}' is not a known capability, and nodes may refuse it${reader.near(name, CAPABILITIES)}`,
+        `'${text}' is not a known capability, and nodes may refuse it${reader.didYouMean(name, CAPABILITIES)}`,
       );
   }
   return names;
@@ -52,7 +53,10 @@ export function readDnsServers(reader: Reader, node: ComposeNode, path: string):
   return servers;
 }
 
-/** Swarm template placeholders such as {{.Task.Slot}} are expanded later, so the checks skip them. */
+/**
+ * Reads and validates a hostname. Swarm template placeholders such as {{.Task.Slot}} are expanded later, so the checks
+ * skip them.
+ */
 export function readHostname(reader: Reader, node: ComposeNode, path: string): string | undefined {
   const text = textOf(reader, node, path);
   if (text === undefined) return undefined;
@@ -84,7 +88,7 @@ export function readWorkingDir(reader: Reader, node: ComposeNode, path: string):
 type Memory = { readonly limitBytes: number; readonly reservedBytes: number };
 type MemorySetting = { readonly node: ComposeNode; readonly path: string; readonly bytes: number };
 
-/** `deploy.resources` takes precedence over the older keys. 0 means not set. */
+/** Reads the memory limit and reservation. `deploy.resources` takes precedence over the older keys. 0 means not set. */
 export function readMemory(
   reader: Reader,
   service: MapNode,
@@ -100,27 +104,27 @@ export function readMemory(
   const limit =
     readSetting(limits, "memory", `${resources}.limits.memory`) ??
     readSetting(service, "mem_limit", `${path}.mem_limit`);
-  const reserved =
+  const reservation =
     readSetting(reservations, "memory", `${resources}.reservations.memory`) ??
     readSetting(service, "mem_reservation", `${path}.mem_reservation`);
   if (limit !== undefined && isTooSmall(limit))
     reader.problem(limit.node.at, limit.path, `${describeSmallSize(limit)}, and the engine refuses limits below 6m`);
-  if (reserved !== undefined && isTooSmall(reserved))
+  if (reservation !== undefined && isTooSmall(reservation))
     reader.warning(
-      reserved.node.at,
-      reserved.path,
-      `${describeSmallSize(reserved)}, and nodes may refuse less than 6m`,
+      reservation.node.at,
+      reservation.path,
+      `${describeSmallSize(reservation)}, and nodes may refuse less than 6m`,
     );
-  else if (reserved !== undefined && limit !== undefined && limit.bytes > 0 && reserved.bytes > limit.bytes)
-    reader.warning(reserved.node.at, reserved.path, "is more than the memory limit, and nodes may refuse that");
-  return { limitBytes: limit?.bytes ?? 0, reservedBytes: reserved?.bytes ?? 0 };
+  else if (reservation !== undefined && limit !== undefined && limit.bytes > 0 && reservation.bytes > limit.bytes)
+    reader.warning(reservation.node.at, reservation.path, "is more than the memory limit, and nodes may refuse that");
+  return { limitBytes: limit?.bytes ?? 0, reservedBytes: reservation?.bytes ?? 0 };
 }
 
 function isTooSmall({ bytes }: MemorySetting): boolean {
   return bytes > 0 && bytes < MIN_MEMORY_BYTES;
 }
 
-/** Below 1024 bytes, the user has probably forgotten the unit. */
+/** Describes a size that is too small. Below 1024 bytes, the user has probably forgotten the unit. */
 function describeSmallSize({ bytes }: MemorySetting): string {
   return bytes < 1024 ? `is ${bytes} bytes, because it has no unit` : `is ${bytes} bytes`;
 }

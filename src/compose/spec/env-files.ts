@@ -4,7 +4,7 @@
 import { type EnvFile, parseEnvFile, parseRawEnvFile } from "../tree/env-file.ts";
 import { type ReadFile, textOfFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import type { Reader } from "./reader.ts";
 
@@ -32,7 +32,7 @@ export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefi
     const keyPath = `${path}[${index}]`;
     const map = item.kind === "map" ? reader.section(item, keyPath, "services.*.env_file") : undefined;
     const isRequired = reader.bool(get(map, "required"), `${keyPath}.required`) ?? true;
-    const format = reader.word(get(map, "format"), `${keyPath}.format`, ["raw"]);
+    const format = reader.oneOf(get(map, "format"), `${keyPath}.format`, ["raw"]);
     const file = reader.text(map === undefined ? item : get(map, "path"), keyPath);
     const parse = (text: string): EnvFile =>
       format === "raw" ? parseRawEnvFile(text, environment) : parseEnvFile(text, environment, values);
@@ -55,7 +55,7 @@ export function readLabelFiles(context: EnvFileContext, node: ComposeNode | unde
 }
 
 function itemsOf(node: ComposeNode | undefined): readonly ComposeNode[] {
-  if (node === undefined || written(node) === undefined) return [];
+  if (node === undefined || nonNull(node) === undefined) return [];
   return node.kind === "list" ? node.items : [node];
 }
 
@@ -67,7 +67,7 @@ function readValuesFile(
   isRequired: boolean,
   parse: (text: string) => EnvFile,
 ): Environment {
-  // The exceeded limit was already reported.
+  // Skip the file if the size limit is already exceeded; that problem was reported before.
   if (envChars.left < 0) return {};
   const content = read(absolutePath(file, directory, environment["HOME"]));
   if (content.kind === "missing" && !isRequired) return {};
@@ -75,7 +75,7 @@ function readValuesFile(
   if ("fault" in decoded) {
     const hint =
       content.kind === "missing" && keyPath.includes(".env_file[")
-        ? `: make it, or write {path: ${file}, required: false}`
+        ? `: create it, or write {path: ${file}, required: false}`
         : "";
     reader.problem(item.at, keyPath, `'${file}' ${decoded.fault}${hint}`);
     return {};

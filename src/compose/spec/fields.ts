@@ -3,7 +3,7 @@
 
 import type { ContainerSpec, RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow, SpecPart, FieldReader } from "../keys/row.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 import { parseDuration } from "./values.ts";
 
@@ -24,7 +24,7 @@ export function readFields(
   const fields: Record<string, unknown> = {};
   for (const [key, { node }] of map?.entries ?? []) {
     const field = rows.get(key)?.[part];
-    if (field === undefined || written(node) === undefined) continue;
+    if (field === undefined || nonNull(node) === undefined) continue;
     const value = field[1](reader, node, `${path}.${key}`);
     if (value !== undefined) fields[field[0]] = value;
   }
@@ -32,8 +32,8 @@ export function readFields(
 }
 
 /**
- * An empty string, which an unset variable produces, counts as absent. The default of the image or the engine then
- * applies.
+ * Reads a string. An empty string, which an unset variable produces, counts as absent, so the default of the image or
+ * the engine applies.
  */
 export function textOf(reader: Reader, node: ComposeNode, path: string): string | undefined {
   return reader.text(node, path) || undefined;
@@ -71,7 +71,7 @@ export function bytesOf(reader: Reader, node: ComposeNode, path: string): number
 }
 
 export function enumOf<const Word extends string>(choices: readonly Word[]): FieldReader<Word> {
-  return (reader, node, path) => reader.word(node, path, choices);
+  return (reader, node, path) => reader.oneOf(node, path, choices);
 }
 
 export function mapOf(reader: Reader, node: ComposeNode, path: string): Readonly<Record<string, string>> {
@@ -96,7 +96,7 @@ export function namespaceOf(choices: readonly string[]): FieldReader<string> {
         path,
         `'${text}' is not supported: tasks of two services may run on different nodes`,
       );
-    return reader.word(node, path, choices);
+    return reader.oneOf(node, path, choices);
   };
 }
 

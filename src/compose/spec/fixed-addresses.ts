@@ -12,11 +12,11 @@ const ADDRESS_PATTERN = /\d+(?:\.\d+){3}|[\da-f]*:[\da-f:]+/gi;
 export function checkFixedAddresses(
   reader: Reader,
   merged: MapNode,
-  active: readonly (readonly [string, MapNode])[],
+  activeServices: readonly (readonly [string, MapNode])[],
 ): void {
   const owners = new Map<string, { readonly service: string; readonly path: string }>();
   const declarations = new Set<ComposeNode>();
-  for (const [service, map] of active) {
+  for (const [service, map] of activeServices) {
     const networks = get(map, "networks");
     if (networks?.kind !== "map") continue;
     for (const [network, { node }] of networks.entries) {

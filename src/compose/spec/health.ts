@@ -47,34 +47,34 @@ export function readHealth(
   const probe = readProbe(reader, extension, `${path}.x-davit.health`);
   const defaults = probe === undefined ? DEFAULTS : PROBE_DEFAULTS;
   if (map === undefined) {
-    const times = readTimings(reader, extension, `${path}.x-davit.health`);
-    return { health: { ...defaults, ...times, probe: probe ?? { kind: "image" } } };
+    const timings = readTimings(reader, extension, `${path}.x-davit.health`);
+    return { health: { ...defaults, ...timings, probe: probe ?? { kind: "image" } } };
   }
   const disabled = reader.bool(get(map, "disable"), `${path}.healthcheck.disable`) === true;
   const test = readTest(reader, get(map, "test"), `${path}.healthcheck.test`);
-  const times = readTimings(reader, map, `${path}.healthcheck`);
+  const timings = readTimings(reader, map, `${path}.healthcheck`);
   const effectiveProbe: Probe = disabled ? { kind: "none" } : (probe ?? test ?? { kind: "image" });
   const imageCheck =
-    effectiveProbe.kind === "image" ? HEALTH_TIMING_FIELDS.filter((name) => times[name] !== undefined) : [];
+    effectiveProbe.kind === "image" ? HEALTH_TIMING_FIELDS.filter((name) => timings[name] !== undefined) : [];
   return {
-    health: { ...defaults, ...times, probe: effectiveProbe },
+    health: { ...defaults, ...timings, probe: effectiveProbe },
     ...(imageCheck.length === 0 ? {} : { imageCheck }),
   };
 }
 
 function readTimings(reader: Reader, node: ComposeNode | undefined, path: string): Partial<HealthSpec> {
   const map = node?.kind === "map" ? node : undefined;
-  const times = {
+  const timings = {
     intervalMs: readPositiveDuration(reader, get(map, "interval"), `${path}.interval`),
     timeoutMs: readPositiveDuration(reader, get(map, "timeout"), `${path}.timeout`),
     retries: reader.number(get(map, "retries"), `${path}.retries`, { min: 0, max: 1_000, whole: true }) || undefined,
     startPeriodMs: reader.duration(get(map, "start_period"), `${path}.start_period`),
     startIntervalMs: readPositiveDuration(reader, get(map, "start_interval"), `${path}.start_interval`),
   };
-  return Object.fromEntries(Object.entries(times).filter(([, value]) => value !== undefined));
+  return Object.fromEntries(Object.entries(timings).filter(([, value]) => value !== undefined));
 }
 
-/** As in Docker, 0 means the default. */
+/** Reads a duration of at least 100 ms. As in Docker, 0 means the default. */
 function readPositiveDuration(reader: Reader, node: ComposeNode | undefined, path: string): number | undefined {
   const value = reader.duration(node, path) || undefined;
   if (value === undefined || node === undefined || value >= 100) return value;

@@ -1,7 +1,7 @@
 // Reads `post_start` and `pre_stop` into lifecycle hooks. Pure.
 
 import type { Hook } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, written } from "../tree/node.ts";
+import { type ComposeNode, get, nonNull } from "../tree/node.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import type { Reader } from "./reader.ts";
 import { readCommandLine } from "./command-line.ts";
@@ -14,7 +14,7 @@ export function readHooks(
   key: "post_start" | "pre_stop",
   environment: Environment,
 ): readonly Hook[] | undefined {
-  if (written(node) === undefined) return undefined;
+  if (nonNull(node) === undefined) return undefined;
   const hooks = reader.list(node, path).flatMap((item, index): readonly Hook[] => {
     const keyPath = `${path}[${index}]`;
     const map = reader.section(item, keyPath, `services.*.${key}`);

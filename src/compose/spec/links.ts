@@ -9,20 +9,23 @@ import type { Reader } from "./reader.ts";
 export type Links = ReadonlyMap<string, readonly ServiceLink[]>;
 type Services = readonly (readonly [string, MapNode])[];
 
-/** `active` holds the services that the selected profiles enable; `all` holds every service in the file. */
-export function readLinks(reader: Reader, active: Services, all: ReadonlySet<string>): Links {
-  checkContainerNames(reader, active, all);
+/**
+ * Reads the links of each active service. `activeServices` are enabled by the selected profiles; `allServices` are all
+ * services in the file.
+ */
+export function readLinks(reader: Reader, activeServices: Services, allServices: ReadonlySet<string>): Links {
+  checkContainerNames(reader, activeServices, allServices);
   return new Map(
-    active.map(([key, service]) => {
+    activeServices.map(([key, service]) => {
       const path = `services.${key}.links`;
       const node = get(service, "links");
       const links = new Map<string, ServiceLink>();
       for (const text of reader.texts(node, path)) {
         const [target = "", alias = ""] = text.split(":");
         const name = alias === "" ? target : alias;
-        if (all.has(target)) links.set(name, { name, service: target });
+        if (allServices.has(target)) links.set(name, { name, service: target });
         else if (node !== undefined)
-          reader.problem(node.at, path, `there is no service '${target}'${reader.near(target, all)}`);
+          reader.problem(node.at, path, `there is no service '${target}'${reader.didYouMean(target, allServices)}`);
       }
       return [key, [...links.values()]];
     }),
@@ -30,34 +33,34 @@ export function readLinks(reader: Reader, active: Services, all: ReadonlySet<str
 }
 
 /**
- * Returns the dependencies that links add, by service key. `edges` holds those from `depends_on`. Circular links set no
- * start order, whereas Docker Compose rejects the file.
+ * Returns the dependencies that links add, by service key. `edges` holds the dependencies from `depends_on`. Circular
+ * links set no start order, whereas Docker Compose rejects the file.
  */
 export function linkDependencies(
   reader: Reader,
-  active: Services,
+  activeServices: Services,
   links: Links,
   edges: ReadonlyMap<string, readonly string[]>,
 ): ReadonlyMap<string, readonly string[]> {
-  const linked = new Map(
-    active.map(([key]) => {
-      const existing = new Set(edges.get(key));
+  const newDependencies = new Map(
+    activeServices.map(([key]) => {
+      const existingDependencies = new Set(edges.get(key));
       const targets = new Set((links.get(key) ?? []).map(({ service }) => service));
-      return [key, [...targets].filter((name) => edges.has(name) && !existing.has(name))];
+      return [key, [...targets].filter((name) => edges.has(name) && !existingDependencies.has(name))];
     }),
   );
-  const allEdges = new Map([...edges].map(([key, list]) => [key, [...list, ...(linked.get(key) ?? [])]]));
-  const circular = new Set(
-    [...linked].flatMap(([key, list]) => (list.length > 0 && isInCycle(allEdges, key) ? [key] : [])),
+  const allEdges = new Map([...edges].map(([key, list]) => [key, [...list, ...(newDependencies.get(key) ?? [])]]));
+  const servicesInCycle = new Set(
+    [...newDependencies].flatMap(([key, list]) => (list.length > 0 && isInCycle(allEdges, key) ? [key] : [])),
   );
-  for (const [key, service] of active)
-    if (circular.has(key))
+  for (const [key, service] of activeServices)
+    if (servicesInCycle.has(key))
       reader.warning(
         service.entries.get("links")?.keyAt ?? service.at,
         `services.${key}.links`,
         "are circular, so they set no start order",
       );
-  return new Map([...linked].map(([key, list]) => [key, circular.has(key) ? [] : list]));
+  return new Map([...newDependencies].map(([key, list]) => [key, servicesInCycle.has(key) ? [] : list]));
 }
 
 /** Checks whether the graph has a path from `start` back to `start`. */
@@ -73,18 +76,16 @@ export function isInCycle(edges: ReadonlyMap<string, readonly string[]>, start: 
   return false;
 }
 
-/**
- * Docker Compose rejects duplicate container names. In davit they are only DNS names, so a duplicate gives a warning.
- */
-function checkContainerNames(reader: Reader, active: Services, all: ReadonlySet<string>): void {
+/** Warns about duplicate container names. Docker Compose rejects them, but in davit they are only DNS names. */
+function checkContainerNames(reader: Reader, activeServices: Services, allServices: ReadonlySet<string>): void {
   const owners = new Map<string, string>();
-  for (const [key, service] of active) {
+  for (const [key, service] of activeServices) {
     const node = get(service, "container_name");
     const name = node?.kind === "scalar" ? node.text : "";
     if (node === undefined || name === "" || name === key) continue;
     const owner = owners.get(name);
     const path = `services.${key}.container_name`;
-    if (all.has(name))
+    if (allServices.has(name))
       reader.warning(node.at, path, `'${name}' is also the name of another service, and resolves to that service`);
     else if (owner !== undefined)
       reader.warning(node.at, path, `'${name}' is also the name of ${owner}, and resolves to both`);

@@ -1,5 +1,5 @@
-// Converts bind mounts of paths on the machine where the command runs, which the nodes do not have. Files and read-only
-// folders are sent with the stack. A folder that containers write to becomes a volume. Pure except for reading files.
+// Converts bind mounts of local paths, which do not exist on the nodes. Files and read-only folders are sent with the
+// stack. Writable folders become volumes. Pure except for reading files.
 
 import { posix } from "node:path";
 import { FOLDER_ROOT, type FolderEntry } from "../../core/model/folder-contents.ts";
@@ -38,8 +38,8 @@ type LocalFolder = Omit<LocalMount, "mustExist"> & {
 };
 
 /**
- * Checks whether the deployed stack already has a volume for a folder. `volume` names the declared volume whose
- * `device` is the folder; it counts too.
+ * Checks whether the deployed stack already has a volume for a folder. If the folder is the `device` of a declared
+ * volume, `volume` is that volume's name, and a deployed volume with this name also counts.
  */
 export type HasVolume = (stack: string, folder: string, volume?: string) => boolean;
 
@@ -62,10 +62,10 @@ export class LocalMounts {
   /** Folders that any service mounts writable, including services of inactive profiles. */
   readonly #writableFolders: ReadonlySet<string>;
 
-  /** `writable` lists the local paths that any service in the file mounts without :ro. */
-  constructor(input: LocalMountsInput, writable: readonly string[]) {
+  /** `writablePaths` lists the local paths that any service in the file mounts without :ro. */
+  constructor(input: LocalMountsInput, writablePaths: readonly string[]) {
     this.#input = input;
-    this.#writableFolders = new Set(writable.map((source) => this.#normalizeFolder(source)));
+    this.#writableFolders = new Set(writablePaths.map((source) => this.#normalizeFolder(source)));
   }
 
   /** The volumes that replace local folders. */
@@ -104,7 +104,7 @@ export class LocalMounts {
   }
 
   /**
-   * A folder that no container writes to is copied at each deploy. Any other folder becomes a volume that is
+   * Mounts a local folder. A read-only folder is copied at each deploy. A writable folder becomes a volume, which is
    * initialized with the local files.
    */
   #mountFolder(mount: LocalFolder, contents: (() => FolderContents) | undefined): Mount | undefined {
@@ -124,14 +124,14 @@ export class LocalMounts {
    * not.
    */
   #warnIfNested({ at, path, source, folder }: LocalFolder): void {
-    const outer = [...this.#writableFolders].find(
+    const outerFolder = [...this.#writableFolders].find(
       (candidate) => candidate !== folder && folder.startsWith(candidate.endsWith("/") ? candidate : `${candidate}/`),
     );
-    if (outer !== undefined)
+    if (outerFolder !== undefined)
       this.#input.reader.warning(
         at,
         path,
-        `'${source}' is inside '${outer}', and each becomes its own volume: files written to one do not appear in the other`,
+        `'${source}' is inside '${outerFolder}', and each becomes its own volume: files written to one do not appear in the other`,
       );
   }
 
@@ -147,10 +147,11 @@ export class LocalMounts {
     const { reader } = this.#input;
     const { at, path, source, folder } = mount;
     if (folderContents.kind === "small") {
-      const { leftOut, from } = folderContents;
-      if (from !== undefined)
-        reader.warning(at, path, `'${source}' is a symbolic link: davit copies the files of '${from}'`);
-      if (leftOut.length > 0) reader.warning(at, path, `davit copies '${source}' without ${formatPathList(leftOut)}`);
+      const { leftOut: skippedPaths, from: symlinkTarget } = folderContents;
+      if (symlinkTarget !== undefined)
+        reader.warning(at, path, `'${source}' is a symbolic link: davit copies the files of '${symlinkTarget}'`);
+      if (skippedPaths.length > 0)
+        reader.warning(at, path, `davit copies '${source}' without ${formatPathList(skippedPaths)}`);
       return folderContents.entries;
     }
     const reason =
@@ -166,8 +167,8 @@ export class LocalMounts {
     const { configs, reader } = this.#input;
     if (entries.length === 0)
       reader.warning(at, path, `'${source}' is empty: the container gets an empty folder${fileHint(target)}`);
-    const shown = entries.length === 0 ? [EMPTY_FOLDER] : entries.map(toWorldReadable);
-    const parts = configs.storeFolder(at, path, source, shown);
+    const readableEntries = entries.length === 0 ? [EMPTY_FOLDER] : entries.map(toWorldReadable);
+    const parts = configs.storeFolder(at, path, source, readableEntries);
     return parts === undefined ? undefined : { kind: "folder", name: folder, target, parts };
   }
 
@@ -202,20 +203,20 @@ export class LocalMounts {
     return leavesDirectory(relative) ? relative : `./${relative}`;
   }
 
-  #volumeOf({ folder, volume: declared }: LocalFolder, parts: readonly string[]): VolumeSpec {
+  #volumeOf({ folder, volume: declaredVolume }: LocalFolder, parts: readonly string[]): VolumeSpec {
     const existing = this.#volumes.get(folder);
     if (existing !== undefined) return existing;
     const { stack } = this.#input;
-    const name = declared?.name ?? nameVolume(this.#input, folder, folder);
+    const name = declaredVolume?.name ?? nameVolume(this.#input, folder, folder);
     const initialContents = parts.length === 0 ? {} : { parts };
     const volume = {
       name,
       stack,
       driver: "local",
       driverOpts: {},
-      labels: declared?.labels ?? {},
+      labels: declaredVolume?.labels ?? {},
       external: false,
-      folder: { path: folder, ...initialContents, ...(declared === undefined ? {} : { isDevice: true }) },
+      folder: { path: folder, ...initialContents, ...(declaredVolume === undefined ? {} : { isDevice: true }) },
     };
     this.#volumes.set(folder, volume);
     return volume;

@@ -140,15 +140,15 @@ function mountOf(context: MountContext, node: ComposeNode, path: string, mount: 
     const mustExist = mount.createSource === false;
     return localMounts.read(node.at, path, { source, target, readOnly, mustExist });
   }
-  const declared = volumes.get(source);
-  if (declared === undefined)
+  const declaredVolume = volumes.get(source);
+  if (declaredVolume === undefined)
     return reader.problem(
       node.at,
       path,
-      `volume '${source}' is not declared under volumes: at the top level${reader.near(source, volumes.keys())}`,
+      `volume '${source}' is not declared under volumes: at the top level${reader.didYouMean(source, volumes.keys())}`,
     );
   const { noCopy, subpath } = mount;
-  const { spec: volume, folder } = declared;
+  const { spec: volume, folder } = declaredVolume;
   const options = {
     ...(noCopy === undefined ? {} : { noCopy }),
     ...(subpath === undefined ? {} : { subpath }),
@@ -178,7 +178,7 @@ function bindOf({ source, target, readOnly, createSource, propagation }: ParsedM
 function readLongSyntax(context: MountContext, map: MapNode, path: string): Mount | undefined {
   const { reader } = context;
   reader.checkKeys(map, path, PATTERN);
-  const type = reader.word(get(map, "type"), `${path}.type`, ["volume", "bind", "tmpfs", "image", "cluster", "npipe"]);
+  const type = reader.oneOf(get(map, "type"), `${path}.type`, ["volume", "bind", "tmpfs", "image", "cluster", "npipe"]);
   const target = reader.text(get(map, "target"), `${path}.target`);
   if (type === undefined)
     return get(map, "type") === undefined
@@ -217,7 +217,7 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
       ...(subpath === undefined ? {} : { subpath }),
     });
   }
-  const propagation = reader.word(get(options, "propagation"), `${path}.bind.propagation`, PROPAGATIONS);
+  const propagation = reader.oneOf(get(options, "propagation"), `${path}.bind.propagation`, PROPAGATIONS);
   return mountOf(context, map, path, {
     source: bindSource(source),
     usesLocalVariable: startsWithLocalVariable(get(map, "source")),
@@ -285,7 +285,8 @@ function parseTmpfs(text: string): TmpfsMount | string {
     else return `'${option}' is not a tmpfs option: use size, mode, uid, gid, exec, ro and others`;
     if ((name === "size" ? sizeBytes : mode) === undefined) return `'${option}' cannot be read`;
   }
-  // Of two opposite flags the later one wins, so keep all flags if any of them is not a default.
+  // If two flags contradict each other, the later flag wins. So default flags can be dropped only if there are no other
+  // flags.
   const hasOnlyDefaults = options.every((option) => TMPFS_DEFAULTS.has(option));
   return tmpfsOf(normalizeTarget(target), sizeBytes, mode, hasOnlyDefaults ? [] : options);
 }

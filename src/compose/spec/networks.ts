@@ -1,19 +1,22 @@
 // Reads the top-level `networks` of a Compose file and the networks that each service joins. Pure.
 
 import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "../../core/model/service-spec.ts";
-import { get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
+import { get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { readExternal } from "./external.ts";
 import { checkFixedAddresses } from "./fixed-addresses.ts";
 import { namedEntries, type Reader } from "./reader.ts";
 
 const MODES = ["host", "none", "bridge", "default"] as const;
 
-/** Returns the networks by key. Includes the default network and those that active services name in `network_mode`. */
+/**
+ * Returns the networks by key, including the default network and any network in the `network_mode` of an active
+ * service.
+ */
 export function readNetworks(
   reader: Reader,
   root: MapNode,
   stack: string,
-  active: readonly (readonly [string, MapNode])[],
+  activeServices: readonly (readonly [string, MapNode])[],
 ): ReadonlyMap<string, NetworkSpec> {
   const networks = new Map<string, NetworkSpec>([
     ["default", { name: `${stack}_default`, stack, driver: "davit", internal: false, labels: {}, external: false }],
@@ -34,19 +37,22 @@ export function readNetworks(
       external,
     });
   }
-  for (const [key, map] of active) {
+  for (const [key, map] of activeServices) {
     const mode = networkOfMode(map);
     if (mode === undefined || networks.has(mode)) continue;
-    const declared = [...networks.values()].find(({ name }) => name === mode);
-    if (declared === undefined)
+    const declaredNetwork = [...networks.values()].find(({ name }) => name === mode);
+    if (declaredNetwork === undefined)
       reader.warning(
         get(map, "network_mode")?.at ?? map.at,
         `services.${key}.network_mode`,
-        `'${mode}' is not a mode, so davit takes it for a network of another stack; the modes are ${MODES.join(", ")}`,
+        `'${mode}' is not a mode, so davit treats it as a network of another stack; the modes are ${MODES.join(", ")}`,
       );
-    networks.set(mode, declared ?? { name: mode, stack, driver: "davit", internal: false, labels: {}, external: true });
+    networks.set(
+      mode,
+      declaredNetwork ?? { name: mode, stack, driver: "davit", internal: false, labels: {}, external: true },
+    );
   }
-  checkFixedAddresses(reader, root, active);
+  checkFixedAddresses(reader, root, activeServices);
   return networks;
 }
 
@@ -64,25 +70,25 @@ export function readAttachments(
   const modeNetwork = networkOfMode(service);
   if (modeNetwork !== undefined) return attachment(nameOf(modeNetwork), []);
   const node = get(service, "networks");
-  if (node === undefined || written(node) === undefined) return attachment(nameOf("default"), []);
+  if (node === undefined || nonNull(node) === undefined) return attachment(nameOf("default"), []);
   const keys =
     node.kind === "map"
       ? [...node.entries].map(([key, entry]) => ({ key, at: entry.keyAt, value: entry.node }))
       : reader.list(node, path).map((item) => ({ key: reader.text(item, path) ?? "", at: item.at, value: undefined }));
-  const attached = keys.flatMap(({ key, at, value }) => {
+  const attachments = keys.flatMap(({ key, at, value }) => {
     const name = nameOf(key);
     if (name === undefined)
       return (
         reader.problem(
           at,
           path,
-          `network '${key}' is not declared under networks: at the top level${reader.near(key, declaredKeys())}`,
+          `network '${key}' is not declared under networks: at the top level${reader.didYouMean(key, declaredKeys())}`,
         ) ?? []
       );
     const map = reader.section(value, `${path}.${key}`, "services.*.networks.*");
     return attachment(name, reader.texts(get(map, "aliases"), `${path}.${key}.aliases`));
   });
-  return attached.sort((a, b) => (a.network < b.network ? -1 : 1));
+  return attachments.sort((a, b) => (a.network < b.network ? -1 : 1));
 }
 
 function attachment(network: string | undefined, aliases: readonly string[]): NetworkAttachment[] {
@@ -107,13 +113,13 @@ export function readNetworkMode(reader: Reader, service: MapNode, path: string):
       `${path}.network_mode`,
       `'${text}' is not supported: tasks of two services may run on different nodes`,
     );
-  const mode = networkOfMode(service) ?? reader.word(node, `${path}.network_mode`, MODES);
+  const mode = networkOfMode(service) ?? reader.oneOf(node, `${path}.network_mode`, MODES);
   if (mode === undefined || mode === "bridge" || mode === "default") return undefined;
   const locationOf = (key: string): SourceLocation => service.entries.get(key)?.keyAt ?? node.at;
-  if (written(get(service, "networks")) !== undefined)
+  if (nonNull(get(service, "networks")) !== undefined)
     reader.problem(locationOf("networks"), `${path}.networks`, `cannot be combined with network_mode: ${mode}`);
   if (mode !== "host" && mode !== "none") return undefined;
-  if (written(get(service, "ports")) !== undefined)
+  if (nonNull(get(service, "ports")) !== undefined)
     reader.warning(
       locationOf("ports"),
       `${path}.ports`,

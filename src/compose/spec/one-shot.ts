@@ -3,22 +3,22 @@
 // script get a warning. Pure.
 
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import type { Reader } from "./reader.ts";
 
 /** Keys that indicate a long-running service. */
 const SERVER_KEYS = ["restart", "ports", "expose", "healthcheck", "scale", "x-davit"] as const;
 const SERVER_DEPLOY_KEYS = ["mode", "replicas", "restart_policy", "update_config"] as const;
 
-/** `services` holds the specs of `active`, in the same order. */
+/** `services` holds the specs of `activeServices`, in the same order. */
 export function warnAboutOneShots(
   reader: Reader,
-  active: readonly (readonly [string, MapNode])[],
+  activeServices: readonly (readonly [string, MapNode])[],
   services: readonly ServiceSpec[],
 ): void {
-  const fileUsesRestart = active.some(([, map]) => hasKey(map, "restart"));
+  const fileUsesRestart = activeServices.some(([, map]) => hasKey(map, "restart"));
   const neededByOthers = new Set(services.flatMap(({ dependsOn = [] }) => dependsOn.map(({ service }) => service)));
-  for (const [index, [key, map]] of active.entries()) {
+  for (const [index, [key, map]] of activeServices.entries()) {
     const spec = services[index];
     if (spec === undefined || spec.job !== undefined || spec.template.restart.condition !== "any") continue;
     const isLikelyOneShot = fileUsesRestart || runsScript(spec);
@@ -42,5 +42,5 @@ function runsScript({ template }: ServiceSpec): boolean {
 }
 
 function hasKey(node: ComposeNode | undefined, key: string): boolean {
-  return node?.kind === "map" && written(get(node, key)) !== undefined;
+  return node?.kind === "map" && nonNull(get(node, key)) !== undefined;
 }

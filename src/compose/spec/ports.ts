@@ -12,8 +12,8 @@ import { parsePortRange, type PortRange } from "./values.ts";
 export const DYNAMIC_PORTS: PortRange = { from: 30_000, to: 32_767 };
 
 /**
- * Limit per service, because each port needs a record per task and a rule on its node. A service that needs thousands
- * should use host networking.
+ * Maximum number of ports per service. Each port needs a record per task and a rule on its node. A service with
+ * thousands of ports should use host networking.
  */
 const MAX_PORTS = 1_000;
 
@@ -30,20 +30,20 @@ type ParsedPort = {
 const PORT_NAME = /^[a-z0-9]([a-z0-9-]{0,60}[a-z0-9])?$/;
 
 export function readPorts(reader: Reader, node: ComposeNode | undefined, path: string): readonly PortSpec[] {
-  let remaining = MAX_PORTS;
+  let remainingPortCount = MAX_PORTS;
   const ports = reader.list(node, path).flatMap((item, index) => {
     const keyPath = `${path}[${index}]`;
     const parsed = item.kind === "map" ? readLongSyntax(reader, item, keyPath) : readShortSyntax(reader, item, keyPath);
     if (parsed === undefined) return [];
     const problem = hostIpProblem(parsed.hostIp);
     if (problem !== undefined) return reader.problem(item.at, keyPath, problem) ?? [];
-    remaining -= parsed.target.to - parsed.target.from + 1;
-    if (remaining < 0)
+    remainingPortCount -= parsed.target.to - parsed.target.from + 1;
+    if (remainingPortCount < 0)
       return (
         reader.problem(
           item.at,
           keyPath,
-          `makes them more than ${MAX_PORTS} ports for one service: use network_mode: host instead`,
+          `exceeds the limit of ${MAX_PORTS} ports for one service: use network_mode: host instead`,
         ) ?? []
       );
     return expandRanges(reader, item, keyPath, parsed);
@@ -75,8 +75,8 @@ function readLongSyntax(reader: Reader, map: MapNode, path: string): ParsedPort 
   const target = reader.number(get(map, "target"), `${path}.target`, { min: 1, max: 65_535, whole: true });
   const text = reader.text(get(map, "published"), `${path}.published`);
   const published = text === undefined ? DYNAMIC_PORTS : parsePortRange(text);
-  const protocol = reader.word(get(map, "protocol"), `${path}.protocol`, ["tcp", "udp"]) ?? "tcp";
-  const mode = reader.word(get(map, "mode"), `${path}.mode`, ["ingress", "host"]) ?? "ingress";
+  const protocol = reader.oneOf(get(map, "protocol"), `${path}.protocol`, ["tcp", "udp"]) ?? "tcp";
+  const mode = reader.oneOf(get(map, "mode"), `${path}.mode`, ["ingress", "host"]) ?? "ingress";
   if (target === undefined)
     return get(map, "target") === undefined
       ? reader.problem(map.at, path, "needs target, the port inside the container")

@@ -9,7 +9,7 @@ import {
   type MapNode,
   type SourceLocation,
   type Problem,
-  written,
+  nonNull,
 } from "../tree/node.ts";
 import { parseBytes, parseDuration } from "./values.ts";
 
@@ -17,14 +17,14 @@ const EXTENSION = "x-davit";
 /** The mappings in which the x-davit key is allowed. */
 const EXTENSION_PARENTS: ReadonlySet<string> = new Set(["", "services.*", "volumes.*", "secrets.*"]);
 /**
- * Above this number of problems, the slow search for "did you mean" suggestions is skipped. Such a file has more than
- * typos.
+ * Maximum number of problems that get "did you mean" suggestions. The search is slow, and a file with more problems has
+ * worse errors than typos.
  */
 const MAX_PROBLEMS_WITH_SUGGESTIONS = 1_000;
 /** A message lists all valid keys if there are at most this many. Otherwise it lists only the first few. */
 const MAX_LISTED_KEYS = 32;
 const TRUNCATED_KEY_COUNT = 12;
-/** A key that is valid at more nested paths than this gives no useful suggestion. */
+/** Maximum number of nested paths to suggest for a misplaced key. With more matches, a suggestion is useless. */
 const MAX_SUGGESTED_PATHS = 3;
 
 export class Reader {
@@ -47,14 +47,14 @@ export class Reader {
 
   /** Reads a mapping. Returns undefined for an empty value. */
   map(node: ComposeNode | undefined, path: string): MapNode | undefined {
-    if (node === undefined || written(node) === undefined) return undefined;
+    if (node === undefined || nonNull(node) === undefined) return undefined;
     return node.kind === "map"
       ? node
       : this.problem(node.at, path, `must be a mapping (key: value), not ${describeNode(node)}`);
   }
 
   list(node: ComposeNode | undefined, path: string): readonly ComposeNode[] {
-    if (node === undefined || written(node) === undefined) return [];
+    if (node === undefined || nonNull(node) === undefined) return [];
     if (node.kind === "list") return node.items;
     this.problem(node.at, path, `must be a list (- item), not ${describeNode(node)}`);
     return [];
@@ -62,7 +62,7 @@ export class Reader {
 
   /** Reads a string. Numbers and booleans are returned as text. */
   text(node: ComposeNode | undefined, path: string): string | undefined {
-    if (node === undefined || written(node) === undefined) return undefined;
+    if (node === undefined || nonNull(node) === undefined) return undefined;
     return node.kind === "scalar"
       ? node.text
       : this.problem(node.at, path, `must be a string, not ${describeNode(node)}`);
@@ -128,7 +128,7 @@ export class Reader {
   }
 
   /** Reads a string that must be one of `choices`. */
-  word<Word extends string>(node: ComposeNode | undefined, path: string, choices: readonly Word[]): Word | undefined {
+  oneOf<Word extends string>(node: ComposeNode | undefined, path: string, choices: readonly Word[]): Word | undefined {
     const text = this.text(node, path);
     // An empty string, which an unset variable produces, counts as absent.
     if (text === undefined || text === "" || node === undefined) return undefined;
@@ -146,7 +146,7 @@ export class Reader {
   /** Reads a mapping of strings or a list of NAME=value. A name without a value maps to null. */
   pairs(node: ComposeNode | undefined, path: string, separator = "="): ReadonlyMap<string, string | null> {
     const pairs = new Map<string, string | null>();
-    if (node === undefined || written(node) === undefined) return pairs;
+    if (node === undefined || nonNull(node) === undefined) return pairs;
     if (node.kind === "map") {
       for (const [key, entry] of node.entries) pairs.set(key, this.text(entry.node, `${path}.${key}`) ?? null);
       return pairs;
@@ -184,16 +184,16 @@ export class Reader {
 
   /** Reports keys that are unknown, unsupported or ignored. Keys that start with x- are extension fields. */
   checkKeys(map: MapNode, path: string, pattern: string): void {
-    const known = this.#knownKeys.childrenOf(pattern);
+    const rowsByKey = this.#knownKeys.childrenOf(pattern);
     for (const [key, { keyAt }] of map.entries) {
       if (key.startsWith("x-")) {
         this.#checkExtensionKey(keyAt, path, key, EXTENSION_PARENTS.has(pattern));
         continue;
       }
       const keyPath = path === "" ? key : `${path}.${key}`;
-      const row = known.get(key);
+      const row = rowsByKey.get(key);
       const note = row === undefined || row.note === "" ? "" : `: ${row.note}`;
-      if (row === undefined) this.unknownKey(keyAt, keyPath, key, [...known.keys()], pattern);
+      if (row === undefined) this.unknownKey(keyAt, keyPath, key, [...rowsByKey.keys()], pattern);
       else if (row.support === "not yet") this.problem(keyAt, keyPath, `is not supported yet${note}`);
       else if (row.support === "refused") this.problem(keyAt, keyPath, `is not supported${note}`);
       else if (row.support === "ignored") this.warning(keyAt, keyPath, `has no effect${note}`);
@@ -201,9 +201,9 @@ export class Reader {
   }
 
   /** Returns a suffix for a message about an unknown name: "; did you mean web?", or an empty string. */
-  near(name: string, known: Iterable<string>): string {
+  didYouMean(name: string, knownNames: Iterable<string>): string {
     const lower = name.toLowerCase();
-    const names = [...known];
+    const names = [...knownNames];
     const caseVariant = names.find((candidate) => candidate.toLowerCase() === lower);
     const match = caseVariant ?? (this.#shouldSuggest ? closestMatch(name, names) : undefined);
     return match === undefined ? "" : `; did you mean ${match}?`;
@@ -232,12 +232,12 @@ export class Reader {
    * Reports an unknown key. `pattern` is the mapping's path in the key table; with it, keys at the wrong nesting level
    * are detected too.
    */
-  unknownKey(at: SourceLocation, path: string, key: string, known: readonly string[], pattern?: string): undefined {
-    const suggestion = this.#shouldSuggest ? suggestKey(key, known, pattern, this.#knownKeys) : undefined;
+  unknownKey(at: SourceLocation, path: string, key: string, validKeys: readonly string[], pattern?: string): undefined {
+    const suggestion = this.#shouldSuggest ? suggestKey(key, validKeys, pattern, this.#knownKeys) : undefined;
     const correctPath =
       suggestion === undefined && pattern !== undefined ? pathInParent(path, key, pattern, this.#knownKeys) : undefined;
     if (correctPath !== undefined) return this.problem(at, path, `unknown key; write it as ${correctPath}`);
-    const hint = suggestion === undefined ? `known: ${formatKeyList(known)}` : `did you mean ${suggestion}?`;
+    const hint = suggestion === undefined ? `known: ${formatKeyList(validKeys)}` : `did you mean ${suggestion}?`;
     this.problem(at, path, `unknown key; ${hint}`);
   }
 }
@@ -248,16 +248,16 @@ export class Reader {
  */
 function suggestKey(
   key: string,
-  known: readonly string[],
+  validKeys: readonly string[],
   pattern: string | undefined,
   knownKeys: KnownKeys,
 ): string | undefined {
-  const typoMatch = closestMatch(key, known, 1);
+  const typoMatch = closestMatch(key, validKeys, 1);
   if (typoMatch !== undefined) return typoMatch;
   const nestedPaths = pattern === undefined ? [] : knownKeys.findNested(pattern, key);
   return nestedPaths.length > 0 && nestedPaths.length <= MAX_SUGGESTED_PATHS
     ? joinWithOr(nestedPaths)
-    : closestMatch(key, known);
+    : closestMatch(key, validKeys);
 }
 
 /**

@@ -4,7 +4,7 @@
 import type { SecretMount } from "../../core/model/mounts.ts";
 import { secretValueProblem } from "../../core/model/secret.ts";
 import type { ContainerSpec, Labels } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, type SourceLocation, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";
 import { readExternal } from "./external.ts";
@@ -13,7 +13,7 @@ import { readCommandLine } from "./command-line.ts";
 
 const SECRETS_FOLDER = "/run/secrets/";
 const READ_ONLY_MODE = 0o444;
-/** Secrets are never writable. The Compose specification says to ignore these bits. */
+/** The write permission bits. They are always cleared, as the Compose specification requires. */
 const WRITE_BITS = 0o222;
 const SOURCES = ["file", "environment", "x-davit"] as const;
 
@@ -40,7 +40,7 @@ type DeclaredSecret = { readonly keyAt: SourceLocation; readonly map: MapNode | 
 export class Secrets {
   readonly #input: Omit<ConfigInput, "hash">;
   readonly #stack: string;
-  readonly #declared = new Map<string, DeclaredSecret>();
+  readonly #declaredSecrets = new Map<string, DeclaredSecret>();
   /** Full names by key. Undefined means that the secret is invalid and the problem was already reported. */
   readonly #names = new Map<string, string | undefined>();
   readonly #sources = new Map<string, SecretSource>();
@@ -52,12 +52,12 @@ export class Secrets {
     for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "secrets"), "secrets"))) {
       const map = reader.section(node, `secrets.${key}`, "secrets.*");
       reader.section(get(map, "x-davit"), `secrets.${key}.x-davit`, "secrets.*.x-davit");
-      this.#declared.set(key, { keyAt, map });
+      this.#declaredSecrets.set(key, { keyAt, map });
     }
   }
 
   /** The sources of the non-external secrets that services use, sorted by name. */
-  get used(): readonly SecretSource[] {
+  get usedSources(): readonly SecretSource[] {
     return [...this.#sources.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
@@ -112,13 +112,13 @@ export class Secrets {
 
   /** Marks a secret as used and returns its full name. If it is invalid, reports a problem and returns undefined. */
   #use(at: SourceLocation, path: string, key: string): string | undefined {
-    const declared = this.#declared.get(key);
-    if (declared === undefined) {
-      const suggestion = this.#input.reader.near(key, this.#declared.keys());
+    const declaredSecret = this.#declaredSecrets.get(key);
+    if (declaredSecret === undefined) {
+      const suggestion = this.#input.reader.didYouMean(key, this.#declaredSecrets.keys());
       const message = `secret '${key}' is not declared under secrets: at the top level${suggestion}`;
       return this.#input.reader.problem(at, path, message);
     }
-    if (!this.#names.has(key)) this.#names.set(key, this.#read(key, declared));
+    if (!this.#names.has(key)) this.#names.set(key, this.#read(key, declaredSecret));
     return this.#names.get(key);
   }
 
@@ -126,15 +126,15 @@ export class Secrets {
     const { reader } = this.#input;
     const path = `secrets.${key}`;
     const { external, name: declaredName } = readExternal(reader, map, path);
-    const sources = SOURCES.filter((source) => written(get(map, source)) !== undefined);
+    const sources = SOURCES.filter((source) => nonNull(get(map, source)) !== undefined);
     if (external) {
       if (sources.length === 0) return declaredName ?? key;
       return reader.problem(keyAt, path, `is external, so it has no ${sources.join(" or ")}: remove one of the two`);
     }
     const name = declaredName ?? `${this.#stack}_${key}`;
-    const conflicting = this.#sources.get(name);
-    if (conflicting !== undefined)
-      return reader.problem(keyAt, path, `has the name ${name}, as ${conflicting.path} has: give it another one`);
+    const conflictingSecret = this.#sources.get(name);
+    if (conflictingSecret !== undefined)
+      return reader.problem(keyAt, path, `has the same name as ${conflictingSecret.path}, ${name}: rename one of them`);
     const [source] = sources;
     if (source === undefined || sources.length > 1)
       return reader.problem(keyAt, path, "needs exactly one of file, environment, external and x-davit.command");
@@ -170,8 +170,9 @@ export class Secrets {
     }
     const file = readLocalFile(this.#input, at, `${path}.file`, text);
     if (file === undefined) return undefined;
-    const by = encryptedBy(file.bytes);
-    if (by !== undefined) return { kind: "encrypted", by, file: absolutePath(text, directory, environment["HOME"]) };
+    const decrypter = detectDecrypter(file.bytes);
+    if (decrypter !== undefined)
+      return { kind: "encrypted", by: decrypter, file: absolutePath(text, directory, environment["HOME"]) };
     return this.#validatedValue(at, `${path}.file`, `'${text}'`, file.bytes);
   }
 
@@ -189,12 +190,12 @@ export class Secrets {
 }
 
 const AGE_HEADERS = ["age-encryption.org/v1\n", "-----BEGIN AGE ENCRYPTED FILE-----"];
-/** A SOPS file contains an encrypted value and a metadata section, whose syntax depends on the file format. */
+/** Markers of a SOPS file: an encrypted value, and a metadata section whose syntax depends on the file format. */
 const SOPS_VALUE = "ENC[AES256_GCM,data:";
 const SOPS_METADATA = /^sops:|^sops_version=|^\[sops\]|"sops": ?\{/m;
 
 /** Returns the program that decrypts the file, if it is encrypted with age or SOPS. */
-export function encryptedBy(bytes: Uint8Array): Decrypter | undefined {
+export function detectDecrypter(bytes: Uint8Array): Decrypter | undefined {
   const text = Buffer.from(bytes).toString("latin1");
   if (AGE_HEADERS.some((header) => text.startsWith(header))) return "age";
   return text.includes(SOPS_VALUE) && SOPS_METADATA.test(text) ? "sops" : undefined;

@@ -23,7 +23,7 @@ import type { KeyRow, SpecPart } from "../keys/row.ts";
 import type { KnownKeys } from "../keys/support.ts";
 import type { ReadFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { JOB_RESTART, readJobKeys, readJob } from "../x-davit/job.ts";
 import { readPolicy } from "../x-davit/policy.ts";
@@ -53,7 +53,7 @@ export type ServiceContext = {
   readonly reader: Reader;
   readonly keys: KnownKeys<KeyRow>;
   readonly stack: string;
-  /** Supplies the values of environment entries that have none. */
+  /** Supplies values for `environment` entries that have only a name. */
   readonly environment: Environment;
   readonly read: ReadFile;
   /** The absolute project directory. */
@@ -131,23 +131,25 @@ function hasDnsNames(mode: ServiceMode, { container }: TaskTemplate): boolean {
   return !isJobMode(mode) && container.networkMode === undefined;
 }
 
-/** Reads the endpoint settings of a service. Omits the field if all of them are defaults. */
+/**
+ * Reads the endpoint settings of a service into the spec field `reach`. Omits the field if all settings are defaults.
+ */
 function readEndpoint(
   context: ServiceContext,
   parts: Omit<ServiceParts, "isJob"> & { readonly hasDnsNames: boolean },
-): { readonly reach?: EndpointSpec } {
+): { readonly endpoint?: EndpointSpec } {
   const { reader, stack, serviceName } = context;
   const { map, deploy, extension, path, fullName } = parts;
   const name = reader.text(get(map, "container_name"), `${path}.container_name`) ?? "";
   const isExtraName = !["", fullName, fullName.slice(stack.length + 1)].includes(name);
-  const mode = reader.word(get(deploy, "endpoint_mode"), `${path}.deploy.endpoint_mode`, ["vip", "dnsrr"]);
-  const reach: EndpointSpec = {
+  const mode = reader.oneOf(get(deploy, "endpoint_mode"), `${path}.deploy.endpoint_mode`, ["vip", "dnsrr"]);
+  const endpoint: EndpointSpec = {
     ...(isExtraName && parts.hasDnsNames ? { names: [name] } : {}),
     ...(mode === "dnsrr" ? { endpointMode: mode } : {}),
     ...readExtensionFields(context, "reach", extension, path),
     ...readPolicy(reader, get(extension, "policy"), `${path}.x-davit.policy`, serviceName),
   };
-  return Object.keys(reach).length === 0 ? {} : { reach };
+  return Object.keys(endpoint).length === 0 ? {} : { endpoint };
 }
 
 function readUpdatePolicy(
@@ -234,7 +236,7 @@ function readContainer(context: ServiceContext, map: MapNode, path: string, full
 function readImage(reader: Reader, map: MapNode, path: string): string | undefined {
   const node = get(map, "image");
   const image = reader.text(node, `${path}.image`);
-  if (image === undefined && written(get(map, "build")) === undefined) reader.problem(map.at, path, "needs image");
+  if (image === undefined && nonNull(get(map, "build")) === undefined) reader.problem(map.at, path, "needs image");
   if (image !== undefined && !isImageName(image))
     reader.problem(
       node?.at ?? map.at,
@@ -287,7 +289,7 @@ function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: str
     reader.problem(node.at, path, `'${text}' is not supported yet: use always or missing`);
     return "missing";
   }
-  const policy = reader.word(node, path, ["missing", "if_not_present", "always", "never", "build"]);
+  const policy = reader.oneOf(node, path, ["missing", "if_not_present", "always", "never", "build"]);
   if (policy === "build" && node !== undefined)
     reader.problem(
       node.at,
@@ -298,8 +300,8 @@ function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: str
 }
 
 /**
- * Applies env files first, then `environment`. A name without a value takes it from the environment of the command; if
- * it is not set there, the variable is removed.
+ * Applies env files first, then `environment`. An entry without a value gets its value from the CLI's environment. If
+ * the variable is not set there, it is removed.
  */
 function readEnvironment(context: ServiceContext, map: MapNode, path: string): Readonly<Record<string, string>> {
   const env: Record<string, string> = { ...readEnvFiles(context, get(map, "env_file"), `${path}.env_file`) };

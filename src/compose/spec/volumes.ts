@@ -2,7 +2,7 @@
 
 import { unusedVolumeName } from "../../core/model/folder-volume.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readExternal } from "./external.ts";
 import { bindsFolder, startsWithLocalVariable } from "../tree/paths.ts";
 import { type BackupContext, readBackup } from "../x-davit/backup.ts";
@@ -21,7 +21,7 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
     const map = reader.section(node, path, "volumes.*");
     const { external, name } = readExternal(reader, map, path);
     for (const option of ["driver", "driver_opts", "labels"])
-      if (external && written(get(map, option)) !== undefined)
+      if (external && nonNull(get(map, option)) !== undefined)
         reader.problem(keyAt, `${path}.${option}`, "cannot be combined with external: the volume exists already");
     const driver = reader.text(get(map, "driver"), `${path}.driver`) ?? "local";
     const extension = reader.section(get(map, "x-davit"), `${path}.x-davit`, "volumes.*.x-davit");
@@ -44,7 +44,10 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
   return volumes;
 }
 
-/** Reads the settings for a volume replica: `{copies: 2, copy_every: 10m, auto_promote: 1h}`. */
+/**
+ * Reads the volume replica settings, such as `{copies: 2, copy_every: 10m, auto_promote: 1h}`, into the spec field
+ * `copy`.
+ */
 function readReplication(reader: Reader, extension: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
   const copies = reader.number(get(extension, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;
   const everyMs = reader.duration(get(extension, "copy_every"), `${path}.copy_every`);

@@ -18,7 +18,7 @@ import {
   type SourceLocation,
   withEntry,
   withoutEntry,
-  written,
+  nonNull,
 } from "./node.ts";
 import { MAX_NODES, parseFile } from "./parse.ts";
 import { absolutePath, isRemote, rebaseFile } from "./paths.ts";
@@ -49,7 +49,7 @@ export class Assembler {
   readonly #nameOf: (path: string) => string;
   readonly #diagnostics: Diagnostics;
   readonly #trees = new Map<Project, Map<string, MapNode | undefined>>();
-  readonly #parsed = new Map<SourceFile, MapNode | undefined>();
+  readonly #parseCache = new Map<SourceFile, MapNode | undefined>();
   #nodeCount = 0;
 
   /** `nameOf` converts an absolute path into the name shown in problems. */
@@ -82,19 +82,19 @@ export class Assembler {
   }
 
   /** Parses a file without interpolating it. The result is cached, so its problems are reported once. */
-  parsed(file: SourceFile): MapNode | undefined {
-    if (this.#parsed.has(file)) return this.#parsed.get(file);
+  parseCached(file: SourceFile): MapNode | undefined {
+    if (this.#parseCache.has(file)) return this.#parseCache.get(file);
     const root = this.#parse(file);
-    this.#parsed.set(file, root);
+    this.#parseCache.set(file, root);
     return root;
   }
 
   #parse(file: SourceFile): MapNode | undefined {
-    const { root, problems, nodes, spaces } = parseFile(file.name, file.text);
-    if (spaces.size > 0) this.#diagnostics.trail.spaces.set(file.name, spaces);
+    const { root, problems, nodeCount: nodes, unicodeSpaces: spaces } = parseFile(file.name, file.text);
+    if (spaces.size > 0) this.#diagnostics.trail.unicodeSpaces.set(file.name, spaces);
     this.#diagnostics.problems.push(...problems);
     this.#nodeCount += nodes;
-    if (this.#nodeCount > MAX_STACK_NODES || this.#parsed.size > MAX_FILES) {
+    if (this.#nodeCount > MAX_STACK_NODES || this.#parseCache.size > MAX_FILES) {
       const start: SourceLocation = { file: file.name, line: 1, column: 1 };
       return this.#report(
         start,
@@ -102,7 +102,7 @@ export class Assembler {
         `the stack has more than ${MAX_FILES} files, or ${MAX_STACK_NODES} values in them`,
       );
     }
-    if (written(root) === undefined || root?.kind === "map") return root?.kind === "map" ? root : undefined;
+    if (nonNull(root) === undefined || root?.kind === "map") return root?.kind === "map" ? root : undefined;
     return this.#report(
       root?.at ?? { file: file.name, line: 1, column: 1 },
       "",
@@ -111,7 +111,7 @@ export class Assembler {
   }
 
   #interpolatedTree(file: SourceFile, project: Project): MapNode | undefined {
-    const root = this.parsed(file);
+    const root = this.parseCached(file);
     const interpolated = root === undefined ? undefined : interpolate(root, project.variables, this.#diagnostics);
     return interpolated?.kind === "map" ? interpolated : undefined;
   }
@@ -119,25 +119,25 @@ export class Assembler {
   #createScope(
     id: string,
     root: MapNode,
-    earlier: MapNode | undefined,
+    earlierRoot: MapNode | undefined,
     directory: string,
     project: Project,
   ): ExtendScope {
     const services = get(root, "services");
-    const earlierServices = get(earlier, "services");
+    const earlierServices = get(earlierRoot, "services");
     return {
       keys: this.#keys,
       id,
       services: services?.kind === "map" ? services : undefined,
-      earlier: earlierServices?.kind === "map" ? earlierServices : undefined,
+      earlierServices: earlierServices?.kind === "map" ? earlierServices : undefined,
       directory,
       home: project.variables.values["HOME"],
       report: (problem) => this.#diagnostics.problems.push(problem),
       open: (path, at, keyPath) => {
-        const other = this.#loadExtendedFile(path, at, keyPath, project);
-        return other === undefined
+        const extendedRoot = this.#loadExtendedFile(path, at, keyPath, project);
+        return extendedRoot === undefined
           ? undefined
-          : this.#createScope(path, other, undefined, posix.dirname(path), project);
+          : this.#createScope(path, extendedRoot, undefined, posix.dirname(path), project);
       },
       resolved: new Map(),
     };
@@ -162,22 +162,22 @@ export class Assembler {
   }
 
   #resolveIncludes(root: MapNode, project: Project, chain: readonly string[]): MapNode {
-    const node = written(get(root, "include"));
+    const node = nonNull(get(root, "include"));
     let merged = withoutEntry(root, "include");
     if (node === undefined) return merged;
     if (node.kind !== "list") {
       this.#report(node.at, "include", "must be a list of files");
       return merged;
     }
-    for (const [at, item] of node.items.entries()) {
-      const included = this.#loadInclude(item, `include[${at}]`, project, chain);
+    for (const [index, item] of node.items.entries()) {
+      const included = this.#loadInclude(item, `include[${index}]`, project, chain);
       if (included !== undefined) merged = this.#mergeIncluded(merged, included, item);
     }
     return merged;
   }
 
   #loadInclude(item: ComposeNode, keyPath: string, project: Project, chain: readonly string[]): MapNode | undefined {
-    const { home, names, directory: specified, envFiles } = this.#readInclude(item, keyPath, project);
+    const { home, names, directory: explicitDirectory, envFiles } = this.#readInclude(item, keyPath, project);
     const paths = names.map((name) => absolutePath(name, project.directory, home));
     const remote = names.find(isRemote);
     if (remote !== undefined)
@@ -194,7 +194,8 @@ export class Assembler {
     const [first] = paths;
     if (first === undefined) return this.#report(item.at, keyPath, "needs path, the file to include");
     const files = paths.flatMap((path) => this.#readSourceFile(path, item.at, keyPath) ?? []);
-    const directory = specified === undefined ? posix.dirname(first) : absolutePath(specified, project.directory, home);
+    const directory =
+      explicitDirectory === undefined ? posix.dirname(first) : absolutePath(explicitDirectory, project.directory, home);
     const variables = this.#includeVariables(item, keyPath, project, directory, envFiles);
     const root = this.assemble(files, { directory, variables }, chain);
     return root === undefined ? undefined : rebaseFile(root, directory, project.directory);
@@ -202,14 +203,14 @@ export class Assembler {
 
   #readInclude(item: ComposeNode, keyPath: string, project: Project) {
     const texts = (node: ComposeNode | undefined): readonly string[] => {
-      const items = node?.kind === "list" ? node.items : [written(node)];
+      const items = node?.kind === "list" ? node.items : [nonNull(node)];
       return items.flatMap((text) => (text?.kind === "scalar" ? [text.text] : []));
     };
     const map = item.kind === "map" ? item : undefined;
     for (const [key, { keyAt }] of map?.entries ?? [])
       if (!this.#keys.childrenOf("include").has(key) && !key.startsWith("x-"))
         this.#report(keyAt, `${keyPath}.${key}`, "unknown key; known: path, project_directory, env_file");
-    const envFiles = written(get(map, "env_file"));
+    const envFiles = nonNull(get(map, "env_file"));
     return {
       home: project.variables.values["HOME"],
       names: texts(map === undefined ? item : get(map, "path")),
@@ -218,33 +219,33 @@ export class Assembler {
     };
   }
 
-  /** Returns the variables for included files. Those of the including project override those from the env files. */
+  /** Returns the variables for included files. The including project's variables override the env files. */
   #includeVariables(
     item: ComposeNode,
     keyPath: string,
     project: Project,
     directory: string,
-    specified: readonly string[] | undefined,
+    explicitEnvFiles: readonly string[] | undefined,
   ): Variables {
     const values: Record<string, string> = {};
     const origins: Record<string, string> = {};
-    const paths = specified?.map((name) => absolutePath(name, project.directory, project.variables.values["HOME"])) ?? [
-      posix.join(directory, ".env"),
-    ];
+    const paths = explicitEnvFiles?.map((name) =>
+      absolutePath(name, project.directory, project.variables.values["HOME"]),
+    ) ?? [posix.join(directory, ".env")];
     for (const path of paths) {
       const content = this.#read(path);
-      if (content.kind === "missing" && specified === undefined) continue;
-      const read = textOfFile(content);
+      if (content.kind === "missing" && explicitEnvFiles === undefined) continue;
+      const decoded = textOfFile(content);
       const name = this.#nameOf(path);
-      if ("fault" in read) {
-        this.#report(item.at, `${keyPath}.env_file`, `${name} ${read.fault}`);
+      if ("fault" in decoded) {
+        this.#report(item.at, `${keyPath}.env_file`, `${name} ${decoded.fault}`);
         continue;
       }
-      const parsed = parseEnvFile(read.text, project.variables.values, values);
-      for (const { line, message } of parsed.problems) this.#report({ file: name, line, column: 1 }, "", message);
-      for (const { line, message } of parsed.warnings)
+      const parseCached = parseEnvFile(decoded.text, project.variables.values, values);
+      for (const { line, message } of parseCached.problems) this.#report({ file: name, line, column: 1 }, "", message);
+      for (const { line, message } of parseCached.warnings)
         this.#diagnostics.warnings.push({ at: { file: name, line, column: 1 }, path: "", message });
-      for (const [variable, value] of Object.entries(parsed.values)) {
+      for (const [variable, value] of Object.entries(parseCached.values)) {
         values[variable] = value;
         origins[variable] = name;
       }
@@ -256,7 +257,8 @@ export class Assembler {
   }
 
   /**
-   * Adds the definitions of an included file to the including file. A name that is in both must have equal definitions.
+   * Adds the definitions of an included file to the including file. If both files define the same name, the definitions
+   * must be equal.
    */
   #mergeIncluded(root: MapNode, included: MapNode, item: ComposeNode): MapNode {
     let merged = root;

@@ -24,11 +24,11 @@ const AFTER_QUOTE = /[^\S\n]*(?:#[^\n]*)?(?=\n|$)/y;
 const MAX_EXCERPT_CHARS = 60;
 
 /**
- * Parses a .env file. `outer` holds the shell's variables, which take precedence over the file's when values are
- * interpolated. `earlier` holds the variables of previous files.
+ * Parses a .env file. In interpolation, `shellVariables` take precedence over the file's variables. `earlierVariables`
+ * come from previous files.
  */
-export function parseEnvFile(text: string, outer: Environment, earlier: Environment = {}): EnvFile {
-  return new EnvReader(text, outer, earlier).read();
+export function parseEnvFile(text: string, shellVariables: Environment, earlierVariables: Environment = {}): EnvFile {
+  return new EnvReader(text, shellVariables, earlierVariables).read();
 }
 
 class EnvReader implements EnvFile {
@@ -36,7 +36,7 @@ class EnvReader implements EnvFile {
   readonly problems: LineMessage[] = [];
   readonly warnings: LineMessage[] = [];
   readonly #text: string;
-  readonly #outer: Environment;
+  readonly #shellVariables: Environment;
   /**
    * The variables for interpolation. Updated line by line, because rebuilding it for each line would take quadratic
    * time.
@@ -46,10 +46,10 @@ class EnvReader implements EnvFile {
   /** The last offset whose line number was computed, so that each line is counted once. */
   #lastCounted = { at: 0, line: 1 };
 
-  constructor(text: string, outer: Environment, earlier: Environment) {
+  constructor(text: string, shellVariables: Environment, earlierVariables: Environment) {
     this.#text = normalizeLineEndings(text);
-    this.#outer = outer;
-    this.#scope = { ...earlier, ...outer };
+    this.#shellVariables = shellVariables;
+    this.#scope = { ...earlierVariables, ...shellVariables };
   }
 
   read(): EnvFile {
@@ -116,7 +116,7 @@ class EnvReader implements EnvFile {
 
   #set(name: string, value: string): void {
     this.values[name] = value;
-    if (!Object.hasOwn(this.#outer, name)) this.#scope[name] = value;
+    if (!Object.hasOwn(this.#shellVariables, name)) this.#scope[name] = value;
   }
 
   #skipBlank(): void {
@@ -151,8 +151,8 @@ class EnvReader implements EnvFile {
 }
 
 /**
- * Parses NAME=value lines literally: no quotes, variables or inline comments. A name without a value takes it from
- * `environment`.
+ * Parses NAME=value lines literally: no quotes, variables or inline comments. A name without a value gets its value
+ * from `environment`.
  */
 export function parseRawEnvFile(text: string, environment: Environment = {}): EnvFile {
   const values: Record<string, string> = {};

@@ -10,11 +10,11 @@ import {
   type SourceLocation,
   type Problem,
   withoutEntry,
-  written,
+  nonNull,
 } from "./node.ts";
 import { absolutePath, isRemote, rebaseService } from "./paths.ts";
 
-/** A longer chain of `extends` is assumed to be a mistake. */
+/** Maximum length of an `extends` chain. A longer chain is assumed to be a mistake. */
 const MAX_CHAIN = 50;
 
 /** A file in which base services are looked up. */
@@ -24,7 +24,7 @@ export type ExtendScope = {
   readonly id: string;
   readonly services: MapNode | undefined;
   /** Services of files that were merged before this one. */
-  readonly earlier: MapNode | undefined;
+  readonly earlierServices: MapNode | undefined;
   /** The directory against which the file's relative paths are resolved. */
   readonly directory: string;
   readonly home: string | undefined;
@@ -41,10 +41,12 @@ export type ExtendScope = {
 export function extendServices(scope: ExtendScope): MapNode | undefined {
   const { services } = scope;
   if (services === undefined) return undefined;
-  const extending = [...services.entries].filter(([, { node }]) => node.kind === "map" && node.entries.has("extends"));
-  if (extending.length === 0) return services;
+  const extendingServices = [...services.entries].filter(
+    ([, { node }]) => node.kind === "map" && node.entries.has("extends"),
+  );
+  if (extendingServices.length === 0) return services;
   const entries = new Map(services.entries);
-  for (const [name, entry] of extending)
+  for (const [name, entry] of extendingServices)
     if (entry.node.kind === "map") entries.set(name, { ...entry, node: resolveExtends(scope, name, entry.node, []) });
   return { ...services, entries };
 }
@@ -52,7 +54,7 @@ export function extendServices(scope: ExtendScope): MapNode | undefined {
 function resolveExtends(scope: ExtendScope, name: string, service: MapNode, chain: readonly string[]): MapNode {
   const cached = scope.resolved.get(name);
   if (cached !== undefined) return cached;
-  const node = written(get(service, "extends"));
+  const node = nonNull(get(service, "extends"));
   const ownKeys = withoutEntry(service, "extends");
   const base = node === undefined ? undefined : baseOf(scope, name, node, [...chain, `${scope.id}#${name}`]);
   const merged = base === undefined ? ownKeys : mergeNodes(scope.keys, base, ownKeys, "services.*");
@@ -79,7 +81,7 @@ function baseOf(
       : scope.open(absolutePath(target.file, scope.directory, scope.home), node.at, `services.${name}.extends`);
   if (baseScope === undefined) return undefined;
   const inFile = target.file === undefined ? "" : ` in ${target.file}`;
-  const baseService = get(baseScope.services, target.service) ?? get(baseScope.earlier, target.service);
+  const baseService = get(baseScope.services, target.service) ?? get(baseScope.earlierServices, target.service);
   if (baseService === undefined) {
     const suggestion = closestMatch(target.service, [...(baseScope.services?.entries.keys() ?? [])]);
     const hint = suggestion === undefined ? "" : `; did you mean ${suggestion}?`;
@@ -99,7 +101,7 @@ function baseOf(
 function targetOf(node: ComposeNode): { readonly service: string; readonly file: string | undefined } | undefined {
   if (node.kind === "scalar") return { service: node.text, file: undefined };
   if (node.kind !== "map") return undefined;
-  const [service, file] = [written(get(node, "service")), written(get(node, "file"))];
+  const [service, file] = [nonNull(get(node, "service")), nonNull(get(node, "file"))];
   if (service?.kind !== "scalar" || (file !== undefined && file.kind !== "scalar")) return undefined;
   return { service: service.text, file: file?.text };
 }

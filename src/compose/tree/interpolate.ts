@@ -105,20 +105,20 @@ function expandBraces(body: string, environment: Environment, trace: Trace, dept
   }
 }
 
-/** Ignores inherited object properties such as `constructor`. */
+/** Looks up a variable, ignoring inherited object properties such as `constructor`. */
 function valueOf(environment: Environment, name: string): string | undefined {
   return Object.hasOwn(environment, name) ? environment[name] : undefined;
 }
 
 /**
- * Records likely causes of problems. `unset` holds the names of unset variables by location; `unfilled` holds the
- * interpolation errors.
+ * Records likely causes of problems: the names of unset variables by location, the interpolation errors, and Unicode
+ * spaces.
  */
 export type VariableTrail = {
-  readonly unset: Map<string, readonly string[]>;
-  readonly unfilled: Set<Problem>;
-  /** Messages about Unicode spaces, by file and line. One is shown if its line has a problem. */
-  readonly spaces: Map<string, ReadonlyMap<number, string>>;
+  readonly unsetVariables: Map<string, readonly string[]>;
+  readonly interpolationErrors: Set<Problem>;
+  /** Messages about Unicode spaces, by file and line. A message is shown only if its line has a problem. */
+  readonly unicodeSpaces: Map<string, ReadonlyMap<number, string>>;
 };
 
 /** Collects problems and warnings. `growth` limits the total size of interpolated values. */
@@ -174,21 +174,21 @@ function interpolateScalar(
   diagnostics: Diagnostics,
   path: string,
 ): ScalarNode {
-  const { at, text: written } = node;
+  const { at, text: sourceText } = node;
   try {
-    const { text, missing, used } = interpolateText(written, values);
+    const { text, missing, used } = interpolateText(sourceText, values);
     diagnostics.growth.consume(text);
-    if (missing.length > 0) diagnostics.trail.unset.set(locationKey(at), [...new Set(missing)]);
+    if (missing.length > 0) diagnostics.trail.unsetVariables.set(locationKey(at), [...new Set(missing)]);
     for (const name of missing)
       diagnostics.warnings.push({ at, path, message: `variable ${name} is not set: davit uses an empty string` });
     const variables = Object.fromEntries(
       used.map((name) => [name, Object.hasOwn(origins, name) ? (origins[name] ?? "") : "not set"]),
     );
-    return { ...node, value: text, text, origin: { written, variables } };
+    return { ...node, value: text, text, origin: { sourceText, variables } };
   } catch (error) {
     const problem = { at, path, message: error instanceof Error ? error.message : String(error) };
     diagnostics.problems.push(problem);
-    diagnostics.trail.unfilled.add(problem);
+    diagnostics.trail.interpolationErrors.add(problem);
     return { ...node, value: "", text: "" };
   }
 }

@@ -1,6 +1,6 @@
-// Merges Compose files (chapter 13 of the specification), and a service with the one that it extends (chapter 5).
-// Mappings are merged, lists are appended, commands are replaced, and some lists are merged by key. The key table
-// assigns a rule to each key. Pure.
+// Merges Compose files (chapter 13 of the specification), and merges a service with the base service that it extends
+// (chapter 5). Mappings are merged, lists are appended, commands are replaced, and some lists are merged by key. The
+// key table assigns a rule to each key. Pure.
 
 import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, canonicalForm, textNode } from "./node.ts";
 import { parsePortText } from "./port-text.ts";
@@ -112,7 +112,7 @@ function mergeLists(
 }
 
 /**
- * Removes merge tags, and entries tagged !reset, from a tree that has nothing to merge with. Subtrees without tags are
+ * Removes merge tags and `!reset` entries from a tree that has no base to merge with. Subtrees without tags are
  * returned unchanged.
  */
 export function stripMergeTags(node: ComposeNode): ComposeNode {

@@ -7,7 +7,7 @@ export type SourceLocation = { readonly file: string; readonly line: number; rea
 export type MergeTag = "reset" | "override";
 
 /** The source text of an interpolated value, and the origin of each variable in it. */
-export type Origin = { readonly written: string; readonly variables: Readonly<Record<string, string>> };
+export type Origin = { readonly sourceText: string; readonly variables: Readonly<Record<string, string>> };
 
 export type ScalarNode = {
   readonly kind: "scalar";
@@ -79,7 +79,7 @@ export function get(map: MapNode | undefined, key: string): ComposeNode | undefi
 }
 
 /** Returns undefined for a null value, so that `key:` without a value counts as an absent key. */
-export function written(node: ComposeNode | undefined): ComposeNode | undefined {
+export function nonNull(node: ComposeNode | undefined): ComposeNode | undefined {
   return node?.kind === "scalar" && node.value === null ? undefined : node;
 }
 

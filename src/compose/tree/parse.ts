@@ -5,7 +5,7 @@ import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, parseAllDocume
 import type { ComposeNode, MapEntry, MergeTag, SourceLocation, Problem, ScalarNode } from "./node.ts";
 import { findUnicodeSpaces } from "./unicode-spaces.ts";
 
-/** Hand-written files are much smaller: the largest published examples are under 100 KB. */
+/** Maximum size of a file. Hand-written files are much smaller: the largest published examples are under 100 KB. */
 export const MAX_FILE_BYTES = 2 * 1024 * 1024;
 /**
  * The maximum number of nodes after aliases and merge keys are expanded. It allows a few hundred services and stops
@@ -18,9 +18,9 @@ export type ParsedFile = {
   readonly root: ComposeNode | undefined;
   readonly problems: readonly Problem[];
   /** The number of values in the tree. An aliased value counts once per use. */
-  readonly nodes: number;
+  readonly nodeCount: number;
   /** Messages about Unicode spaces, by line. */
-  readonly spaces: ReadonlyMap<number, string>;
+  readonly unicodeSpaces: ReadonlyMap<number, string>;
 };
 
 /** Parses one Compose file. `file` is the name used in problems. */
@@ -29,8 +29,8 @@ export function parseFile(file: string, rawText: string): ParsedFile {
   const failure = (message: string): ParsedFile => ({
     root: undefined,
     problems: [{ at: start, path: "", message }],
-    nodes: 0,
-    spaces: new Map(),
+    nodeCount: 0,
+    unicodeSpaces: new Map(),
   });
   // The YAML library does not treat a bare CR as a line ending.
   const text = rawText.replaceAll(/\r(?!\n)/g, "\n");
@@ -40,7 +40,7 @@ export function parseFile(file: string, rawText: string): ParsedFile {
     return failure(
       "the file starts with a code fence, as in Markdown: remove the first and the last line of the block",
     );
-  const spaces = findUnicodeSpaces(text);
+  const unicodeSpaces = findUnicodeSpaces(text);
   const lines = new LineCounter();
   const documents = parseAllDocuments(text, {
     lineCounter: lines,
@@ -52,7 +52,8 @@ export function parseFile(file: string, rawText: string): ParsedFile {
     prettyErrors: false,
     keepSourceTokens: false,
   });
-  if (!Array.isArray(documents) || documents.length === 0) return { root: undefined, problems: [], nodes: 0, spaces };
+  if (!Array.isArray(documents) || documents.length === 0)
+    return { root: undefined, problems: [], nodeCount: 0, unicodeSpaces };
   if (documents.length > 1)
     return failure(
       "the file contains several YAML documents (---): put each in its own file, and pass them all with -f",
@@ -67,10 +68,10 @@ export function parseFile(file: string, rawText: string): ParsedFile {
     path: "",
     message: describeYamlError(error.code, error.message),
   }));
-  if (problems.length > 0 || document === undefined) return { root: undefined, problems, nodes: 0, spaces };
+  if (problems.length > 0 || document === undefined) return { root: undefined, problems, nodeCount: 0, unicodeSpaces };
   const reader = new TreeReader(locationOf, problems);
   const root = reader.read(document.contents, 0);
-  return { root: reader.isLimitExceeded ? undefined : root, problems, nodes: reader.count, spaces };
+  return { root: reader.isLimitExceeded ? undefined : root, problems, nodeCount: reader.count, unicodeSpaces };
 }
 
 function describeYamlError(code: string, message: string): string {
@@ -100,9 +101,9 @@ class TreeReader {
     const { anchor } = node as { anchor?: string };
     if (anchor !== undefined) this.#anchors.set(anchor, node);
     this.#ancestors.add(node);
-    const read = this.#readValue(node, at, depth);
+    const result = this.#readValue(node, at, depth);
     this.#ancestors.delete(node);
-    return read;
+    return result;
   }
 
   #readValue(node: Node, at: SourceLocation, depth: number): ComposeNode {
@@ -138,8 +139,8 @@ class TreeReader {
   }
 
   #readEntries(pairs: readonly Pair<Node, Node | null>[], depth: number): ReadonlyMap<string, MapEntry> {
-    const explicit = new Map<string, MapEntry>();
-    const merged = new Map<string, MapEntry>();
+    const explicitEntries = new Map<string, MapEntry>();
+    const mergedEntries = new Map<string, MapEntry>();
     for (const pair of pairs) {
       const keyAt = this.#locationOf(pair.key?.range?.[0]);
       const key = isScalar(pair.key)
@@ -150,16 +151,17 @@ class TreeReader {
       if (key === undefined) {
         this.#report(keyAt, "a key must be a plain text");
       } else if (key === "<<") {
-        for (const [name, entry] of this.#readMerge(pair.value, depth)) if (!merged.has(name)) merged.set(name, entry);
-      } else if (explicit.has(key)) {
+        for (const [name, entry] of this.#readMerge(pair.value, depth))
+          if (!mergedEntries.has(name)) mergedEntries.set(name, entry);
+      } else if (explicitEntries.has(key)) {
         this.#report(keyAt, `key '${key}' is there twice in the same mapping`);
       } else {
-        explicit.set(key, { keyAt, node: this.read(pair.value, depth + 1) });
+        explicitEntries.set(key, { keyAt, node: this.read(pair.value, depth + 1) });
       }
       if (this.isLimitExceeded) break;
     }
     // Explicit keys override merged ones. Merged keys come first in the order.
-    return new Map([...merged, ...explicit]);
+    return new Map([...mergedEntries, ...explicitEntries]);
   }
 
   #readMerge(value: Node | null, depth: number): ReadonlyMap<string, MapEntry> {

@@ -1,8 +1,8 @@
-// Rewrites the relative paths in an included or extended file from another directory, so that the merged file can be
-// read from the project directory. Pure: it does not access the disk.
+// Rewrites the relative paths of an included or extended file that is in another directory. Afterwards all paths in the
+// merged file are relative to the project directory. Pure: it does not access the disk.
 
 import { posix } from "node:path";
-import { type ComposeNode, get, type MapNode, textNode, withEntry, written } from "./node.ts";
+import { type ComposeNode, get, type MapNode, textNode, withEntry, nonNull } from "./node.ts";
 
 /** Checks whether a path is relative to its file: it is not absolute, not remote, and does not start with ~. */
 export function isRelative(path: string): boolean {
@@ -57,7 +57,7 @@ export function rebaseService(node: ComposeNode, from: string, to: string): Comp
   const rebase = createRebaser(from, to);
   let map: MapNode = node;
   const update = (key: string, change: (value: ComposeNode) => ComposeNode): void => {
-    const value = written(get(map, key));
+    const value = nonNull(get(map, key));
     if (value !== undefined) map = withEntry(map, key, change(value));
   };
   update("env_file", (value) =>
@@ -107,7 +107,7 @@ function mapItems(node: ComposeNode, change: (item: ComposeNode) => ComposeNode)
 }
 
 function updateKey(node: ComposeNode, key: string, change: (value: ComposeNode) => ComposeNode): ComposeNode {
-  const value = node.kind === "map" ? written(get(node, key)) : undefined;
+  const value = node.kind === "map" ? nonNull(get(node, key)) : undefined;
   return node.kind !== "map" || value === undefined ? node : withEntry(node, key, change(value));
 }
 
@@ -115,5 +115,5 @@ const LOCAL_VARIABLE = /^\$(?:PWD|HOME)\b|^\$\{(?:PWD|HOME)\}/;
 
 /** Checks whether the value starts with ${PWD} or ${HOME} in the source, which makes it a path on the local machine. */
 export function startsWithLocalVariable(node: ComposeNode | undefined): boolean {
-  return node?.kind === "scalar" && node.origin !== undefined && LOCAL_VARIABLE.test(node.origin.written);
+  return node?.kind === "scalar" && node.origin !== undefined && LOCAL_VARIABLE.test(node.origin.sourceText);
 }

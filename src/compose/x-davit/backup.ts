@@ -4,7 +4,7 @@
 import { parseRepository, REPOSITORY_FORMS } from "../../core/model/backup-repository.ts";
 import type { JobSchedule, NextRunTime } from "../../core/model/job.ts";
 import type { BackupSpec } from "../../core/model/service-spec.ts";
-import { type ComposeNode, get, type MapNode, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
 import type { Reader } from "../spec/reader.ts";
 import { readSchedule } from "./job.ts";
@@ -14,10 +14,13 @@ const PATTERN = "volumes.*.x-davit.backup";
 export const BACKUP_KEYS: KeyTable = {
   [PATTERN]: keyRow("davit", "see docs/volume-backups.md"),
   [`${PATTERN}.repository`]: keyRow("davit", `one of ${REPOSITORY_FORMS}`),
-  [`${PATTERN}.schedule`]: keyRow("davit", "a cron expression; without it only davit volume backup makes backups"),
+  [`${PATTERN}.schedule`]: keyRow(
+    "davit",
+    "a cron expression; without it, backups run only on request (davit volume backup)",
+  ),
   [`${PATTERN}.verify`]: keyRow(
     "davit",
-    "when the newest backup is restored for trial; default: monthly, if there is a schedule; false: never",
+    "schedule for a test restore of the newest backup; default: monthly, if there is a schedule; false: never",
   ),
   ...rowsUnder(`${PATTERN}.schedule`, keyRow("davit"), "cron"),
   ...rowsUnder(`${PATTERN}.verify`, keyRow("davit"), "cron"),
@@ -25,14 +28,28 @@ export const BACKUP_KEYS: KeyTable = {
   [`${PATTERN}.verify.timezone`]: keyRow("davit", "default: UTC"),
   [`${PATTERN}.keep`]: keyRow("davit", "how many backups are kept; default: all"),
   ...rowsUnder(`${PATTERN}.keep`, keyRow("davit"), "last daily weekly monthly"),
-  [`${PATTERN}.before`]: keyRow("davit", "runs in the container before the copying; a text is run by its shell", {
-    merge: "replace",
-  }),
-  [`${PATTERN}.after`]: keyRow("davit", "runs in the container after the copying, whatever ended it", {
-    merge: "replace",
-  }),
-  [`${PATTERN}.service`]: keyRow("davit", "whose container it is; default: any that has the volume"),
-  [`${PATTERN}.password`]: keyRow("davit", "the secret with the repository's password; default: one that davit makes"),
+  [`${PATTERN}.before`]: keyRow(
+    "davit",
+    "command that runs in the container before the backup; a string is run by a shell",
+    {
+      merge: "replace",
+    },
+  ),
+  [`${PATTERN}.after`]: keyRow(
+    "davit",
+    "command that runs in the container after the backup, even if the backup failed",
+    {
+      merge: "replace",
+    },
+  ),
+  [`${PATTERN}.service`]: keyRow(
+    "davit",
+    "the service whose container runs these commands; default: any service that mounts the volume",
+  ),
+  [`${PATTERN}.password`]: keyRow(
+    "davit",
+    "the secret with the repository's password; default: a password that davit generates",
+  ),
   [`${PATTERN}.secret_env`]: keyRow("davit", "variables for restic, with the names of their secrets"),
   [`${PATTERN}.ssh_key`]: keyRow("davit", "the secret with the private key for an SFTP server"),
 };
@@ -66,7 +83,7 @@ export function readBackup(
     reader.problem(
       map.at,
       `${path}.service`,
-      `there is no service '${service}'${reader.near(service, services.entries.keys())}`,
+      `there is no service '${service}'${reader.didYouMean(service, services.entries.keys())}`,
     );
   const spec = {
     repository,
@@ -90,7 +107,7 @@ function readOptionalSchedule(
   key: string,
 ): JobSchedule | undefined {
   const node = get(map, key);
-  return node === undefined || written(node) === undefined
+  return node === undefined || nonNull(node) === undefined
     ? undefined
     : readSchedule(context, node, `${path}.${key}`, `${PATTERN}.${key}`);
 }
@@ -119,6 +136,6 @@ function readRetention(reader: Reader, node: ComposeNode | undefined, path: stri
 
 /** A string runs in the container's shell. A list is a program with its arguments. */
 function readCommand(reader: Reader, node: ComposeNode | undefined, path: string): readonly string[] | undefined {
-  if (node === undefined || written(node) === undefined) return undefined;
+  if (node === undefined || nonNull(node) === undefined) return undefined;
   return node.kind === "scalar" ? ["sh", "-c", node.text] : reader.texts(node, path);
 }

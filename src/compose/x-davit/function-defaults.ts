@@ -3,10 +3,10 @@
 
 import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { Reader } from "../spec/reader.ts";
-import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, written } from "../tree/node.ts";
+import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
 
-/** The default is skipped if the file sets `path` or any of the paths in `unless`. */
-type KeyDefault = readonly [path: string, value: string, ...unless: string[]];
+/** A default value for a key. It is skipped if the file sets `path` or any of the `overridingPaths`. */
+type KeyDefault = readonly [path: string, value: string, ...overridingPaths: string[]];
 
 const FORBIDDEN_KEYS = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];
 const COMMON_DEFAULTS: readonly KeyDefault[] = [
@@ -29,7 +29,7 @@ const SERVER_DEFAULTS: readonly KeyDefault[] = [
   ]),
 ];
 
-/** A service that is not a function is returned unchanged. */
+/** Applies the defaults to a function. Other services are returned unchanged. */
 export function withFunctionDefaults(reader: Reader, key: string, map: MapNode): MapNode {
   const extension = get(map, "x-davit");
   if (extension?.kind !== "map" || nodeAt(extension, "function") === undefined) return map;
@@ -51,7 +51,7 @@ export function withFunctionDefaults(reader: Reader, key: string, map: MapNode):
 
 /** Returns the value at a dotted path such as `deploy.mode`. */
 export function nodeAt(root: ComposeNode | undefined, path: string): ComposeNode | undefined {
-  return path.split(".").reduce((node, key) => (node?.kind === "map" ? written(get(node, key)) : undefined), root);
+  return path.split(".").reduce((node, key) => (node?.kind === "map" ? nonNull(get(node, key)) : undefined), root);
 }
 
 function withRoutePorts(extension: MapNode): MapNode {
@@ -63,8 +63,8 @@ function withRoutePorts(extension: MapNode): MapNode {
   return withEntry(extension, "ingress", { ...routes, items });
 }
 
-function withDefault(map: MapNode, [path, value, ...unless]: KeyDefault): MapNode {
-  if ([path, ...unless].some((candidate) => nodeAt(map, candidate) !== undefined)) return map;
+function withDefault(map: MapNode, [path, value, ...overridingPaths]: KeyDefault): MapNode {
+  if ([path, ...overridingPaths].some((candidate) => nodeAt(map, candidate) !== undefined)) return map;
   const [key = "", ...rest] = path.split(".");
   if (rest.length === 0) return withEntry(map, key, textNode(value, map.at));
   const inner = nodeAt(map, key) ?? { kind: "map", at: map.at, entries: new Map() };

@@ -1,6 +1,6 @@
 // Reads `x-davit.function`, which runs a source file instead of an image. The service first gets default Compose keys
-// and is read like any other. This file then mounts the code bundle and, for a schedule, adds a job that runs once per
-// scheduled time, independently of the replicas. Pure.
+// and is read like any other service. This file then mounts the code bundle. For a schedule it also adds a job, which
+// runs once per scheduled time regardless of the replica count. Pure.
 
 import { posix } from "node:path";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
@@ -23,10 +23,10 @@ const RUN_TIMEOUT_MS = 900_000;
 export const FUNCTION_KEYS: KeyTable = {
   [PATTERN]: keyRow(
     "davit",
-    "a TypeScript or JavaScript file that runs in the place of an image: [functions.md](functions.md)",
+    "a TypeScript or JavaScript file that runs instead of an image: [functions.md](functions.md)",
   ),
   [`${PATTERN}.file`]: keyRow("davit"),
-  [`${PATTERN}.timeout`]: keyRow("davit", "a request without an answer after this time gets status 504; default: 30s"),
+  [`${PATTERN}.timeout`]: keyRow("davit", "requests that take longer get status 504; default: 30s"),
 };
 
 /** An error or warning from the bundler. `at` is its location in a source file. */
@@ -44,14 +44,14 @@ export type FindBundle = (path: string) => Bundle | undefined;
 
 type Context = ServiceContext & { readonly bundle: FindBundle | undefined };
 
-/** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `active` have the same order. */
+/** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `activeServices` have the same order. */
 export function withFunctions(
   context: Context,
   specs: readonly ServiceSpec[],
-  active: readonly (readonly [string, MapNode])[],
+  activeServices: readonly (readonly [string, MapNode])[],
 ): readonly ServiceSpec[] {
   const groups = specs.map((spec, index) => {
-    const [key, map] = active[index] ?? ["", undefined];
+    const [key, map] = activeServices[index] ?? ["", undefined];
     const extension = nodeAt(map, "x-davit");
     const node = nodeAt(extension, "function");
     if (node === undefined || extension?.kind !== "map") return [spec];
@@ -68,8 +68,10 @@ export function withFunctions(
       );
     return [withVariable(specWithCode, RUNTIME_VARIABLES.hasSchedule, "1"), job];
   });
-  const scheduled = new Set(groups.flatMap(([service, job]) => (job === undefined ? [] : (service?.name ?? []))));
-  return groups.flat().map((spec) => allowScheduledJobs(spec, scheduled));
+  const scheduledFunctionNames = new Set(
+    groups.flatMap(([service, job]) => (job === undefined ? [] : (service?.name ?? []))),
+  );
+  return groups.flat().map((spec) => allowScheduledJobs(spec, scheduledFunctionNames));
 }
 
 function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: string): ServiceSpec {
@@ -147,10 +149,15 @@ function scheduledJob(context: Context, spec: ServiceSpec, keys: JobKeys, path: 
   };
 }
 
-/** A network policy that allows a function also allows its scheduled runs. */
-function allowScheduledJobs(spec: ServiceSpec, scheduled: ReadonlySet<string>): ServiceSpec {
+/**
+ * Extends a service's network policy (`reach.policy`): if it allows a function, it also allows that function's
+ * scheduled job.
+ */
+function allowScheduledJobs(spec: ServiceSpec, scheduledFunctionNames: ReadonlySet<string>): ServiceSpec {
   const policy = spec.reach?.policy?.flatMap((caller) =>
-    scheduled.has(caller.from) ? [caller, { ...caller, from: `${caller.from}${SCHEDULED_SUFFIX}` }] : caller,
+    scheduledFunctionNames.has(caller.from)
+      ? [caller, { ...caller, from: `${caller.from}${SCHEDULED_SUFFIX}` }]
+      : caller,
   );
   return policy === undefined ? spec : { ...spec, reach: { ...spec.reach, policy } };
 }

@@ -46,7 +46,7 @@ const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
 const davit = keyRow("davit");
 
 export const HEALTH_KEYS: KeyTable = {
-  [PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, made by the node's agent"),
+  [PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, run by the node's agent"),
   ...rowsUnder(PATTERN, davit, Object.keys(PROBE_READERS).join(" ")),
   ...rowsUnder(PATTERN, davit, "interval timeout retries start_period start_interval"),
   ...Object.assign(
@@ -58,11 +58,11 @@ export const HEALTH_KEYS: KeyTable = {
 export function readProbe(reader: Reader, node: ComposeNode | undefined, path: string): Probe | undefined {
   const map = reader.section(node, path, PATTERN);
   if (map === undefined) return undefined;
-  const configured = Object.entries(PROBE_READERS).flatMap(([name, kind]) => {
+  const configuredProbes = Object.entries(PROBE_READERS).flatMap(([name, kind]) => {
     const section = reader.section(get(map, name), `${path}.${name}`, `${PATTERN}.${name}`);
     return section === undefined ? [] : [{ name, kind, section }];
   });
-  const [first, second] = configured;
+  const [first, second] = configuredProbes;
   if (first === undefined || second !== undefined) {
     const forms = Object.entries(PROBE_READERS).map(([name, { keys }]) => `${name}: {${keys.replaceAll(" ", ", ")}}`);
     return reader.problem(map.at, path, `needs either ${forms.join(" or ")}`);

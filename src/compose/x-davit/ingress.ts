@@ -25,7 +25,7 @@ export const INGRESS_KEYS: KeyTable = {
   [`${PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
   [`${PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
   [`${PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
-  [`${PATTERN}.http`]: keyRow("davit", "redirect (default): redirect HTTP to HTTPS; serve: answer HTTP too"),
+  [`${PATTERN}.http`]: keyRow("davit", "redirect (default): redirect HTTP to HTTPS; serve: also serve plain HTTP"),
   [`${PATTERN}.protocol`]: keyRow(
     "davit",
     "protocol of the containers: http (default); h2c, for gRPC; tcp, with their own TLS, routed by SNI",
@@ -97,7 +97,7 @@ function readRoute(reader: Reader, map: MapNode, keyPath: string, ports: readonl
       `${port} is not a port of the containers (${ports.join(", ")}): correct it, or add it to expose`,
     );
   const options = readOptions(reader, map, keyPath);
-  const httpMode = reader.word(get(map, "http"), `${keyPath}.http`, ["redirect", "serve"]);
+  const httpMode = reader.oneOf(get(map, "http"), `${keyPath}.http`, ["redirect", "serve"]);
   const tls = readTls(reader, get(map, "tls"), `${keyPath}.tls`);
   const isTcp = options.protocol === "tcp" && get(map, "tls") === undefined;
   const spec: IngressSpec = {
@@ -113,7 +113,7 @@ function readRoute(reader: Reader, map: MapNode, keyPath: string, ports: readonl
 }
 
 function readTls(reader: Reader, node: ComposeNode | undefined, path: string): IngressTls {
-  if (node?.kind !== "map") return reader.word(node, path, ["auto", "internal", "off"] as const) ?? "auto";
+  if (node?.kind !== "map") return reader.oneOf(node, path, ["auto", "internal", "off"] as const) ?? "auto";
   const map = reader.section(node, path, `${PATTERN}.tls`);
   const certificate = reader.text(get(map, "certificate"), `${path}.certificate`);
   if (certificate === undefined || certificate === "") {
@@ -129,7 +129,7 @@ function readTls(reader: Reader, node: ComposeNode | undefined, path: string): I
 
 function readOptions(reader: Reader, map: MapNode, keyPath: string): IngressOptions {
   const field = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${keyPath}.${key}`];
-  const protocol = reader.word(...field("protocol"), ["http", "h2c", "tcp"]);
+  const protocol = reader.oneOf(...field("protocol"), ["http", "h2c", "tcp"]);
   const rate = reader.section(...field("rate_limit"), `${PATTERN}.rate_limit`);
   const responseTimeoutMs = reader.duration(...field("timeout"));
   const tunnelTimeoutMs = reader.duration(...field("tunnel_timeout"));

@@ -25,7 +25,7 @@ export const JOB_KEYS: KeyTable = {
   ),
   [`${PATTERN}.job.overlap`]: keyRow(
     "davit",
-    "what to do if a run is due while another one runs: forbid (default), allow or replace",
+    "what to do if a run is due while another run is active: forbid (default), allow or replace",
   ),
   [`${PATTERN}.job.starting_deadline`]: keyRow("davit", "how late a run may start; default: 1h"),
   [`${PATTERN}.job.timeout`]: keyRow("davit", "a run that takes longer fails; default: no limit"),
@@ -34,7 +34,7 @@ export const JOB_KEYS: KeyTable = {
 const COUNT = { min: 1, max: 10_000, whole: true } as const;
 const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, whole: true } as const;
 
-/** A nightly run is still useful if it starts an hour late. */
+/** How late a scheduled run may start by default. A nightly run is still useful if it starts an hour late. */
 const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
 const DEFAULT_RUN_HISTORY_LIMIT = 10;
 const DEFAULT_TIMEZONE = "UTC";
@@ -89,7 +89,7 @@ export function readJob(context: JobContext, keys: JobKeys, path: string): JobSp
     );
   return {
     after: reader.texts(keys.after, `${keyPath}.after`).map(serviceName).toSorted(),
-    overlap: reader.word(get(job, "overlap"), `${keyPath}.job.overlap`, ["forbid", "allow", "replace"]) ?? "forbid",
+    overlap: reader.oneOf(get(job, "overlap"), `${keyPath}.job.overlap`, ["forbid", "allow", "replace"]) ?? "forbid",
     startingDeadlineMs:
       reader.duration(get(job, "starting_deadline"), `${keyPath}.job.starting_deadline`) ??
       DEFAULT_STARTING_DEADLINE_MS,

@@ -18,14 +18,14 @@ export const POLICY_KEYS: KeyTable = {
 type Port = AllowedCaller["ports"][number];
 
 /**
- * Reads `[{from: api, ports: [8080, 53/udp]}]`. An empty list denies all callers. `fullName` expands the names of
+ * Reads `[{from: api, ports: [8080, 53/udp]}]`. An empty list denies all callers. `toFullName` expands the names of
  * services in this file and leaves other names unchanged.
  */
 export function readPolicy(
   reader: Reader,
   node: ComposeNode | undefined,
   path: string,
-  fullName: (name: string) => string,
+  toFullName: (name: string) => string,
 ): Pick<EndpointSpec, "policy"> {
   if (node === undefined) return {};
   const callers = new Map<string, AllowedCaller>();
@@ -39,7 +39,7 @@ export function readPolicy(
       reader.problem(item.at, keyPath, "must be {from: SERVICE, ports: [8080, 53/udp]}");
       continue;
     }
-    const from = fullName(name);
+    const from = toFullName(name);
     if (callers.has(from)) reader.problem(item.at, keyPath, `names ${name} twice`);
     callers.set(from, { from, ports });
   }

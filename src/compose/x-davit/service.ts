@@ -31,7 +31,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   ...HEALTH_KEYS,
   [`${PATTERN}.settle`]: keyRow(
     "davit",
-    "a task without a health check is ready after this time; default, and with 1s: when it listens on its ports",
+    "a task without a health check is ready after this time; if unset or 1s, it is ready when it listens on its ports",
     {
       template: ["settleMs", durationOf],
     },
@@ -52,7 +52,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   [`${PATTERN}.preempt`]: keyRow("davit", "waiting tasks may stop tasks with a lower priority"),
   [`${PATTERN}.rebalance`]: keyRow(
     "davit",
-    "true (default): if all tasks run on one node and others have had room for 5m, some move; false: running tasks stay on their node",
+    "true (default): if all tasks run on one node and other nodes have had room for 5m, some tasks are moved; false: running tasks stay on their node",
     { spec: ["rebalance", (reader, node, path) => (reader.bool(node, path) === false ? false : undefined)] },
   ),
   [`${PATTERN}.strategy`]: keyRow(
@@ -70,14 +70,14 @@ export const X_DAVIT_KEYS: KeyTable = {
   }),
   [`${PATTERN}.drain`]: keyRow(
     "davit",
-    "how long open connections may continue when a task is stopped; default: 30s, maximum: 1h; the last task that serves waits only if this is set",
+    "how long open connections may continue when a task is stopped; default: 30s, maximum: 1h; the last serving task is drained only if this is set",
     {
       reach: ["drainMs", readDrain],
     },
   ),
   ...POLICY_KEYS,
   ...INGRESS_KEYS,
-  [`${PATTERN}.lease`]: keyRow("davit", "belongs to on_lease_lost: stop, which is not supported yet"),
+  [`${PATTERN}.lease`]: keyRow("davit", "only for on_lease_lost: stop, which is not supported yet"),
   [`${PATTERN}.replace_after`]: keyRow(
     "davit",
     "how long a node may be silent before its tasks are replaced on other nodes; default: 6s",
@@ -170,7 +170,7 @@ function readColocation(
   return service === ownName ? reader.problem(node.at, path, "must be another service") : service;
 }
 
-/** The default priority 0 is omitted from the spec. */
+/** Reads `priority` and `preempt`. The default priority 0 is omitted from the spec. */
 function readPriority(
   reader: Reader,
   extension: MapNode | undefined,
@@ -190,7 +190,7 @@ function readPriority(
   return { ...(priority === 0 ? {} : { priority }), ...(preempt ? { preempt } : {}) };
 }
 
-/** The default `spread` is omitted from the spec. */
+/** Reads the placement strategy. The default `spread` is omitted from the spec. */
 function readStrategy(reader: Reader, node: ComposeNode, path: string): PlacementStrategy | undefined {
   if (node.kind === "scalar" && UPDATE_STRATEGIES.some((name) => name === node.text))
     return reader.problem(
@@ -198,7 +198,7 @@ function readStrategy(reader: Reader, node: ComposeNode, path: string): Placemen
       path,
       `'${node.text}' is a strategy for updates: write it as x-davit.update.strategy`,
     );
-  const strategy = reader.word(node, path, PLACEMENT_STRATEGIES);
+  const strategy = reader.oneOf(node, path, PLACEMENT_STRATEGIES);
   return strategy === "spread" ? undefined : strategy;
 }
 
@@ -208,9 +208,9 @@ function readDrain(reader: Reader, node: ComposeNode, path: string): number | un
   return drainMs;
 }
 
-/** The default `random` is omitted from the spec. */
+/** Reads the load-balancing mode. The default `random` is omitted from the spec. */
 function readBalance(reader: Reader, node: ComposeNode, path: string): "client" | undefined {
-  return reader.word(node, path, ["random", "client"]) === "client" ? "client" : undefined;
+  return reader.oneOf(node, path, ["random", "client"]) === "client" ? "client" : undefined;
 }
 
 const SCALE_PATTERN = "services.*.x-davit.scale";
@@ -238,7 +238,7 @@ export function readScale(
     return reader.problem(
       map.at,
       path,
-      `has a min of ${min}, and the service ${mode.replicas} replicas: set min lower, or remove scale`,
+      `has a min of ${min}, but the service has only ${mode.replicas} replicas: set min lower, or remove scale`,
     );
   if (ports.length === 0)
     return reader.problem(map.at, path, "needs the service's ports: list them in ports, expose or x-davit.ingress");
@@ -255,7 +255,7 @@ export function readOnLeaseLost(
   path: string,
 ): Pick<TaskTemplate, "onLeaseLost"> {
   const node = get(extension, "on_lease_lost");
-  const policy = reader.word(node, `${path}.on_lease_lost`, ["keep", "stop"]);
+  const policy = reader.oneOf(node, `${path}.on_lease_lost`, ["keep", "stop"]);
   const lease = get(extension, "lease");
   if (policy === "stop" && node !== undefined) {
     reader.problem(

@@ -93,7 +93,7 @@ export function readUpdateExtension(
 }
 
 function readStrategy(reader: Reader, map: MapNode, keyPath: string): UpdateStrategy | undefined {
-  const kind = reader.word(get(map, "strategy"), `${keyPath}.strategy`, UPDATE_STRATEGIES) ?? "rolling";
+  const kind = reader.oneOf(get(map, "strategy"), `${keyPath}.strategy`, UPDATE_STRATEGIES) ?? "rolling";
   for (const [key, strategies] of Object.entries(STRATEGIES_BY_KEY)) {
     const node = get(map, key);
     if (node !== undefined && !strategies.includes(kind))

@@ -8,11 +8,11 @@ import type { Node } from "../../core/model/records.ts";
 import type { AgentLogLine, AgentRequest, ExecQuery, LogQuery } from "../../core/protocol/agent-api.ts";
 import type { AgentClient } from "./client.ts";
 
-/** An agent that does not send its state within this time is hung, or its node is down. */
+/** Timeout for the state request. An agent that takes longer is hung, or its node is down. */
 const STATE_TIMEOUT_MS = 10_000;
-/** Shorter than the usual scrape interval of metrics collectors. */
+/** Timeout for statistics requests. It is shorter than the usual scrape interval of metrics collectors. */
 const STATS_TIMEOUT_MS = 4_000;
-/** Longer, because each step of the measurement may wait for an unresponsive peer. */
+/** Timeout for a peer measurement. It is long because each step may wait for an unresponsive peer. */
 const MEASURE_TIMEOUT_MS = 30_000;
 
 export type AgentCalls = {
@@ -41,7 +41,7 @@ export type AgentCalls = {
     onLine: (line: AgentLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Makes the agent measure its connection to a peer. */
+  /** Makes the agent measure its connection to a peer. `withStream` also measures throughput. */
   measurePeer(node: Node, peer: NodeId, withStream: boolean): Promise<PeerMeasurement>;
 };
 

@@ -18,13 +18,13 @@ import {
   EXEC_PROTOCOL,
 } from "../../core/protocol/agent-api.ts";
 
-/** An agent that does not send the headers of a stream within this time is hung, or its node is down. */
+/** Timeout for the response headers of a stream. An agent that takes longer is hung, or its node is down. */
 const HEADERS_TIMEOUT_MS = 10_000;
-/** The agent truncates log lines to less than this, so a longer line indicates a faulty agent. */
+/** Maximum length of a streamed line. The agent truncates its log lines, so only a faulty agent exceeds this. */
 const MAX_LINE_CHARS = 1024 * 1024;
 /**
- * The largest response holds a command's stdout and stderr (1 MiB each), and JSON escaping can turn one character into
- * six.
+ * Maximum size of a response. The largest one holds a command's stdout and stderr (1 MiB each), and JSON escaping can
+ * turn one character into six.
  */
 const MAX_RESPONSE_CHARS = 16 * 1024 * 1024;
 
@@ -212,7 +212,7 @@ async function* readBody(node: Node, response: IncomingMessage): AsyncGenerator<
   try {
     yield* response as AsyncIterable<string>;
   } catch (cause) {
-    throw new DavitError("unavailable", `the agent of ${node.name} did not finish its answer: ${reasonOf(cause)}`, {
+    throw new DavitError("unavailable", `the agent of ${node.name} did not finish its response: ${reasonOf(cause)}`, {
       cause,
     });
   }
@@ -223,7 +223,7 @@ async function readText(node: Node, response: IncomingMessage): Promise<string> 
   for await (const chunk of readBody(node, response)) {
     text += chunk;
     if (text.length > MAX_RESPONSE_CHARS)
-      throw new DavitError("too_large", `the answer of the agent of ${node.name} is larger than 16 MiB`);
+      throw new DavitError("too_large", `the response of the agent of ${node.name} is larger than 16 MiB`);
   }
   return text;
 }

@@ -102,6 +102,7 @@ async function* readFrames(socket: Duplex): AsyncGenerator<ExecFrame> {
   }
 }
 
+/** Throws if the exit frame has a non-zero exit code. The frame's `said` field is the program's last error output. */
 function checkExit(action: string, payload: Uint8Array): void {
   const { exitCode, said: errorOutput } = JSON.parse(new TextDecoder().decode(payload)) as HostStreamExit;
   if (exitCode === 0) return;

@@ -10,7 +10,7 @@ import {
   challengeStarted,
   type SealedCertificate,
 } from "../../core/ingress/certificate-changes.ts";
-import { type CertificateNeed, planCertificates } from "../../core/ingress/plan-certificates.ts";
+import { type RequiredCertificate, planCertificates } from "../../core/ingress/plan-certificates.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { AcmeAccount, Authority, Certificate } from "../../core/model/certificate.ts";
 import type { Change } from "../../core/model/records.ts";
@@ -19,7 +19,7 @@ import {
   type CertificateFactory,
   type DnsHook,
   IssueRefusedError,
-  type Proof,
+  type ChallengeResponse,
   type RenewalAdvice,
 } from "../../ports/certificate-issuer.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -32,7 +32,7 @@ const CHALLENGE_PROPAGATION_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 100;
 /** Delay after a failed run, for example because the disk was full. */
 const RETRY_MS = 30_000;
-/** Timers cannot handle very long delays, and regular wake-ups also catch clock jumps. */
+/** Maximum time between runs. Timers cannot handle very long delays, and regular wake-ups also catch clock jumps. */
 const MAX_SLEEP_MS = 3_600_000;
 
 /**
@@ -52,7 +52,7 @@ type CachedAdvice = {
 
 export type CertificateControllerInput = {
   readonly issuer: CertificateIssuer;
-  readonly maker: CertificateFactory;
+  readonly factory: CertificateFactory;
   readonly dnsHook?: DnsHook | undefined;
   readonly seal: (text: string) => string;
   readonly unseal: (sealed: string) => string;
@@ -85,9 +85,9 @@ export class CertificateController extends Controller {
     );
     if (toDelete.length > 0) await queue.commit((state) => certificatesRemoved(state, toDelete));
     for (const need of toObtain.filter(({ source }) => source === "internal")) await this.#issueInternal(need);
-    const [first] = toObtain.filter(({ source }) => source === "acme");
+    const [nextAcmeNeed] = toObtain.filter(({ source }) => source === "acme");
     // Run one order at a time, because public ACME servers have rate limits.
-    if (first !== undefined) this.jobs.run("order", () => this.#issueAcme(first));
+    if (nextAcmeNeed !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeNeed));
     for (const id of this.#advice.keys()) if (!queue.state.certificate.has(id)) this.#advice.delete(id);
     const needingAdvice = [...queue.state.certificate.values()].filter((record) => this.#needsAdvice(record));
     if (needingAdvice.length > 0) this.jobs.run("renewal advice", () => this.#refreshAdvice(needingAdvice));
@@ -110,7 +110,8 @@ export class CertificateController extends Controller {
   #needsAdvice({ id, source, sealedPem, notBeforeMs }: Certificate): boolean {
     const cached = this.#advice.get(id);
     const nowMs = this.context.clock.nowMs();
-    // This also applies to a new certificate, so that a server that always advises renewal cannot cause endless orders.
+    // The minimum interval also applies to a new certificate. Otherwise a server that always advises renewal would
+    // cause endless orders.
     if (cached !== undefined && nowMs < cached.fetchedAtMs + MIN_ADVICE_INTERVAL_MS) return false;
     const isFresh = cached?.notBeforeMs === notBeforeMs && nowMs < (cached?.expiresAtMs ?? 0);
     return source === "acme" && sealedPem !== undefined && !isFresh;
@@ -121,18 +122,18 @@ export class CertificateController extends Controller {
     const { issuer, unseal } = this.#input;
     let window: RenewalAdvice | undefined;
     try {
-      window = await issuer.renewal(unseal(sealedPem));
+      window = await issuer.renewalAdvice(unseal(sealedPem));
     } catch (error) {
-      log.info("no advice on a certificate's renewal", { host: id, reason: reasonOf(error) });
+      log.info("cannot fetch renewal advice for a certificate", { host: id, reason: reasonOf(error) });
     }
-    const validForMs = Math.max(window?.goodForMs ?? ADVICE_RETRY_MS, MIN_ADVICE_INTERVAL_MS);
+    const validForMs = Math.max(window?.validForMs ?? ADVICE_RETRY_MS, MIN_ADVICE_INTERVAL_MS);
     this.#advice.set(id, { notBeforeMs, window, fetchedAtMs: clock.nowMs(), expiresAtMs: clock.nowMs() + validForMs });
   }
 
   /** Issues a certificate from the cluster's internal CA. */
-  async #issueInternal(need: CertificateNeed): Promise<void> {
+  async #issueInternal(need: RequiredCertificate): Promise<void> {
     const { queue, clock } = this.context;
-    const { maker, seal, unseal } = this.#input;
+    const { factory: maker, seal, unseal } = this.#input;
     const authority = await this.#ensureAuthority();
     const keyPem = maker.newKey();
     const chainPem = maker.newCertificate({
@@ -148,9 +149,9 @@ export class CertificateController extends Controller {
 
   async #ensureAuthority(): Promise<Authority> {
     const { queue, clock } = this.context;
-    const { maker, seal } = this.#input;
-    const existing = queue.state.authority.get("internal");
-    if (existing !== undefined) return existing;
+    const { factory: maker, seal } = this.#input;
+    const existingAuthority = queue.state.authority.get("internal");
+    if (existingAuthority !== undefined) return existingAuthority;
     const keyPem = maker.newKey();
     const [cluster] = queue.state.cluster.values();
     const name = `davit ${cluster?.name ?? "cluster"} ${cluster?.id.slice(0, 8) ?? ""}`.trim();
@@ -164,16 +165,18 @@ export class CertificateController extends Controller {
     return record;
   }
 
-  async #issueAcme(need: CertificateNeed): Promise<undefined> {
+  async #issueAcme(need: RequiredCertificate): Promise<undefined> {
     const { queue, clock, log } = this.context;
-    const { issuer, maker, seal, unseal } = this.#input;
+    const { issuer, factory: maker, seal, unseal } = this.#input;
     const { directoryUrl } = issuer;
     const account = queue.state.acmeAccount.get(directoryUrl);
     const accountKey = account === undefined ? maker.newKey() : unseal(account.sealedKey);
     const cleanups: (() => Promise<void>)[] = [];
-    const previous = queue.state.certificate.get(need.name);
+    const currentCertificate = queue.state.certificate.get(need.name);
     const replaces =
-      previous?.source === "acme" && previous.sealedPem !== undefined ? { replaces: unseal(previous.sealedPem) } : {};
+      currentCertificate?.source === "acme" && currentCertificate.sealedPem !== undefined
+        ? { replaces: unseal(currentCertificate.sealedPem) }
+        : {};
     let hint = "";
     try {
       const keyPem = maker.newKey();
@@ -184,12 +187,12 @@ export class CertificateController extends Controller {
         account: {
           keyPem: accountKey,
           ...(account === undefined ? {} : { url: account.url }),
-          registered: async (url) => {
+          saveAccountUrl: async (url) => {
             const record: AcmeAccount = { id: directoryUrl, url, sealedKey: seal(accountKey) };
             await queue.commit(() => ({ changes: [{ op: "put", kind: "acmeAccount", record }], result: undefined }));
           },
         },
-        prove: async (proof) => {
+        publishChallenge: async (proof) => {
           hint = await this.#publishChallenge(need, proof, cleanups);
         },
       });
@@ -198,12 +201,14 @@ export class CertificateController extends Controller {
       log.info("a certificate was issued", { host: need.name });
     } catch (error) {
       const reason = `${reasonOf(error)}${hint}`;
-      log.warn("no certificate", { host: need.name, reason });
+      log.warn("cannot obtain a certificate", { host: need.name, reason });
       const waitMs = error instanceof IssueRefusedError ? error.retryAfterMs : undefined;
       await queue.commit((state) => certificateFailed(state, need, reason, clock.nowMs(), waitMs));
     } finally {
       for (const cleanup of cleanups)
-        await cleanup().catch((error: unknown) => log.warn("take a proof away", { reason: reasonOf(error) }));
+        await cleanup().catch((error: unknown) =>
+          log.warn("cannot clean up an ACME challenge", { reason: reasonOf(error) }),
+        );
     }
   }
 
@@ -211,7 +216,11 @@ export class CertificateController extends Controller {
    * Publishes the challenge response and resolves when the ACME server can validate it. Returns text about problems on
    * nodes, to append to an error message.
    */
-  async #publishChallenge(need: CertificateNeed, proof: Proof, cleanups: (() => Promise<void>)[]): Promise<string> {
+  async #publishChallenge(
+    need: RequiredCertificate,
+    proof: ChallengeResponse,
+    cleanups: (() => Promise<void>)[],
+  ): Promise<string> {
     const { queue, clock } = this.context;
     const { laggingNodes, networkErrors, dnsHook } = this.#input;
     if (proof.kind === "dns") {
@@ -222,13 +231,15 @@ export class CertificateController extends Controller {
     const { revision } = await queue.commit((state) => challengeStarted(state, need, proof));
     const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
     while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
-    const laggingMessages = laggingNodes(revision).map((node) => `${node} has not taken over what to answer`);
+    const laggingMessages = laggingNodes(revision).map((node) => `${node} has not applied the challenge response`);
     const errorMessages = [...networkErrors()].map(([node, reason]) => `${node}: ${reason}`);
     return [...laggingMessages, ...errorMessages].map((message) => `; on ${message}`).join("");
   }
 }
 
+/** True if the change may make a certificate due. The class "asked" means that a user requested a certificate. */
 function affectsCertificates(change: Change): boolean {
-  if (change.kind === "certificate") return change.op === "delete" || classifyCertificate(change.record) === "asked";
+  if (change.kind === "certificate")
+    return change.op === "delete" || classifyCertificate(change.record) === "renewalRequested";
   return change.kind === "service" || change.kind === "serviceVersion";
 }

@@ -15,7 +15,7 @@ import type { Coordinator } from "../coordinator.ts";
 import { CertificateController } from "./certificate-controller.ts";
 import type { UpOptions } from "../options.ts";
 
-const CERTIFICATE_MAKER: CertificateFactory = { newKey, newAuthority, newCertificate, describe: describePem };
+const CERTIFICATE_FACTORY: CertificateFactory = { newKey, newAuthority, newCertificate, describe: describePem };
 
 /** Throws `invalid_input` if a file in the options cannot be read. */
 export function createCertificateController(input: {
@@ -28,7 +28,7 @@ export function createCertificateController(input: {
   const { options, context, hasher, coordinator, secretKey } = input;
   return new CertificateController(context, {
     issuer: acmeIssuer(options, context.clock),
-    maker: CERTIFICATE_MAKER,
+    factory: CERTIFICATE_FACTORY,
     dnsHook: options.acme.dnsHook === undefined ? undefined : createDnsHook(options.acme.dnsHook),
     seal: (text) => seal(secretKey, text),
     unseal: (sealed) => unseal(secretKey, sealed),
@@ -41,7 +41,12 @@ export function createCertificateController(input: {
 function acmeIssuer({ acme }: UpOptions, clock: Clock): CertificateIssuer {
   const { directoryUrl, email, caFile, dnsHook } = acme;
   return createAcmeIssuer(
-    { directoryUrl, email, caPem: caFile === undefined ? undefined : readCa(caFile), byDns: dnsHook !== undefined },
+    {
+      directoryUrl,
+      email,
+      caPem: caFile === undefined ? undefined : readCa(caFile),
+      useDnsChallenge: dnsHook !== undefined,
+    },
     clock,
   );
 }

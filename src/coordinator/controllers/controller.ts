@@ -103,14 +103,14 @@ export abstract class Controller {
   status(): ControllerStatus {
     const lastReconcile = this.#lastResult;
     const jobFailures = [...this.jobs.failures].sort((a, b) => b.atMs - a.atMs);
-    const last = lastReconcile?.reason === undefined ? (jobFailures[0] ?? lastReconcile) : lastReconcile;
-    const counts = jobFailures.filter(({ isReported }) => !isReported).map(({ count }) => count);
+    const resultToShow = lastReconcile?.reason === undefined ? (jobFailures[0] ?? lastReconcile) : lastReconcile;
+    const failureCounts = jobFailures.filter(({ isReported }) => !isReported).map(({ count }) => count);
     const isBusy = this.isReconciling || this.jobs.isBusy;
     return {
       name: this.name,
       state: this.isStopped || !this.#isStarted ? "stopped" : isBusy ? "running" : "idle",
-      ...(last === undefined ? {} : { lastRun: lastRunOf(last) }),
-      failures: Math.max(lastReconcile?.count ?? 0, ...counts),
+      ...(resultToShow === undefined ? {} : { lastRun: lastRunOf(resultToShow) }),
+      failures: Math.max(lastReconcile?.count ?? 0, ...failureCounts),
     };
   }
 
@@ -122,7 +122,7 @@ export abstract class Controller {
     return this.#loop.isRunning;
   }
 
-  /** True if another run is already requested and will start right after the current one. */
+  /** True if another run is already requested and will start right after the current run. */
   protected get isWoken(): boolean {
     return this.#loop.isWoken;
   }

@@ -29,7 +29,7 @@ export class ControllerRunner {
     }
   }
 
-  /** Nodes are sent `reason`, so that they do not treat the coordinator as lost. */
+  /** Stops all controllers. The nodes receive `reason`, so that they do not treat the coordinator as lost. */
   stop(reason: string): void {
     for (const controller of this.#controllers.toReversed()) controller.stop(reason);
   }

@@ -5,9 +5,9 @@ import { reasonOf } from "../../core/model/errors.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";
 
 const FIRST_BACKOFF_MS = 1_000;
-/** A failure can last for days, so the delay is capped. */
+/** Maximum retry delay. It is capped because a failure can last for days. */
 const MAX_BACKOFF_MS = 60_000;
-/** A key's failure history is dropped if its job is not retried for this long, because the job is probably obsolete. */
+/** How long the failure history of a key is kept without a retry. After this time the job is probably obsolete. */
 const FAILURE_RETENTION_MS = 600_000;
 
 /** Returned by a job to request a retry after a failure that it has already saved or logged. */
@@ -91,9 +91,9 @@ export class WorkQueue {
       entry.failures.delete(step);
       this.#release(key, entry);
     } else {
-      const previous = entry.failures.get(step);
-      const count = (previous?.count ?? 0) + 1;
-      if (!failure.isReported && failure.reason !== previous?.reason) onError(key, failure.reason);
+      const previousFailure = entry.failures.get(step);
+      const count = (previousFailure?.count ?? 0) + 1;
+      if (!failure.isReported && failure.reason !== previousFailure?.reason) onError(key, failure.reason);
       entry.failures.set(step, { ...failure, count, atMs: clock.nowMs() });
       entry.state = "backoff";
       entry.timer = clock.after(Math.min(MAX_BACKOFF_MS, FIRST_BACKOFF_MS * 2 ** (count - 1)), () => {
@@ -101,7 +101,7 @@ export class WorkQueue {
         onReady();
       });
     }
-    // Use a timer, so that a job that finishes without changing anything cannot starve the event loop.
+    // Use a timer. Otherwise a job that changes nothing could run in a tight loop and starve the event loop.
     clock.after(1, onReady);
   }
 

@@ -67,11 +67,11 @@ export class AssignmentDocuments {
 
   /** Hashes the encrypted logins, because a hash of the plain passwords would allow guessing them. */
   #loginsSection(state: State): Section {
-    const sealed = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+    const sealedLogins = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
     const logins: Record<string, LoginsAssignment["logins"][string]> = {};
-    for (const login of sealed)
+    for (const login of sealedLogins)
       logins[login.id] = { username: login.username, password: this.#input.unseal(login.sealedPassword) };
-    return { hash: this.#input.hasher.hash(JSON.stringify(sealed)), content: { kind: "logins", logins } };
+    return { hash: this.#input.hasher.hash(JSON.stringify(sealedLogins)), content: { kind: "logins", logins } };
   }
 }
 
@@ -81,8 +81,8 @@ function pinOf(state: State, volumeName: string): VolumePin | undefined {
 }
 
 /**
- * Returns a config's content as Base64, but only if one of these tasks mounts the config or a volume that is
- * initialised from it.
+ * Returns a config's content as Base64. Returns undefined unless one of these tasks mounts the config, either directly
+ * or as the initial content of a volume.
  */
 export function configOf(state: State, taskIds: Iterable<string>, config: string): string | undefined {
   const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(config) === true);

@@ -1,5 +1,6 @@
 // Sends a node's assignments over one session, as deltas against the agent's version. Small changes are sent
-// immediately. A large change is sent in parts, and each part waits until the agent has stored the previous one.
+// immediately. A large change is sent in parts, and each part waits until the agent has stored the previous part.
+// Assignments travel in frames of type "work".
 
 import type { TaskId } from "../../core/model/ids.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
@@ -31,24 +32,27 @@ export class AssignmentSender {
   readonly #sentHashes: Map<string, string>;
   readonly #sizes = new WeakMap<Section, number>();
   /** The version that the agent will have once it has read everything sent. */
-  #position: DocumentVersion | undefined;
-  #target: DocumentVersion | undefined;
+  #sentVersion: DocumentVersion | undefined;
+  #targetVersion: DocumentVersion | undefined;
   /** The version that the agent last reported. */
-  #received: DocumentVersion | undefined;
+  #receivedVersion: DocumentVersion | undefined;
   #unconfirmedBytes = 0;
   /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
   #isPending = false;
   #problems: readonly string[] = [];
 
-  constructor(input: AssignmentSenderInput, { held, heldHashes }: Pick<Welcome, "held" | "heldHashes">) {
+  constructor(
+    input: AssignmentSenderInput,
+    { held: storedVersion, heldHashes: storedHashes }: Pick<Welcome, "held" | "heldHashes">,
+  ) {
     this.#input = input;
-    this.#position = held;
-    this.#sentHashes = new Map(Object.entries(heldHashes));
+    this.#sentVersion = storedVersion;
+    this.#sentHashes = new Map(Object.entries(storedHashes));
   }
 
   /** An agent with this version has all changes up to the last `sendChanges`. Undefined before the first call. */
   get target(): DocumentVersion | undefined {
-    return this.#target;
+    return this.#targetVersion;
   }
 
   /** One error message for each service whose tasks are too large to send. */
@@ -61,39 +65,41 @@ export class AssignmentSender {
     const { revision, sections } = this.#input.snapshot();
     const missing = this.#missingSections(sections);
     const drop = [...this.#sentHashes.keys()].filter((key) => sections[key] === undefined);
-    const base = this.#position;
+    const base = this.#sentVersion;
     if (base !== undefined && !this.#isPending && missing.length === 0 && drop.length === 0) {
-      this.#target = base;
+      this.#targetVersion = base;
       return;
     }
     const target: DocumentVersion = { epoch: this.#input.epoch, generation: revision };
-    this.#target = target;
+    this.#targetVersion = target;
     this.#isPending = true;
     if (this.#unconfirmedBytes > MAX_UNCONFIRMED_ASSIGNMENT_BYTES || this.#input.isStreamFull()) return;
-    const { put, known, bytes, isLast } = nextAssignmentsPart(
-      missing,
-      base === undefined ? this.#input.statusOf : undefined,
-    );
+    const {
+      put,
+      known: knownStatuses,
+      bytes,
+      isLast,
+    } = nextAssignmentsPart(missing, base === undefined ? this.#input.statusOf : undefined);
     // Only the last part advances the version, because the version states which changes the agent has in full.
-    const position = isLast ? target : (base ?? target);
+    const sentVersion = isLast ? target : (base ?? target);
     if (!isLast && this.#isAgentAhead()) return this.resync();
-    const baseFields = base === undefined ? { known } : { base };
-    this.#input.send({ type: "work", delta: { ...position, ...baseFields, put, drop } });
+    const baseFields = base === undefined ? { known: knownStatuses } : { base };
+    this.#input.send({ type: "work", delta: { ...sentVersion, ...baseFields, put, drop } });
     for (const [key, section] of Object.entries(put)) this.#sentHashes.set(key, section.hash);
     for (const key of drop) this.#sentHashes.delete(key);
-    this.#position = position;
+    this.#sentVersion = sentVersion;
     this.#isPending = !isLast;
     this.#unconfirmedBytes += bytes;
   }
 
   /**
-   * Records the version that the agent has stored. Parts share one version, so the report may refer to an earlier part.
-   * `sendChanges` therefore also checks whether the stream is full. If it is, the report for the buffered frame resumes
-   * sending.
+   * Records the version that the agent has stored. All parts share one version, so the agent may be confirming an
+   * earlier part. `sendChanges` therefore also checks whether the stream is full. In that case, sending resumes when
+   * the agent confirms the buffered frame.
    */
   confirm(received: DocumentVersion): void {
-    this.#received = received;
-    if (this.#position === undefined || compareDocumentVersions(received, this.#position) < 0) return;
+    this.#receivedVersion = received;
+    if (this.#sentVersion === undefined || compareDocumentVersions(received, this.#sentVersion) < 0) return;
     this.#unconfirmedBytes = 0;
     if (this.#isPending) this.sendChanges();
   }
@@ -101,7 +107,7 @@ export class AssignmentSender {
   /** Resends all sections. Called when the agent cannot apply a delta. */
   resync(): void {
     this.#sentHashes.clear();
-    this.#position = undefined;
+    this.#sentVersion = undefined;
     this.#unconfirmedBytes = 0;
     this.sendChanges();
   }
@@ -110,13 +116,13 @@ export class AssignmentSender {
    * True if the agent received newer assignments from a previous session. It would then ignore a part without replying.
    */
   #isAgentAhead(): boolean {
-    if (this.#received === undefined || this.#position === undefined) return false;
-    return compareDocumentVersions(this.#received, this.#position) > 0;
+    if (this.#receivedVersion === undefined || this.#sentVersion === undefined) return false;
+    return compareDocumentVersions(this.#receivedVersion, this.#sentVersion) > 0;
   }
 
   /**
-   * Returns the sections that the agent lacks, except oversized ones. An oversized section would close the session and
-   * block all others.
+   * Returns the sections that the agent lacks, except oversized sections. Sending an oversized section would close the
+   * session and block all other sections.
    */
   #missingSections(sections: Assignments["sections"]): readonly SizedSection[] {
     const missing = Object.entries(sections)

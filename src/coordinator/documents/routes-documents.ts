@@ -7,16 +7,21 @@ import type { IngressRoutes, Routes, RoutesSection } from "../../core/model/rout
 import type { State } from "../../core/model/world.ts";
 import { MAX_SECTION_BYTES } from "../../core/protocol/frames.ts";
 import { describeSize, jsonBytes } from "../../core/protocol/sizes.ts";
-import { MESH_SECTION, meshRoutes, networkRoutes, networkSection } from "../../core/routes/cluster-routes.ts";
 import {
-  CHALLENGE_SECTION,
-  certificateRoutes,
-  certificateSection,
-  challengeRoutes,
-  ingressRoutes,
-  ingressSection,
+  MESH_SECTION_KEY,
+  buildMeshSection,
+  buildNetworkSection,
+  networkSectionKey,
+} from "../../core/routes/cluster-routes.ts";
+import {
+  CHALLENGE_SECTION_KEY,
+  buildCertificateSection,
+  certificateSectionKey,
+  buildChallengeSection,
+  buildIngressSection,
+  ingressSectionKey,
 } from "../../core/routes/ingress-routes.ts";
-import { serviceRoutes, serviceSection } from "../../core/routes/service-routes.ts";
+import { buildServiceSection, serviceSectionKey } from "../../core/routes/service-routes.ts";
 import { isNodeLost } from "../../core/routes/endpoint-state.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Log } from "../../ports/log.ts";
@@ -94,12 +99,12 @@ export class RoutesDocuments {
   /** Returns all sections for the latest state. `version` increases with each change. */
   sections(state: State): { readonly version: number; readonly sections: Routes["sections"] } {
     const updates: [string, RoutesSection | undefined][] = [];
-    if (this.#isClusterDirty) updates.push([MESH_SECTION, meshRoutes(state)]);
+    if (this.#isClusterDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
     if (this.#areNetworksDirty) updates.push(...this.#networkSections(state));
     for (const id of this.#dirtyServices) {
       const tasks = [...(this.#tasksByService.get(id) ?? [])].flatMap((taskId) => state.task.get(taskId) ?? []);
-      updates.push([serviceSection(id), serviceRoutes(state, asId(id), tasks)]);
-      updates.push([ingressSection(id), this.#dropIfOversized(id, ingressRoutes(state, asId(id)))]);
+      updates.push([serviceSectionKey(id), buildServiceSection(state, asId(id), tasks)]);
+      updates.push([ingressSectionKey(id), this.#dropIfOversized(id, buildIngressSection(state, asId(id)))]);
     }
     if (this.#dirtyCertificates.size > 0) updates.push(...this.#certificateSections(state));
     this.#isClusterDirty = false;
@@ -116,8 +121,8 @@ export class RoutesDocuments {
   }
 
   /**
-   * Drops oversized ingress routes, which version 0.2.0 could store. A section that agents cannot read would close
-   * every session.
+   * Drops oversized ingress routes, which version 0.2.0 could store. Agents cannot read such a section, so sending it
+   * would close every session.
    */
   #dropIfOversized(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
     const bytes = routes === undefined ? 0 : jsonBytes(routes);
@@ -151,21 +156,31 @@ export class RoutesDocuments {
   #certificateSections(state: State): [string, RoutesSection | undefined][] {
     const updates = [...this.#dirtyCertificates].map((id): [string, RoutesSection | undefined] => {
       const record = state.certificate.get(id);
-      return [certificateSection(id), record === undefined ? undefined : certificateRoutes(record, this.#unseal)];
+      return [
+        certificateSectionKey(id),
+        record === undefined ? undefined : buildCertificateSection(record, this.#unseal),
+      ];
     });
-    return [...updates, [CHALLENGE_SECTION, challengeRoutes(state.certificate.values())]];
+    return [...updates, [CHALLENGE_SECTION_KEY, buildChallengeSection(state.certificate.values())]];
   }
 
   #networkSections(state: State): [string, RoutesSection | undefined][] {
-    const desired = new Map([...state.network.values()].map((network) => [networkSection(network.name), network]));
-    const removed = Object.keys(this.#sections).filter((key) => key.startsWith("network/") && !desired.has(key));
+    const networksByKey = new Map(
+      [...state.network.values()].map((network) => [networkSectionKey(network.name), network]),
+    );
+    const removedKeys = Object.keys(this.#sections).filter(
+      (key) => key.startsWith("network/") && !networksByKey.has(key),
+    );
     return [
-      ...[...desired].map(([key, network]): [string, RoutesSection] => [key, networkRoutes(network)]),
-      ...removed.map((key): [string, undefined] => [key, undefined]),
+      ...[...networksByKey].map(([key, network]): [string, RoutesSection] => [key, buildNetworkSection(network)]),
+      ...removedKeys.map((key): [string, undefined] => [key, undefined]),
     ];
   }
 
-  /** When a node is lost, returns or is removed, the state of all its endpoints changes. */
+  /**
+   * Marks a node's services as dirty when the node is lost, returns or is removed, because the state of their endpoints
+   * changes.
+   */
   #trackNodeLoss(nodeId: NodeId, state: State): void {
     const isLost = isNodeLost(state, nodeId);
     if (isLost === this.#lostNodes.has(nodeId)) return;
@@ -186,14 +201,14 @@ export class RoutesDocuments {
 
   #trackTask(change: Extract<Change, { kind: "task" }>): void {
     const id = change.op === "put" ? change.record.id : change.id;
-    const previous = this.#placements.get(id);
-    if (previous !== undefined) this.#dirtyServices.add(previous.serviceId);
+    const previousPlacement = this.#placements.get(id);
+    if (previousPlacement !== undefined) this.#dirtyServices.add(previousPlacement.serviceId);
     if (change.op === "put") return this.#addTask(change.record);
     this.#placements.delete(id);
-    if (previous === undefined) return;
-    const tasks = this.#tasksByService.get(previous.serviceId);
+    if (previousPlacement === undefined) return;
+    const tasks = this.#tasksByService.get(previousPlacement.serviceId);
     tasks?.delete(id);
-    if (tasks?.size === 0) this.#tasksByService.delete(previous.serviceId);
+    if (tasks?.size === 0) this.#tasksByService.delete(previousPlacement.serviceId);
   }
 
   #addTask({ id, serviceId, nodeId }: Task): void {

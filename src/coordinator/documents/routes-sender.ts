@@ -8,7 +8,7 @@ import { compareDocumentVersions, type DocumentVersion } from "../../core/model/
 import { encodeSection } from "../../core/protocol/codec.ts";
 import { type AppliedFrame, ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
 
-/** Only the oldest unapplied update matters, so the list can be short. */
+/** Maximum number of unapplied updates to track. Only the oldest matters, so the list can be short. */
 const MAX_UNAPPLIED_UPDATES = 100;
 
 export type RoutesSnapshot = {
@@ -36,29 +36,30 @@ export class RoutesSender {
    * this object.
    */
   #sentHashes: Hashes;
-  #position: DocumentVersion | undefined;
+  #sentVersion: DocumentVersion | undefined;
   /** Key into the update cache. It is equal for agents with the same routes. */
   #cacheKey: string;
-  #applied: DocumentVersion | undefined;
+  #appliedVersion: DocumentVersion | undefined;
   /** Parts of the current update that the agent has not requested yet. */
   #remainingParts: RoutesFrame[] = [];
   #isInFlight = false;
   #reportedRevision = -1;
   #lastChecked: { readonly revision: number; readonly version: number } | undefined;
   /** Updates that the agent has not applied yet, oldest first. */
-  #unapplied: { readonly generation: number; readonly sinceMs: number }[] = [];
+  #unappliedUpdates: { readonly generation: number; readonly sinceMs: number }[] = [];
 
   constructor(input: RoutesSenderInput, stored: Welcome["routes"]) {
     this.#input = input;
-    this.#position = stored?.held;
-    // The key includes the hashes, because a restarted agent may lack sections that it held only in memory.
+    this.#sentVersion = stored?.held;
+    // `held` above is the version that the agent has stored. The key also includes the hashes, because a restarted
+    // agent may lack sections that it had only in memory.
     this.#cacheKey = stored === undefined ? "" : JSON.stringify(stored);
     this.#sentHashes = Object.fromEntries(Object.entries(stored?.hashes ?? {}).map(([key, hash]) => [key, { hash }]));
   }
 
   /** The age of the oldest update that the agent has not applied, or 0 if there is none. */
   get behindMs(): number {
-    const [oldest] = this.#unapplied;
+    const [oldest] = this.#unappliedUpdates;
     return oldest === undefined ? 0 : this.#input.bootMs() - oldest.sinceMs;
   }
 
@@ -66,7 +67,7 @@ export class RoutesSender {
   sendChanges(): void {
     if (this.#isInFlight) return;
     const { revision, version, sections } = this.#input.snapshot();
-    const isUnchanged = this.#lastChecked?.version === version && this.#position !== undefined;
+    const isUnchanged = this.#lastChecked?.version === version && this.#sentVersion !== undefined;
     const update = isUnchanged ? undefined : this.#updateTo({ revision, version, sections });
     this.#lastChecked = { revision, version };
     if (update === undefined) return this.#reportApplied();
@@ -82,7 +83,7 @@ export class RoutesSender {
   /** Resends all sections. Called when the agent cannot apply a delta. */
   resync(): void {
     this.#sentHashes = {};
-    this.#position = undefined;
+    this.#sentVersion = undefined;
     this.#cacheKey = "";
     this.#isInFlight = false;
     this.#remainingParts = [];
@@ -90,8 +91,8 @@ export class RoutesSender {
   }
 
   recordProgress({ received, applied }: NonNullable<AppliedFrame["routes"]>): void {
-    this.#applied = applied;
-    const comparison = this.#position === undefined ? -1 : compareDocumentVersions(received, this.#position);
+    this.#appliedVersion = applied;
+    const comparison = this.#sentVersion === undefined ? -1 : compareDocumentVersions(received, this.#sentVersion);
     if (this.#isInFlight && comparison === 0) {
       this.#isInFlight = false;
       this.#input.onReady();
@@ -105,31 +106,36 @@ export class RoutesSender {
   #updateTo(snapshot: RoutesSnapshot): RoutesUpdate | undefined {
     const { epoch, updateCache } = this.#input;
     const compute = (): RoutesUpdate | undefined => {
-      const difference = diffSections(this.#sentHashes, snapshot.sections, this.#position !== undefined);
+      const difference = diffSections(this.#sentHashes, snapshot.sections, this.#sentVersion !== undefined);
       if (difference === undefined) return undefined;
-      const position = { epoch, generation: snapshot.revision };
-      return { position, frames: toFrames(position, this.#position, difference), resultingHashes: snapshot.sections };
+      const targetVersion = { epoch, generation: snapshot.revision };
+      return {
+        targetVersion,
+        frames: toFrames(targetVersion, this.#sentVersion, difference),
+        resultingHashes: snapshot.sections,
+      };
     };
     return updateCache.get(snapshot.version, this.#cacheKey, compute);
   }
 
-  #send({ position, frames, resultingHashes }: RoutesUpdate): void {
+  #send({ targetVersion, frames, resultingHashes }: RoutesUpdate): void {
     this.#remainingParts = [...frames];
     this.#sentHashes = resultingHashes;
-    this.#position = position;
-    this.#cacheKey = `${position.epoch}/${position.generation}`;
+    this.#sentVersion = targetVersion;
+    this.#cacheKey = `${targetVersion.epoch}/${targetVersion.generation}`;
     this.#isInFlight = true;
-    const { generation } = position;
-    if (this.#unapplied.length < MAX_UNAPPLIED_UPDATES)
-      this.#unapplied.push({ generation, sinceMs: this.#input.bootMs() });
+    const { generation } = targetVersion;
+    if (this.#unappliedUpdates.length < MAX_UNAPPLIED_UPDATES)
+      this.#unappliedUpdates.push({ generation, sinceMs: this.#input.bootMs() });
     this.sendNextPart();
   }
 
   #reportApplied(): void {
-    if (this.#applied === undefined) return;
-    const { generation } = this.#applied;
-    this.#unapplied = this.#unapplied.filter((update) => update.generation > generation);
-    const isNewest = this.#position !== undefined && compareDocumentVersions(this.#applied, this.#position) === 0;
+    if (this.#appliedVersion === undefined) return;
+    const { generation } = this.#appliedVersion;
+    this.#unappliedUpdates = this.#unappliedUpdates.filter((update) => update.generation > generation);
+    const isNewest =
+      this.#sentVersion !== undefined && compareDocumentVersions(this.#appliedVersion, this.#sentVersion) === 0;
     const isUpToDate = !this.#isInFlight && isNewest;
     const revision = isUpToDate ? (this.#lastChecked?.revision ?? generation) : generation;
     if (revision === this.#reportedRevision) return;
@@ -142,7 +148,7 @@ type Hashes = Readonly<Record<string, { readonly hash: string }>>;
 
 /** The difference between two versions of the routes, as frames. */
 type RoutesUpdate = {
-  readonly position: DocumentVersion;
+  readonly targetVersion: DocumentVersion;
   readonly frames: readonly RoutesFrame[];
   readonly resultingHashes: Hashes;
 };
@@ -168,26 +174,26 @@ export class RoutesUpdateCache {
  * (`hasBase`).
  */
 function diffSections(
-  sent: Hashes,
+  sentHashes: Hashes,
   sections: Routes["sections"],
   hasBase: boolean,
 ): Pick<RoutesDelta, "put" | "drop"> | undefined {
   const put: Record<string, Routes["sections"][string]> = {};
-  for (const [key, section] of Object.entries(sections)) if (sent[key]?.hash !== section.hash) put[key] = section;
-  const drop = Object.keys(sent).filter((key) => sections[key] === undefined);
+  for (const [key, section] of Object.entries(sections)) if (sentHashes[key]?.hash !== section.hash) put[key] = section;
+  const drop = Object.keys(sentHashes).filter((key) => sections[key] === undefined);
   const isEmpty = Object.keys(put).length === 0 && drop.length === 0;
   return isEmpty && hasBase ? undefined : { put, drop };
 }
 
 function toFrames(
-  position: DocumentVersion,
-  from: DocumentVersion | undefined,
+  targetVersion: DocumentVersion,
+  baseVersion: DocumentVersion | undefined,
   { put: sections, drop }: Pick<RoutesDelta, "put" | "drop">,
 ): readonly RoutesFrame[] {
-  const base = from === undefined ? {} : { base: from };
+  const base = baseVersion === undefined ? {} : { base: baseVersion };
   const puts = splitIntoParts(sections);
   return puts.map((put, index): RoutesFrame => {
-    const delta: RoutesDelta = { ...position, ...base, put, drop: index === 0 ? drop : [] };
+    const delta: RoutesDelta = { ...targetVersion, ...base, put, drop: index === 0 ? drop : [] };
     return index === puts.length - 1 ? { type: "routes", delta } : { type: "routes", delta, more: true };
   });
 }

@@ -13,14 +13,16 @@ import { gzipped } from "../../images/streams.ts";
 import { writeArchive } from "../../images/write-archive.ts";
 import type { AgentClient } from "../agent-client/client.ts";
 
-/** The coordinator compresses the image again for each node, so the level must be low. */
+/** The gzip level. It is low because the coordinator compresses the image again for each node. */
 const GZIP_LEVEL = 2;
 
 export type ImageClient = {
+  /** Offers an image to the node. The response says whether the node has the image, and how many of its layers. */
   offer(node: Node, offer: ImageOffer): Promise<ImageOfferResponse>;
   /** Resolves with the number of bytes sent, once the engine has loaded the image. */
   load(node: Node, image: StoredImage, knownLayers: number): Promise<number>;
-  keep(node: Node, kept: KeepImagesRequest): Promise<KeepImagesResponse>;
+  /** Sends the list of images to keep. The node removes the other stored images. */
+  keep(node: Node, request: KeepImagesRequest): Promise<KeepImagesResponse>;
 };
 
 /**
@@ -30,7 +32,7 @@ export type ImageClient = {
 export function createImageClient(client: AgentClient, blobs: BlobSource): ImageClient {
   return {
     offer: (node, offer) => client.json(node, "offerImage", { json: offer }),
-    keep: (node, kept) => client.json(node, "keepImages", { json: kept }),
+    keep: (node, request) => client.json(node, "keepImages", { json: request }),
     load: async (node, image, knownLayers) => {
       let sentBytes = 0;
       async function* countedChunks(): AsyncGenerator<Uint8Array> {

@@ -13,9 +13,12 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { ImageClient } from "./image-client.ts";
 
-/** The maximum delay before a reconnected node is noticed. */
+/** Time between runs while no image is needed. This limits the delay before a reconnected node is noticed. */
 const IDLE_INTERVAL_MS = 60_000;
-/** While a task is preparing, its image is offered at this interval, because the agent may have restarted. */
+/**
+ * Time between offers of an image while its task is preparing. The offer is repeated because the agent may have
+ * restarted.
+ */
 const OFFER_INTERVAL_MS = 2_000;
 
 export type ImageDeliveryInput = {
@@ -87,7 +90,7 @@ export class ImageDeliveryController extends Controller {
       if (isDone) this.#appliedKeepLists.set(node.id, keepList);
       return isDone ? undefined : { reason: `${node.name} cannot remove an unused image yet` };
     } catch (error) {
-      this.context.log.debug("unused images stay for now", { node: node.name, reason: reasonOf(error) });
+      this.context.log.debug("cannot remove unused images yet", { node: node.name, reason: reasonOf(error) });
       return { reason: reasonOf(error) };
     }
   }

@@ -1,5 +1,5 @@
-// Rotates the signing key every month, without a restart. An old key is kept while tokens that it signed may be in use.
-// Pure functions decide what to do, and the controller calls them periodically.
+// Rotates the signing key every month, without a restart. An old key is kept while its tokens may still be in use. Pure
+// functions decide what to do, and the controller calls them periodically.
 
 import type { IssuerKey, UserToken } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
@@ -7,9 +7,9 @@ import type { CommitRequest } from "../commit-queue.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 const DAY_MS = 86_400_000;
-/** A key is used for signing for one month. */
+/** How long a key is used for signing. */
 export const KEY_LIFETIME_MS = 30 * DAY_MS;
-/** Old keys are kept this long, so that nodes that were disconnected for a shorter time can still verify the coordinator. */
+/** How long a retired key is kept. A node that was disconnected for a shorter time can still verify the coordinator. */
 export const KEY_RETENTION_MS = 100 * DAY_MS;
 const CHECK_INTERVAL_MS = 3_600_000;
 
@@ -19,13 +19,13 @@ export function planKeys(
   nowMs: number,
 ): { readonly isNewDue: boolean; readonly retire: readonly IssuerKey[]; readonly drop: readonly IssuerKey[] } {
   const keys = [...state.issuerKey.values()].sort((a, b) => b.createdAtMs - a.createdAtMs);
-  const [newest, ...older] = keys;
+  const [newest, ...olderKeys] = keys;
   const isNewDue = newest === undefined || nowMs - newest.createdAtMs >= KEY_LIFETIME_MS;
   const retire = isNewDue && newest !== undefined ? [newest] : [];
   const tokens = [...state.userToken.values()].filter(
     (token) => token.revokedAtMs === undefined && token.expiresAtMs > nowMs,
   );
-  const drop = older.filter(
+  const drop = olderKeys.filter(
     (key) => nowMs - (key.retiredAtMs ?? nowMs) >= KEY_RETENTION_MS && !tokens.some((token) => wasSignedBy(key, token)),
   );
   return { isNewDue, retire, drop };
@@ -69,7 +69,7 @@ export class KeyRotationController extends Controller {
     if (!plan.isNewDue && plan.drop.length === 0) return CHECK_INTERVAL_MS;
     const newKey = plan.isNewDue ? await this.#newKey() : undefined;
     await queue.commit((state) => rotateKeys(state, clock.nowMs(), newKey));
-    log.info("the signing keys were replaced", { added: newKey?.id, dropped: plan.drop.length });
+    log.info("rotated the signing keys", { added: newKey?.id, dropped: plan.drop.length });
     return CHECK_INTERVAL_MS;
   }
 }

@@ -33,7 +33,10 @@ export function checkDataDir(dataDir: string): void {
     throw missingFileError(databasePath, `${keyPath} exists, but ${DATABASE_FILE} is missing`);
 }
 
-/** Reads the key, or creates one for a new cluster. Throws if the database has a cluster and the key is missing, or the other way round. */
+/**
+ * Reads the key, or creates a key for a new cluster. Throws if the database has a cluster but no key, or if the key
+ * exists but the database is empty.
+ */
 export function loadSecretKey(dataDir: string, random: Random, hasCluster: boolean): Uint8Array {
   const [keyPath, newKeyPath, databasePath] = [
     join(dataDir, KEY_FILE),

@@ -10,8 +10,8 @@ import type { Signer, Verifier } from "../../ports/signer.ts";
 import type { SessionTrust } from "../sessions/node-session.ts";
 
 /**
- * Tokens are used immediately. The agent checks expiry against the coordinator's time, so a wrong clock on the node
- * does not matter.
+ * Lifetime of a token. It is short because tokens are used immediately. The agent checks expiry against the
+ * coordinator's time, so a wrong clock on the node does not matter.
  */
 const TOKEN_LIFETIME_S = 60;
 
@@ -59,6 +59,9 @@ export function signersOf(
   };
 }
 
+/**
+ * The scope "agent:work" allows opening a session. The scope "agent:held" allows only reading the node's stored state.
+ */
 export function createTrust(input: TrustInput): Trust {
   const { cluster, epoch, clock, signerFor } = input;
   const sign = (node: Node, scope: string, challenge?: string, keyIds?: readonly string[]): Promise<string> => {
@@ -86,7 +89,7 @@ export function createTrust(input: TrustInput): Trust {
       if (claims.iss === node.id && claims.aud === "coordinator" && claims.challenge === challenge) return;
       throw new DavitError(
         "unauthenticated",
-        `cannot connect to ${node.name}: the agent's answer belongs to another connection`,
+        `cannot connect to ${node.name}: the agent's response belongs to another connection`,
         {
           hint: `if the host was installed again, run davit node rm --force ${node.name}, then add it again`,
         },

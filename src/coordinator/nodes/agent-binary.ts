@@ -12,13 +12,16 @@ import type { Clock, Timer } from "../../ports/clock.ts";
 import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
 import { gzipParts, hashOfFile, type PackableBinary } from "../../ssh/bootstrap/binary.ts";
 
-/** With `previous`, returns the binary of the version that the coordinator ran before its last upgrade. */
-export type AgentBinaries = (architecture: Architecture, previous?: boolean) => Promise<PackableBinary>;
+/**
+ * Returns the agent binary for an architecture. With `usePreviousVersion`, returns the version that the coordinator ran
+ * before its last upgrade.
+ */
+export type AgentBinaries = (architecture: Architecture, usePreviousVersion?: boolean) => Promise<PackableBinary>;
 
 const OWN_ARCHITECTURE: Architecture = process.arch === "arm64" ? "arm64" : "x64";
 /**
- * The mapping counts towards this process's memory, so it is kept only long enough for hosts that join one after
- * another.
+ * How long an unused memory mapping is kept. It counts towards this process's memory, so the time only covers the gap
+ * between consecutive joins.
  */
 const MAPPING_TTL_MS = 60_000;
 
@@ -59,8 +62,8 @@ export function createAgentBinaries(
       if (path !== currentPath && !packing.has(path.replace(/\.new$/, ""))) await rm(path, { force: true });
   }
 
-  return async (architecture, previous = false) => {
-    const source = findBinary(architecture, previous);
+  return async (architecture, usePreviousVersion = false) => {
+    const source = findBinary(architecture, usePreviousVersion);
     const sha256 = await hashOf(source);
     const path = join(dataDir, `agent-${architecture}-${sha256.slice(0, 16)}.gz`);
     return {
@@ -128,15 +131,15 @@ async function pack(source: string, sha256: string, path: string): Promise<void>
   );
 }
 
-function binaryPathOf(architecture: Architecture, previous: boolean): string {
+function binaryPathOf(architecture: Architecture, usePreviousVersion: boolean): string {
   const isCompiled = import.meta.url.startsWith("file:///$bunfs/");
   const isThisExecutable = isCompiled && architecture === OWN_ARCHITECTURE && process.platform === "linux";
-  if (isThisExecutable && !previous) return process.execPath;
+  if (isThisExecutable && !usePreviousVersion) return process.execPath;
   const name = `davit-linux-${architecture}`;
   const directory = isCompiled ? dirname(process.execPath) : join(import.meta.dirname, "../../../dist");
-  const path = `${isThisExecutable ? process.execPath : join(directory, name)}${previous ? ".previous" : ""}`;
+  const path = `${isThisExecutable ? process.execPath : join(directory, name)}${usePreviousVersion ? ".previous" : ""}`;
   if (existsSync(path)) return path;
-  if (previous)
+  if (usePreviousVersion)
     throw new DavitError("not_found", `cannot return to the previous version: ${path} does not exist`, {
       hint: "agents of this version also work with an older coordinator, so only the coordinator must return to its previous version",
     });

@@ -13,7 +13,10 @@ import { AGENT_BINARY, UNIT } from "../../ssh/paths.ts";
 import type { Coordinator } from "../coordinator.ts";
 import type { AgentBinaries } from "./agent-binary.ts";
 
-/** A new agent takes over the running containers and applies the network again. This takes seconds, or longer on a small busy host. */
+/**
+ * How long to wait for a node to become ready after an upgrade. The new agent must adopt the running containers and
+ * apply the network again, which is slow on a small, busy host.
+ */
 const READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 50;
 
@@ -64,11 +67,11 @@ export class AgentUpgrades {
 
   async #upgrade(
     node: Node,
-    { login, previous = false }: NodeUpgradeRequest,
+    { login, previous: usePreviousVersion = false }: NodeUpgradeRequest,
     report: (progress: JoinProgress) => void,
   ): Promise<void> {
     const { clock, clusterKey, handshakeLimits, binaryFor, agentShell, coordinator } = this.#input;
-    const root =
+    const rootAccess =
       login === undefined
         ? { shell: agentShell(node), close: () => undefined }
         : await openNodeAsRoot(node, login, clusterKey.privateKey, handshakeLimits);
@@ -76,9 +79,9 @@ export class AgentUpgrades {
     const startedMs = clock.bootMs();
     try {
       const { isRestarted, sha256 } = await updateAgent({
-        shell: root.shell,
+        shell: rootAccess.shell,
         isInsideAgent: login === undefined,
-        binaryFor: (architecture) => binaryFor(architecture, previous),
+        binaryFor: (architecture) => binaryFor(architecture, usePreviousVersion),
         clusterKey: clusterKey.publicKey,
         nowMs: () => clock.bootMs(),
         report: (progress) => {
@@ -94,7 +97,7 @@ export class AgentUpgrades {
       await this.#waitUntilReady(node, sessionCount);
       if (login === undefined) await checkVersion(agentShell(node), sha256);
     } finally {
-      root.close();
+      rootAccess.close();
     }
     const elapsedMs = clock.bootMs() - startedMs;
     report({ step: "ready", state: "done", message: `${node.name} is ready with the new agent`, elapsedMs });
@@ -132,7 +135,7 @@ async function checkVersion(shell: HostCommands, sha256: string): Promise<void> 
     const { stdout } = await shell.exec(["sha256sum", AGENT_BINARY]);
     if (stdout.startsWith(sha256)) return;
   } catch (error) {
-    // An agent that is too old to run commands must be the previous version, as requested.
+    // This agent is too old to run commands. It must therefore be the previous version, which a rollback requested.
     if (error instanceof DavitError && error.code === "not_supported") return;
     throw error;
   }

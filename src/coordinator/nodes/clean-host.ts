@@ -14,7 +14,7 @@ import { type CleanupResult, HostCleanupController } from "./host-cleanup-contro
 /** Creates the cleanup controller, which uses the coordinator's own SSH connections. */
 export function createHostCleanupController(context: ControllerContext, links: NodeLinks): HostCleanupController {
   return new HostCleanupController(context, {
-    clean: (removed, mayProceed) => cleanHost(links, removed, context.clock, mayProceed),
+    clean: (removedNode, mayProceed) => cleanHost(links, removedNode, context.clock, mayProceed),
   });
 }
 
@@ -22,36 +22,36 @@ export function createHostCleanupController(context: ControllerContext, links: N
 const CHALLENGE_TIMEOUT_MS = 5_000;
 
 /**
- * Rejects on errors that a retry may fix: the host is still unreachable, or the removal script failed. Calls
- * `mayProceed` before changing anything.
+ * Cleans the host of a removed node. Calls `mayProceed` before changing anything. Rejects on errors that a retry may
+ * fix: the host is still unreachable, or the removal script failed.
  */
 export async function cleanHost(
   links: Pick<NodeLinks, "control" | "shell" | "forget">,
-  removed: RemovedNode,
+  removedNode: RemovedNode,
   clock: Clock,
   mayProceed: () => boolean,
 ): Promise<CleanupResult | undefined> {
   try {
-    const stream = await links.control(removed);
+    const stream = await links.control(removedNode);
     const frame = await firstFrame(stream, clock);
-    stream.close("asked who it is");
-    if (frame.type !== "challenge" || frame.nodeId !== removed.id)
+    stream.close("identity check finished");
+    if (frame.type !== "challenge" || frame.nodeId !== removedNode.id)
       return { kind: "cleaned", message: "the host now belongs to another node" };
     if (!mayProceed()) return undefined;
     const messages: string[] = [];
     await removeHost({
-      shell: await links.shell(removed),
+      shell: await links.shell(removedNode),
       mode: "keep-volumes",
       nowMs: () => clock.bootMs(),
       report: ({ state, message }) => void (state === "done" && messages.push(message)),
     });
     return { kind: "cleaned", message: messages.join("; ") };
   } catch (error) {
-    const refusal = permanentLoginFailure(error);
-    if (refusal === undefined) throw error;
-    return { kind: refusal, message: reasonOf(error) };
+    const loginFailure = permanentLoginFailure(error);
+    if (loginFailure === undefined) throw error;
+    return { kind: loginFailure, message: reasonOf(error) };
   } finally {
-    links.forget(removed.id);
+    links.forget(removedNode.id);
   }
 }
 

@@ -11,33 +11,33 @@ import type { PermanentLoginFailure } from "../../ssh/permanent-login-failures.t
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**
- * The result of a cleanup attempt. `cleaned` means that nothing of the node is left on the host. A refusal is final
- * only if it persists, because a booting host may refuse all logins for a while.
+ * The result of a cleanup attempt. `cleaned` means that nothing of the node is left on the host. A login failure is
+ * final only if it persists, because a booting host may refuse all logins for a while.
  */
 export type CleanupResult = { readonly kind: "cleaned" | PermanentLoginFailure; readonly message: string };
 
-/** A host that was just removed may boot at any moment. One that has been off for hours is retried less often. */
+/** Bounds of the retry delay. It starts short because a host that was just removed may boot at any moment. */
 const MIN_RETRY_DELAY_MS = 5_000;
 const MAX_RETRY_DELAY_MS = 300_000;
 /** The retry delay as a fraction of the time since the removal. */
 const RETRY_DELAY_FRACTION = 0.1;
 /**
- * A refusal must persist this long to be final. A booting host refuses all logins at first, and a rescue system has a
- * different host key.
+ * How long a login failure must persist to be final. A booting host refuses all logins at first, and a rescue system
+ * has a different host key.
  */
-const FINAL_REFUSAL_AFTER_MS = 600_000;
+const FINAL_LOGIN_FAILURE_AFTER_MS = 600_000;
 
 export type HostCleanupControllerInput = {
   /** Resolves with undefined if `mayProceed` returned false. Rejects on errors that a retry may fix. */
-  readonly clean: (removed: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
+  readonly clean: (removedNode: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
 };
 
 export class HostCleanupController extends Controller {
   readonly #input: HostCleanupControllerInput;
   /** The reason why the last attempt failed, keyed by node ID. */
   readonly #lastErrors = new Map<NodeId, string>();
-  readonly #refusedSinceMs = new Map<NodeId, number>();
-  /** The boot time of the next attempt, keyed by node ID. */
+  readonly #loginFailingSinceMs = new Map<NodeId, number>();
+  /** The time of the next attempt (boot clock), keyed by node ID. */
   readonly #dueAtMs = new Map<NodeId, number>();
   readonly #attempts = new Map<NodeId, Promise<unknown>>();
   /** Nodes whose host is being uninstalled right now. This must not be interrupted. */
@@ -55,11 +55,11 @@ export class HostCleanupController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, clock } = this.context;
     const dueTimesMs: number[] = [];
-    for (const removed of queue.state.removedNode.values()) {
-      const { id } = removed;
-      if (!isRemovedNodeNeeded(queue.state, removed)) this.jobs.run(`forget ${id}`, () => this.#deleteRecord(id));
-      else if (isPending(removed) && !this.jobs.isRunning(id)) {
-        const dueAtMs = this.#dueAtMs.get(id) ?? clock.bootMs() + retryDelayMs(removed, clock.nowMs());
+    for (const removedNode of queue.state.removedNode.values()) {
+      const { id } = removedNode;
+      if (!isRemovedNodeNeeded(queue.state, removedNode)) this.jobs.run(`forget ${id}`, () => this.#deleteRecord(id));
+      else if (isPending(removedNode) && !this.jobs.isRunning(id)) {
+        const dueAtMs = this.#dueAtMs.get(id) ?? clock.bootMs() + retryDelayMs(removedNode, clock.nowMs());
         this.#dueAtMs.set(id, dueAtMs);
         if (dueAtMs > clock.bootMs()) dueTimesMs.push(dueAtMs);
         else this.jobs.run(id, () => this.#startAttempt(id));
@@ -102,23 +102,23 @@ export class HostCleanupController extends Controller {
   async #attemptCleanup(id: NodeId): Promise<void> {
     const { queue, clock, log } = this.context;
     const { clean } = this.#input;
-    const removed = queue.state.removedNode.get(id);
-    if (removed === undefined || !isPending(removed) || this.isStopped || this.#activeJoins > 0) return;
+    const removedNode = queue.state.removedNode.get(id);
+    if (removedNode === undefined || !isPending(removedNode) || this.isStopped || this.#activeJoins > 0) return;
     let result: CleanupResult | undefined;
     try {
-      result = await clean(removed, () => this.#tryBeginRemoval(id));
+      result = await clean(removedNode, () => this.#tryBeginRemoval(id));
     } catch (error) {
-      this.#refusedSinceMs.delete(id);
+      this.#loginFailingSinceMs.delete(id);
       this.#lastErrors.set(id, reasonOf(error));
-      log.debug("cannot clean the host of a removed node yet", { node: removed.name, reason: reasonOf(error) });
-      if (clock.nowMs() >= (removed.cleanup?.untilMs ?? 0)) await this.#saveResult(id, false, reasonOf(error));
+      log.debug("cannot clean the host of a removed node yet", { node: removedNode.name, reason: reasonOf(error) });
+      if (clock.nowMs() >= (removedNode.cleanup?.untilMs ?? 0)) await this.#saveResult(id, false, reasonOf(error));
     }
     if (result === undefined) return;
     if (result.kind === "cleaned") return await this.#saveResult(id, true, result.message);
-    const sinceMs = this.#refusedSinceMs.get(id) ?? clock.bootMs();
-    this.#refusedSinceMs.set(id, sinceMs);
+    const sinceMs = this.#loginFailingSinceMs.get(id) ?? clock.bootMs();
+    this.#loginFailingSinceMs.set(id, sinceMs);
     this.#lastErrors.set(id, result.message);
-    if (clock.bootMs() - sinceMs < FINAL_REFUSAL_AFTER_MS) return;
+    if (clock.bootMs() - sinceMs < FINAL_LOGIN_FAILURE_AFTER_MS) return;
     // The cluster's key no longer works: either an earlier cleanup succeeded but its response was lost, or the owner
     // cleaned the host.
     if (result.kind === "no-access") await this.#saveResult(id, true, "the host no longer belongs to this cluster");
@@ -126,8 +126,8 @@ export class HostCleanupController extends Controller {
   }
 
   #tryBeginRemoval(id: NodeId): boolean {
-    const removed = this.context.queue.state.removedNode.get(id);
-    const isAllowed = this.#activeJoins === 0 && !this.isStopped && removed !== undefined && isPending(removed);
+    const removedNode = this.context.queue.state.removedNode.get(id);
+    const isAllowed = this.#activeJoins === 0 && !this.isStopped && removedNode !== undefined && isPending(removedNode);
     if (isAllowed) this.#removing.add(id);
     return isAllowed;
   }
@@ -135,13 +135,13 @@ export class HostCleanupController extends Controller {
   async #saveResult(id: NodeId, isClean: boolean, message: string): Promise<void> {
     const { queue, log } = this.context;
     await queue.commit((state) => {
-      const removed = state.removedNode.get(id);
-      if (removed?.cleanup === undefined) return { changes: [], result: undefined };
-      const { cleanup, ...rest } = removed;
+      const removedNode = state.removedNode.get(id);
+      if (removedNode?.cleanup === undefined) return { changes: [], result: undefined };
+      const { cleanup, ...rest } = removedNode;
       const record = isClean ? rest : { ...rest, cleanup: { ...cleanup, givenUp: message } };
       return {
         changes: [{ op: "put", kind: "removedNode", record }],
-        events: [cleanupEvent(removed, isClean, message)],
+        events: [cleanupEvent(removedNode, isClean, message)],
         result: undefined,
       };
     });
@@ -153,8 +153,8 @@ export class HostCleanupController extends Controller {
 
   async #deleteRecord(id: NodeId): Promise<undefined> {
     await this.context.queue.commit((state) => {
-      const removed = state.removedNode.get(id);
-      const isObsolete = removed !== undefined && !isRemovedNodeNeeded(state, removed);
+      const removedNode = state.removedNode.get(id);
+      const isObsolete = removedNode !== undefined && !isRemovedNodeNeeded(state, removedNode);
       return { changes: isObsolete ? [{ op: "delete", kind: "removedNode", id }] : [], result: undefined };
     });
   }

@@ -27,8 +27,8 @@ import { ActiveJoins } from "./active-joins.ts";
 import { nodeEvent } from "../sessions/report-batcher.ts";
 
 /**
- * Time from committing the node record to the first heartbeat. The agent has already responded, so only the session is
- * missing.
+ * Timeout from committing the node record to the first heartbeat. The agent has already responded, so only the session
+ * is missing.
  */
 const READY_TIMEOUT_MS = 20_000;
 const POLL_INTERVAL_MS = 50;
@@ -42,19 +42,19 @@ export type NodeJoinerInput = {
   readonly issuerKeys: () => readonly string[];
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly binaryFor: AgentBinaries;
-  readonly contact: { isReady(id: NodeId): boolean; messageOf(id: NodeId): string };
+  readonly connections: { isReady(id: NodeId): boolean; messageOf(id: NodeId): string };
   /**
    * Pauses the cleanup of removed hosts, because the joining host may be one of them. Returns a function that resumes
-   * it.
+   * the cleanup.
    */
-  readonly pauseCleaning: () => Promise<() => void>;
+  readonly pauseCleanup: () => Promise<() => void>;
 };
 
 export class NodeJoiner {
   readonly #input: NodeJoinerInput;
   readonly #reservedNames = new Set<string>();
   readonly #reservedSubnets = new Set<string>();
-  readonly #active = new ActiveJoins();
+  readonly #activeJoins = new ActiveJoins();
 
   constructor(input: NodeJoinerInput) {
     this.#input = input;
@@ -71,12 +71,12 @@ export class NodeJoiner {
     actor: string,
   ): Promise<NodeId> {
     const host = `${request.host}:${request.port}`;
-    if (this.#active.has(host))
+    if (this.#activeJoins.has(host))
       throw new DavitError("conflict", `cannot join ${host}: another command is adding this host right now`, {
         hint: "wait until it is done",
       });
     if (request.name !== undefined) this.#checkName(request.name);
-    const trackProgress = this.#active.begin(host, {
+    const trackProgress = this.#activeJoins.begin(host, {
       address: { host: request.host, port: request.port },
       name: request.name,
       startedAtMs: this.#input.clock.nowMs(),
@@ -86,12 +86,12 @@ export class NodeJoiner {
       report(progress);
     };
     const reserved: { name?: string; subnet?: string } = {};
-    const resumeCleaning = await this.#input.pauseCleaning();
+    const resumeCleanup = await this.#input.pauseCleanup();
     try {
       return await this.#bootstrap(request, reserved, onProgress, signal, actor);
     } finally {
-      resumeCleaning();
-      this.#active.end(host);
+      resumeCleanup();
+      this.#activeJoins.end(host);
       if (reserved.name !== undefined) this.#reservedNames.delete(reserved.name);
       if (reserved.subnet !== undefined) this.#reservedSubnets.delete(reserved.subnet);
     }
@@ -99,7 +99,7 @@ export class NodeJoiner {
 
   /** Lists the hosts that are currently joining. */
   inProgress(): readonly JoiningHost[] {
-    return this.#active.list();
+    return this.#activeJoins.list();
   }
 
   async #bootstrap(
@@ -177,18 +177,19 @@ export class NodeJoiner {
       joinedAtMs: clock.nowMs(),
     };
     const committed = await queue.commit((state) => {
-      const existing = [...state.node.values()].find(
+      const existingNode = [...state.node.values()].find(
         (other) =>
           other.address.host === node.address.host &&
           other.address.port === node.address.port &&
           other.hostKey === node.hostKey,
       );
-      if (existing !== undefined)
-        throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${existing.name}`, {
-          hint: `davit node inspect ${existing.name}`,
+      if (existingNode !== undefined)
+        throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${existingNode.name}`, {
+          hint: `davit node inspect ${existingNode.name}`,
         });
-      const removed = formerNode(state, { ...outcome, address: node.address });
-      const recovered = removed === undefined ? NO_RECOVERED_DATA : recoverData(state, removed, id, outcome.volumes);
+      const removedNode = formerNode(state, { ...outcome, address: node.address });
+      const recovered =
+        removedNode === undefined ? NO_RECOVERED_DATA : recoverData(state, removedNode, id, outcome.volumes);
       return {
         changes: [{ op: "put", kind: "node", record: node }, ...recovered.changes],
         guards: [{ kind: "node", id, index: 0 }],
@@ -207,13 +208,13 @@ export class NodeJoiner {
   }
 
   async #waitUntilReady(id: NodeId, name: string): Promise<void> {
-    const { clock, contact, queue } = this.#input;
+    const { clock, connections, queue } = this.#input;
     const deadlineMs = clock.bootMs() + READY_TIMEOUT_MS;
-    while (!contact.isReady(id) || !queue.state.nodeStatus.has(id)) {
+    while (!connections.isReady(id) || !queue.state.nodeStatus.has(id)) {
       if (clock.bootMs() > deadlineMs) {
         throw new DavitError(
           "timeout",
-          `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${contact.messageOf(id) || "no heartbeat arrived"}`,
+          `cannot join ${name}: its agent is running, but did not connect within ${READY_TIMEOUT_MS / 1_000} s: ${connections.messageOf(id) || "no heartbeat arrived"}`,
           {
             hint: `davit node ls shows when it is ready; on the host: journalctl -u davit-agent`,
           },
@@ -256,12 +257,12 @@ export class NodeJoiner {
 
   #reserveSubnet(pool: string): string {
     const { node: nodes, freedAddress } = this.#input.queue.state;
-    const taken = new Set([
+    const usedSubnets = new Set([
       ...this.#reservedSubnets,
       ...[...nodes.values()].map((node) => node.subnet),
       ...freedAddress.keys(),
     ]);
-    const subnet = nextSubnet(parseCidr(pool), taken);
+    const subnet = nextSubnet(parseCidr(pool), usedSubnets);
     if (subnet === undefined)
       throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
         hint: "remove nodes that no longer exist: davit node rm --force",
@@ -275,8 +276,10 @@ const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] }
 
 /** Describes the volume data that a rejoining host still has or has lost. Empty if no volume was waiting for it. */
 function describeRecoveredData({ found, missing }: RecoveredData): string {
-  const lost = missing.map((name) => `it no longer has volume ${name} ('davit volume forget ${name}' starts empty)`);
-  return [...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]), ...lost].join("; ");
+  const missingMessages = missing.map(
+    (name) => `it no longer has volume ${name} ('davit volume forget ${name}' starts empty)`,
+  );
+  return [...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]), ...missingMessages].join("; ");
 }
 
 /** Maps each published port, such as "tcp/8100", to the name of its service. */

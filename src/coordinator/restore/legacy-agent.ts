@@ -12,6 +12,10 @@ import { resolveTarget } from "../../ssh/config/resolve.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import type { SshConnections } from "../host-operations.ts";
 
+/**
+ * "work.json" holds the node's assignments. In the result, `isDriven` means that a coordinator is connected, and
+ * `copies` lists the state backups.
+ */
 export async function readLegacyAgentState(
   { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,
   node: Node,

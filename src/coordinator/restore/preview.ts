@@ -12,8 +12,10 @@ export function previewOf(
   results: readonly NodeQueryResult[],
   { notes }: Adoption,
 ): RestorePreview {
-  const position = { epoch: chain.at(-1)?.epoch ?? 0, revision };
-  const nodes = results.map((result) => nodePreviewOf(result, position)).sort((a, b) => (a.name < b.name ? -1 : 1));
+  const restoredVersion = { epoch: chain.at(-1)?.epoch ?? 0, revision };
+  const nodes = results
+    .map((result) => nodePreviewOf(result, restoredVersion))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
   const unreachable = nodes.filter(({ tasks }) => tasks === undefined).map(({ name }) => name);
   return { clusterId: clusterOf(state).id, revision, nodes, notes: [...notes, ...unreachableNotes(unreachable)] };
 }
@@ -25,9 +27,13 @@ function unreachableNotes(names: readonly string[]): readonly string[] {
   ];
 }
 
-function nodePreviewOf({ node, report, problem }: NodeQueryResult, position: StateBackupVersion): NodePreview {
-  const newest = report?.copies
-    .filter((name) => isNewer(name, position))
+/**
+ * `copies` lists the state backups on the node. `newerCopy` names the newest of them, if it is newer than the restored
+ * state.
+ */
+function nodePreviewOf({ node, report, problem }: NodeQueryResult, restoredVersion: StateBackupVersion): NodePreview {
+  const newestBackup = report?.copies
+    .filter((name) => isNewer(name, restoredVersion))
     .sort()
     .at(-1);
   return {
@@ -35,7 +41,7 @@ function nodePreviewOf({ node, report, problem }: NodeQueryResult, position: Sta
     host: node.address.host,
     ...(report === undefined ? {} : { tasks: report.tasks.filter(({ desired }) => desired === "running").length }),
     problem,
-    ...(newest === undefined ? {} : { newerCopy: newest }),
+    ...(newestBackup === undefined ? {} : { newerCopy: newestBackup }),
   };
 }
 

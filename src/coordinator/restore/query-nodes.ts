@@ -9,7 +9,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { Trust } from "../keys/trust.ts";
 
-/** Applies to each frame. */
+/** Timeout for each frame of the agent's response. */
 const RESPONSE_TIMEOUT_MS = 5_000;
 
 export type NodeQueryInput = {
@@ -21,8 +21,8 @@ export type NodeQueryInput = {
 };
 
 /**
- * Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported` if the agent is too old for
- * this query.
+ * Reads a node's stored state, which the protocol calls "held". `tellsHeld` means that the agent supports this query.
+ * Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported` if the agent is too old.
  */
 async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node): Promise<NodeStateReport> {
   const stream = await dialer.control(node);
@@ -35,7 +35,7 @@ async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node):
     if (challenge.tellsHeld !== true)
       throw new DavitError(
         "not_supported",
-        `its agent (version ${challenge.agentVersion}) is too old to tell what it runs`,
+        `its agent (version ${challenge.agentVersion}) is too old to report its tasks`,
       );
     const token = await trust.storedStateToken(node, challenge.nonce, challenge.knownKeys);
     let text = "";
@@ -47,13 +47,13 @@ async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node):
       if (text.length >= part.length || part.data === "") return JSON.parse(text) as NodeStateReport;
     }
   } finally {
-    stream.close("it was asked");
+    stream.close("query finished");
   }
 }
 
 function unexpectedFrameError({ name }: Node, frame: AgentFrame): DavitError {
   if (frame.type === "refuse") return new DavitError("unauthenticated", `${name} refuses to answer: ${frame.message}`);
-  return new DavitError("unavailable", `${name} gave another answer: ${frame.type}`);
+  return new DavitError("unavailable", `${name} sent an unexpected frame: ${frame.type}`);
 }
 
 /** Returns a reader that yields the stream's frames one by one. */
@@ -86,7 +86,7 @@ function createFrameReader(
       }
       const frame = buffered.shift();
       if (frame === undefined)
-        throw new DavitError("unavailable", `cannot ask the agent: ${closeReason ?? "it is silent"}`);
+        throw new DavitError("unavailable", `cannot query the agent: ${closeReason ?? "no response"}`);
       return frame;
     },
   };

@@ -30,7 +30,10 @@ import { previewOf } from "./preview.ts";
 const STAGING_DIR = "restoring";
 /** The setting that records which backup was restored, so that a repeated command can be detected. */
 const RESTORED_FROM_SETTING = "restored-from";
-/** After the coordinator's machine loses power, a node reports itself as connected until its lease expires. */
+/**
+ * How long to wait for the nodes' leases to expire. After the coordinator's machine loses power, a node reports itself
+ * as connected until then.
+ */
 const LEASE_WAIT_MS = 8_000;
 const QUERY_RETRY_MS = 1_000;
 
@@ -58,7 +61,7 @@ export type RestorerInput = {
 
 export function createRestorer(input: RestorerInput): Restorer {
   return {
-    decryptStateBackup: (copy, key) => decryptStateBackup(key, copy),
+    decryptStateBackup: (encrypted, key) => decryptStateBackup(key, encrypted),
     prepare: (request) => prepare(input, request),
   };
 }
@@ -67,7 +70,7 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
   const { dataDir, backup, force } = request;
   const isNew = !hasFiles(dataDir);
   if (isNew && backup === undefined) throw noDataError(dataDir);
-  const existing = backup === undefined ? undefined : await loadExistingState(input, dataDir, force);
+  const existingState = backup === undefined ? undefined : await loadExistingState(input, dataDir, force);
   const directory = backup === undefined ? dataDir : unpack(dataDir, backup);
   const cleanUp = (): void => {
     if (backup === undefined) return;
@@ -79,7 +82,8 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
     try {
       const loaded = await opened.store.load();
       if (loaded.state.cluster.size === 0) throw noDataError(dataDir);
-      if (existing !== undefined && backup !== undefined && !force) checkReplaceable(dataDir, existing, loaded, backup);
+      if (existingState !== undefined && backup !== undefined && !force)
+        checkReplaceable(dataDir, existingState, loaded, backup);
       const results = await queryAllNodes(input, directory, loaded, force);
       const adoption = adoptionOf(input, loaded.state, results);
       return {
@@ -154,16 +158,16 @@ async function loadExistingState(
 
 function checkReplaceable(
   dataDir: string,
-  existing: LoadedState,
-  loaded: LoadedState,
+  existingState: LoadedState,
+  backupState: LoadedState,
   { manifest }: UnpackedBackup,
 ): void {
-  if (existing.settings.get(RESTORED_FROM_SETTING) === backupIdOf(manifest))
+  if (existingState.settings.get(RESTORED_FROM_SETTING) === backupIdOf(manifest))
     throw new DavitError("already_exists", `${dataDir} was restored from this backup already`, {
       hint: "start the coordinator. To go back to the backup once more, use --force",
     });
-  const refusal = overwriteError(dataDir, existing, loaded);
-  if (refusal !== undefined) throw refusal;
+  const error = overwriteError(dataDir, existingState, backupState);
+  if (error !== undefined) throw error;
 }
 
 function backupIdOf({ clusterId, epoch, revision, createdAt }: UnpackedBackup["manifest"]): string {
@@ -186,7 +190,10 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
   return directory;
 }
 
-/** Queries all nodes. Throws `conflict` if another coordinator is connected to one of them, unless `force` is set. */
+/**
+ * Queries all nodes. Throws `conflict` if another coordinator is connected to one of them (`isDriven`), unless `force`
+ * is set.
+ */
 async function queryAllNodes(
   { clock, random, dial }: RestorerInput,
   directory: string,
@@ -244,9 +251,9 @@ async function save(
   backup: UnpackedBackup | undefined,
 ): Promise<void> {
   const epoch = await adoptEpochs(results.flatMap(({ report }) => report?.chain ?? []));
-  const from = backup === undefined ? "its present data" : `a backup of ${backup.manifest.createdAt}`;
+  const source = backup === undefined ? "its existing data" : `a backup of ${backup.manifest.createdAt}`;
   const subject = { kind: "cluster", id: "cluster", name: "cluster" };
-  const events = [`the coordinator was restored from ${from}`, ...notes].map((message) => ({
+  const events = [`the coordinator was restored from ${source}`, ...notes].map((message) => ({
     type: "coordinator.restored",
     subject,
     message,

@@ -10,13 +10,13 @@ import { areTasksMoving, singleNodeServices } from "../../core/place/rebalance.t
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /**
- * How long other nodes must have had free capacity. It is longer than a host needs to boot, or a user needs to
- * investigate a failure.
+ * How long other nodes must have free capacity before a service is spread out. This is longer than a host needs to
+ * boot, or a user needs to investigate a failure.
  */
 export const REBALANCE_DELAY_MS = 300_000;
 /**
- * A failed move leaves the task on its old node. Each further attempt waits twice as long. After the last attempt, none
- * follows until the service changes.
+ * Maximum number of attempts for each version of a service. A failed move leaves the task on its old node, and each
+ * further attempt waits twice as long.
  */
 export const MAX_ATTEMPTS = 3;
 const CHECK_INTERVAL_MS = 10_000;
@@ -26,7 +26,7 @@ type Candidate = {
   /** Identifies the service's version. A new version resets the attempt count. */
   readonly versionKey: string;
   readonly attempts: number;
-  /** The boot time since which other nodes have had free capacity, or undefined if they have none. */
+  /** Since when other nodes have had free capacity (boot clock). Undefined if they have none. */
   readonly capacitySinceMs: number | undefined;
 };
 
@@ -41,15 +41,15 @@ export class RebalanceController extends Controller {
     const { queue, clock, worldOf } = this.context;
     const world = worldOf(queue.state);
     const bootMs = clock.bootMs();
-    const crowded = singleNodeServices(world, clock.nowMs());
+    const servicesOnOneNode = singleNodeServices(world, clock.nowMs());
     this.#candidates = new Map(
-      crowded.map(({ service, hasRoomElsewhere }) => [
+      servicesOnOneNode.map(({ service, hasRoomElsewhere }) => [
         service.id,
         updateCandidate(this.#candidates.get(service.id), service, hasRoomElsewhere ? bootMs : undefined),
       ]),
     );
-    const due = crowded.find(({ service }) => isDue(this.#candidates.get(service.id), bootMs));
-    if (due !== undefined && !areTasksMoving(world)) await this.#spread(due.service);
+    const dueEntry = servicesOnOneNode.find(({ service }) => isDue(this.#candidates.get(service.id), bootMs));
+    if (dueEntry !== undefined && !areTasksMoving(world)) await this.#spread(dueEntry.service);
     return CHECK_INTERVAL_MS;
   }
 
@@ -66,14 +66,14 @@ export class RebalanceController extends Controller {
 }
 
 function updateCandidate(
-  previous: Candidate | undefined,
+  candidate: Candidate | undefined,
   service: Service,
   capacitySeenAtMs: number | undefined,
 ): Candidate {
   const versionKey = `${service.version}/${service.force}`;
-  const isSameVersion = previous?.versionKey === versionKey;
-  const capacitySinceMs = capacitySeenAtMs === undefined ? undefined : (previous?.capacitySinceMs ?? capacitySeenAtMs);
-  return { versionKey, attempts: isSameVersion ? previous.attempts : 0, capacitySinceMs };
+  const isSameVersion = candidate?.versionKey === versionKey;
+  const capacitySinceMs = capacitySeenAtMs === undefined ? undefined : (candidate?.capacitySinceMs ?? capacitySeenAtMs);
+  return { versionKey, attempts: isSameVersion ? candidate.attempts : 0, capacitySinceMs };
 }
 
 function waitMs({ attempts }: Candidate): number {

@@ -7,7 +7,7 @@ import type { NodeId, ServiceId } from "../../core/model/ids.ts";
 import type { ActivityFrame } from "../../core/protocol/frames.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** Check periodically, because a disconnected node may have returned. */
+/** Time between checks. They are periodic because a disconnected node may have returned. */
 const CHECK_INTERVAL_MS = 5_000;
 
 export class ScaleToZeroController extends Controller {
@@ -21,7 +21,10 @@ export class ScaleToZeroController extends Controller {
     });
   }
 
-  /** Records an agent's report of which services receive traffic on its node, and wakes the sleeping ones. */
+  /**
+   * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` lists those with waiting
+   * connections. Wakes the waiting services that are scaled to zero (`asleep`).
+   */
   recordActivity(nodeId: NodeId, { waiting, active }: Pick<ActivityFrame, "waiting" | "active">): void {
     const { queue, clock, log } = this.context;
     const nowMs = clock.bootMs();
@@ -47,7 +50,7 @@ export class ScaleToZeroController extends Controller {
       this.#lastActivityMs.set(id, atMs);
       return atMs;
     };
-    const { idle, nextMs } = planScale(worldOf(queue.state), lastActivityMs, nowMs);
+    const { idleServiceIds: idle, nextCheckMs: nextMs } = planScale(worldOf(queue.state), lastActivityMs, nowMs);
     if (idle.length > 0) await queue.commit((state) => scaleDownIdle(state, idle));
     return this.#lastActivityMs.size === 0 ? undefined : Math.max(CHECK_INTERVAL_MS, (nextMs ?? 0) - nowMs);
   }

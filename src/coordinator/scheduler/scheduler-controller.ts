@@ -14,8 +14,8 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import { UpToDateServices } from "./up-to-date-services.ts";
 
 /**
- * Maximum number of planner passes per commit. Each pass sees the result of the previous one. A plan that does not
- * converge within this limit is a bug and is logged as an error.
+ * Maximum number of planner passes per commit. Each pass sees the result of the previous pass. Exceeding the limit
+ * indicates a bug and is logged as an error.
  */
 const MAX_PASSES = 20;
 /**
@@ -24,8 +24,8 @@ const MAX_PASSES = 20;
  */
 const MAX_STEPS = 500;
 /**
- * A run that takes longer is followed by a pause of the same length, so that a flood of status reports cannot keep the
- * planner busy.
+ * Threshold for a slow run. A slow run is followed by a pause of the same length, so that a flood of status reports
+ * cannot keep the planner busy.
  */
 const SLOW_RUN_MS = 20;
 /** Delay after a failed run. Rejected commits are rare, and a persistent error must not flood the log. */
@@ -114,38 +114,40 @@ export class SchedulerController extends Controller {
     const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
     const nowMs = clock.nowMs();
     const startedMs = clock.bootMs();
-    let rechecked: readonly string[] | undefined;
+    let recheckedIds: readonly string[] | undefined;
     const planOf = (plannedState: State): Plan => {
       const world = worldOf(plannedState);
-      const isSettled = this.#upToDate.skipPredicate(world, nowMs);
-      const isFirst = rechecked === undefined;
-      rechecked ??= this.#upToDate.recheckOldest(nowMs, startedMs);
-      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate: isSettled });
+      const isUpToDate = this.#upToDate.skipPredicate(world, nowMs);
+      const isFirst = recheckedIds === undefined;
+      recheckedIds ??= this.#upToDate.recheckOldest(nowMs, startedMs);
+      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate });
       this.#upToDate.add(result.upToDate, startedMs);
       // Check only on the committed state: the cache has not yet seen the changes of other mutations in the same batch.
-      if (isFirst && plannedState === this.context.queue.state) this.#logMissedChanges(rechecked, result, plannedState);
+      if (isFirst && plannedState === this.context.queue.state)
+        this.#logMissedChanges(recheckedIds, result, plannedState);
       return result;
     };
     const volumeChanges = recordCreatedVolumes(state);
     const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
-    const scratch = volumeChanges.length === 0 ? undefined : copyState(state);
-    if (scratch !== undefined) applyChanges(scratch, volumeChanges);
+    const draftState = volumeChanges.length === 0 ? undefined : copyState(state);
+    if (draftState !== undefined) applyChanges(draftState, volumeChanges);
     this.#upToDate.trackChanges(volumeChanges);
-    let next = planOf(scratch ?? state);
-    if (next.steps.length > 0) next = this.#planUntilEmpty(scratch ?? copyState(state), next, planOf, output);
+    let nextPlan = planOf(draftState ?? state);
+    if (nextPlan.steps.length > 0)
+      nextPlan = this.#planUntilEmpty(draftState ?? copyState(state), nextPlan, planOf, output);
     const isTruncated = output.steps.length >= MAX_STEPS;
     const { changes, events, steps } = output;
     const durationMs = clock.bootMs() - startedMs;
-    const wakeAtMs = earlier(next.wakeAtMs, this.#upToDate.nextMs);
+    const wakeAtMs = earlier(nextPlan.wakeAtMs, this.#upToDate.nextMs);
     return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs } };
   }
 
   /** Logs an error if a periodic recheck finds work. The cache then missed a change, and the work is done late. */
-  #logMissedChanges(rechecked: readonly string[], { steps, upToDate }: Plan, state: State): void {
-    if (rechecked.length === 0 || steps.length >= MAX_STEPS) return;
+  #logMissedChanges(recheckedIds: readonly string[], { steps, upToDate }: Plan, state: State): void {
+    if (recheckedIds.length === 0 || steps.length >= MAX_STEPS) return;
     const upToDateIds = new Set<string>(upToDate.map(({ id }) => id));
-    for (const id of rechecked.filter((candidate) => !upToDateIds.has(candidate)))
-      this.context.log.error("a service was overlooked: please report this as a bug of davit", {
+    for (const id of recheckedIds.filter((candidate) => !upToDateIds.has(candidate)))
+      this.context.log.error("the planner's cache missed a change to a service: please report this as a bug of davit", {
         service: state.service.get(id)?.name ?? id,
         first: describeFirstStep(steps, state),
       });
@@ -154,28 +156,33 @@ export class SchedulerController extends Controller {
   /**
    * Applies plans to a copy of the state until the plan is empty or the step limit is reached. Returns the last plan.
    */
-  #planUntilEmpty(scratch: MutableState, first: Plan, planOf: (plannedState: State) => Plan, output: PlanOutput): Plan {
-    let next = first;
-    while (next.steps.length > 0) {
+  #planUntilEmpty(
+    draftState: MutableState,
+    firstPlan: Plan,
+    planOf: (plannedState: State) => Plan,
+    output: PlanOutput,
+  ): Plan {
+    let nextPlan = firstPlan;
+    while (nextPlan.steps.length > 0) {
       output.passes += 1;
       if (output.passes > MAX_PASSES) {
-        const step = describeFirstStep(next.steps, scratch);
-        this.context.log.error("the plan does not come to rest; going on with what there is", { step });
+        const step = describeFirstStep(nextPlan.steps, draftState);
+        this.context.log.error("the plan does not converge; committing the steps planned so far", { step });
         break;
       }
-      for (const step of next.steps) {
-        output.steps.push(describeStep(step, scratch));
-        const event = stepToEvent(step, scratch);
+      for (const step of nextPlan.steps) {
+        output.steps.push(describeStep(step, draftState));
+        const event = stepToEvent(step, draftState);
         if (event !== undefined) output.events.push(event);
-        const stepChanges = stepToChanges(step, scratch);
-        applyChanges(scratch, stepChanges);
+        const stepChanges = stepToChanges(step, draftState);
+        applyChanges(draftState, stepChanges);
         this.#upToDate.trackChanges(stepChanges);
         output.changes.push(...stepChanges);
       }
       if (output.steps.length >= MAX_STEPS) break;
-      next = planOf(scratch);
+      nextPlan = planOf(draftState);
     }
-    return next;
+    return nextPlan;
   }
 
   /** Returns the delay until the wake-up time that the last plan requested, capped so that rechecks still run. */

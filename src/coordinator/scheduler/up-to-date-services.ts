@@ -1,13 +1,13 @@
-// Caches which services the planner can skip: their last plan was empty, and its inputs have not changed since.
-// Planning a service needlessly is cheap, but skipping one wrongly leaves work undone. So a change with unknown effects
-// clears the cache, and every service is also rechecked periodically.
+// Caches which services the planner can skip: their last plan was empty, and its inputs have not changed since. A
+// needless plan is cheap, but a wrongly skipped plan leaves work undone. The cache is therefore cleared after any
+// change with unknown effects. Every service is also rechecked periodically.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
 import type { Presence, State, World } from "../../core/model/world.ts";
 import type { UpToDateService } from "../../core/plan/plan.ts";
 
-/** A service is planned again after this time (boot clock). This bounds the delay if the cache misses a change. */
+/** Maximum age of a cache entry (boot clock). This bounds the delay if the cache misses a change. */
 const RECHECK_AFTER_MS = 30_000;
 /** Maximum number of services that one plan rechecks. With a hundred tasks each, this takes a few milliseconds. */
 const RECHECK_BATCH_SIZE = 20;
@@ -46,8 +46,8 @@ export class UpToDateServices {
   }
 
   /**
-   * Evicts the oldest entries, so that those services are planned now. Returns the IDs of those whose plan should be
-   * empty unless the cache missed a change.
+   * Evicts the oldest entries, so that those services are planned now. Returns the IDs of the evicted services that are
+   * expected to have an empty plan.
    */
   recheckOldest(nowMs: number, bootMs: number): readonly string[] {
     const rechecked: UpToDateService[] = [];
@@ -120,7 +120,7 @@ export class UpToDateServices {
           // These keys start with the service ID.
           this.#upToDate.delete(id.split("/")[0] ?? "");
           break;
-        // Only cluster-wide plans read these records, if any do, and those were invalidated above.
+        // At most the cluster-wide plans read these records, and those plans were invalidated above.
         case "volumePin":
         case "volumeCopy":
         case "image":

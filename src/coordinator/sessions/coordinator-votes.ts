@@ -2,7 +2,7 @@
 // core/lease/acceptance.ts). A refused coordinator exits. While the result is undecided, it keeps no session open. No
 // node is then ready, so nothing is sent, replaced or deleted based on possibly stale data.
 
-import { type Acceptance, type Answer, judgeAcceptance } from "../../core/lease/acceptance.ts";
+import { type Acceptance, type NodeVote, evaluateAcceptance } from "../../core/lease/acceptance.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
@@ -12,9 +12,9 @@ import type { CommitQueue } from "../commit-queue.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
 /**
- * The files that an agent must delete to switch to another coordinator. The epoch alone is not enough: stored
- * assignments, routes and state backups may have higher revisions than this coordinator's, which would then be
- * discarded as outdated.
+ * The files that an agent must delete to switch to another coordinator. Deleting the epoch is not enough. The stored
+ * assignments ("work.json"), routes and state backups may have higher revisions, and the agent would then discard the
+ * new coordinator's data as outdated.
  */
 export const COORDINATOR_STATE_FILES = ["epoch.json", "work.json", "routes.json", STATE_BACKUPS_FOLDER] as const;
 
@@ -30,7 +30,7 @@ export type CoordinatorVotesInput = {
 
 export class CoordinatorVotes {
   readonly #input: CoordinatorVotesInput;
-  readonly #votes = new Map<NodeId, Answer>();
+  readonly #votes = new Map<NodeId, NodeVote>();
   #acceptance: Acceptance = { verdict: "accepted", accepting: 0, refusing: [], counted: 0 };
 
   constructor(input: CoordinatorVotesInput) {
@@ -67,7 +67,7 @@ export class CoordinatorVotes {
     const event = nodeEvent(queue.state, id, "node.refused", describeRefusal(node));
     queue
       .commit(() => ({ changes: [], events: [event], result: undefined }))
-      .catch((error: unknown) => log.error("cannot save the event of a refusal", { node, reason: reasonOf(error) }));
+      .catch((error: unknown) => log.error("cannot save the node.refused event", { node, reason: reasonOf(error) }));
   }
 
   /**
@@ -82,7 +82,7 @@ export class CoordinatorVotes {
     const { queue, log, fatal, pause, resume } = this.#input;
     const previousVerdict = this.#acceptance.verdict;
     if (previousVerdict === "refused") return;
-    this.#acceptance = judgeAcceptance([...queue.state.node.values()], this.#votes);
+    this.#acceptance = evaluateAcceptance([...queue.state.node.values()], this.#votes);
     if (this.#acceptance.verdict === previousVerdict) return;
     const reason = this.pauseReason;
     if (reason === undefined) {

@@ -1,5 +1,5 @@
-// Tracks nodes whose hosts are shutting down. Sends each one the number of its tasks that are still moving to other
-// nodes, so that it can finish the shutdown when none is left.
+// Tracks nodes whose hosts are shutting down. Sends each such node the number of its tasks that are still moving to
+// other nodes. The node finishes its shutdown when that number is zero.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import { type LeavingTasks, leavingTasks } from "../../core/plan/moves.ts";
@@ -33,15 +33,15 @@ export class LeavingNodes {
 
   /** Records whether a node's host is shutting down. Run the planner afterwards. */
   setLeaving(id: NodeId, isLeaving: boolean): void {
-    const others = [...this.#ids].filter((other) => other !== id);
+    const otherIds = [...this.#ids].filter((other) => other !== id);
     if (isLeaving) {
       this.#lastSentCounts.set(id, undefined);
       if (!this.#ids.has(id)) this.#unannounced.add(id);
-      this.#ids = new Set([...others, id]);
+      this.#ids = new Set([...otherIds, id]);
     } else if (this.#ids.has(id)) {
       this.#lastSentCounts.delete(id);
       this.#unannounced.delete(id);
-      this.#ids = new Set(others);
+      this.#ids = new Set(otherIds);
     }
   }
 
@@ -78,6 +78,6 @@ export class LeavingNodes {
         events: [nodeEvent(state, id, "node.shutting_down", message)],
         result: undefined,
       }))
-      .catch(() => log.error("event not committed", { node: id, event: message }));
+      .catch(() => log.error("cannot save an event", { node: id, event: message }));
   }
 }

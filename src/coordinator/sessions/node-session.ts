@@ -34,10 +34,10 @@ export interface SessionEvents {
    */
   onWelcome(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
   onTaskStatuses(id: NodeId, frame: TaskStatusFrame): void;
-  onNodeFacts(id: NodeId, onNodeFacts: Welcome["node"]): void;
+  onNodeFacts(id: NodeId, facts: Welcome["node"]): void;
   onMetrics(id: NodeId, frame: NodeMetricsFrame): void;
   onActivity(id: NodeId, frame: ActivityFrame): void;
-  onProgress(id: NodeId, onProgress: Partial<NodeProgress>): void;
+  onProgress(id: NodeId, progress: Partial<NodeProgress>): void;
   /** Called when the node's host starts or stops shutting down. */
   onLeaving(id: NodeId, isLeaving: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
@@ -181,6 +181,10 @@ export class NodeSession {
     await events.onWelcome(this.node.id, welcome);
   }
 
+  /**
+   * Dispatches a frame from the agent. "beat" is a heartbeat, "observe" has task statuses, "measured" has metrics, and
+   * "called" reports traffic to services. `workApplied` is the applied revision of the assignments.
+   */
   #receive(frame: AgentFrame): void {
     const { events } = this.#context;
     const { id } = this.node;
@@ -220,26 +224,30 @@ export class NodeSession {
     }
   }
 
+  /**
+   * Responds to a heartbeat with a lease renewal ("grant"). Its `work` field is the version of the assignments that the
+   * agent must have.
+   */
   #renewLease(seq: number): void {
     const { clock, chain, events } = this.#context;
-    const newest = chain.at(-1);
-    if (newest === undefined) return;
+    const currentEpoch = chain.at(-1);
+    if (currentEpoch === undefined) return;
     // The lease starts now, before the renewal is sent.
     events.onHeartbeat(this.node.id);
-    const work = this.#assignments?.target;
+    const assignmentsVersion = this.#assignments?.target;
     this.#stream.send({
       type: "grant",
       seq,
-      epoch: newest.epoch,
-      nonce: newest.nonce,
+      epoch: currentEpoch.epoch,
+      nonce: currentEpoch.nonce,
       leaseMs: LEASE_MS,
       issuerTimeMs: clock.nowMs(),
-      ...(work === undefined ? {} : { work }),
+      ...(assignmentsVersion === undefined ? {} : { work: assignmentsVersion }),
     });
   }
 
   /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
-  sendMoving(tasks: number): void {
+  sendMovingCount(tasks: number): void {
     if (this.#closeReason === undefined) this.#stream.send({ type: "moving", tasks });
   }
 
@@ -285,7 +293,10 @@ export class NodeSession {
   }
 }
 
-/** The advice is part of the message, because a node's status has no separate hint. */
+/**
+ * Creates the error for an incompatible agent. The advice is part of the message, because a node's status has no
+ * separate hint.
+ */
 function incompatibleAgentError({ name }: Node, { protocol, agentVersion }: Challenge): DavitError {
   const advice =
     protocol < HANDSHAKE_VERSION

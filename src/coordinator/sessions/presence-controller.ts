@@ -18,7 +18,10 @@ import type { Timer } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
-/** The maximum delay before a lost node is noticed. With ten nodes, a check takes microseconds. */
+/**
+ * Time between lease checks, which limits the delay before a lost node is noticed. With ten nodes, a check takes
+ * microseconds.
+ */
 const TICK_MS = 250;
 const LOSS_HISTORY_LIMIT = 5;
 const SAVE_RETRY_MS = 1_000;
@@ -77,7 +80,8 @@ export class PresenceController extends Controller {
   }
 
   /**
-   * Returns how long a node has been silent. It is measured now, not at the last tick, because timers are based on it.
+   * A function that returns how long a node has been silent. It measures up to now instead of the last tick, because
+   * timers depend on the result.
    */
   get silentMs(): (id: NodeId) => number {
     const table = this.#leases;
@@ -91,8 +95,8 @@ export class PresenceController extends Controller {
 
   /**
    * Refreshes presence if a tick is overdue. Call it before planning. After this process was paused, other work may run
-   * before the next tick and would see stale data: silence caused only by the pause, or nodes that seem connected but
-   * are not.
+   * before the next tick. That work would see stale data: nodes would seem silent only because of the pause, or seem
+   * connected although they are not.
    */
   refreshIfStale(): void {
     if (this.context.clock.bootMs() - this.#leases.lastTickMs > TICK_MS) this.#evaluate();
@@ -119,12 +123,12 @@ export class PresenceController extends Controller {
   #evaluate(): void {
     const { queue, clock } = this.context;
     const nodes = [...queue.state.node.values()];
-    const dead = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
+    const deadNodeIds = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
     const wasSuspended = this.#leases.failoverSuspended;
     const tick = tickLeases(
       this.#leases,
       nodes.map((node) => node.id),
-      dead,
+      deadNodeIds,
       clock.bootMs(),
     );
     this.#leases = tick.table;
@@ -152,6 +156,9 @@ export class PresenceController extends Controller {
     this.#evaluate();
   }
 
+  /**
+   * The event type "cluster.valve_shut" means that failover is suspended, and "cluster.valve_open" that it has resumed.
+   */
   #emitFailoverEvent(isSuspended: boolean): void {
     const { queue, log } = this.context;
     const message = isSuspended
@@ -167,7 +174,7 @@ export class PresenceController extends Controller {
     };
     queue
       .commit(() => ({ changes: [], events: [event], result: undefined }))
-      .catch(() => log.error("event not saved: failover suspended or resumed"));
+      .catch(() => log.error("cannot save the failover event"));
   }
 
   /** Saves which nodes are lost or have returned, so that users and the planner can see since when. */
@@ -204,7 +211,10 @@ export class PresenceController extends Controller {
   }
 }
 
-/** Returns the NodeStatus changes and events for nodes that were lost or have returned. Pure. */
+/**
+ * Returns the NodeStatus changes and events for nodes that were lost or have returned. `unseenSinceMs` is set while a
+ * node is lost. Pure.
+ */
 export function presenceChanges(
   state: State,
   presence: ReadonlyMap<NodeId, Presence>,

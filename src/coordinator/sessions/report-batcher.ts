@@ -1,6 +1,7 @@
-// Collects the status reports of agents and commits them in batches. Reports that the planner is waiting for, such as a
-// task becoming healthy or exiting, are committed almost immediately. Others wait up to BATCH_MS, so that thirty
-// containers that start together cause a few commits, not a hundred. Reports about another node's tasks are ignored.
+// Collects the status reports of agents and commits them in batches. Urgent reports are committed almost immediately,
+// because the planner waits for them (for example, a task became healthy or exited). Other reports wait up to BATCH_MS,
+// so that starting thirty containers causes a few commits instead of a hundred. Reports about another node's tasks are
+// ignored.
 
 import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
@@ -34,7 +35,7 @@ export class ReportBatcher {
   readonly #removedTasks = new Map<TaskId, NodeId>();
   readonly #facts = new Map<NodeId, Facts>();
   #timer: Timer | undefined;
-  /** The boot time at which the timer fires. */
+  /** When the timer fires (boot clock). */
   #dueMs = 0;
   /** True if the last commit failed because the disk was full. */
   #isDiskFull = false;
@@ -45,13 +46,13 @@ export class ReportBatcher {
     this.#log = log;
   }
 
-  tasks(nodeId: NodeId, statuses: readonly TaskStatus[], removed: readonly string[]): void {
+  addTaskStatuses(nodeId: NodeId, statuses: readonly TaskStatus[], removedTasks: readonly string[]): void {
     for (const status of statuses) {
       const pending = this.#tasks.get(status.id);
       const newer = mergeStatus(pending?.nodeId === nodeId ? pending.status : undefined, truncateTexts(status));
       if (newer !== undefined) this.#tasks.set(status.id, { nodeId, status: newer });
     }
-    for (const id of removed) this.#removedTasks.set(id as TaskId, nodeId);
+    for (const id of removedTasks) this.#removedTasks.set(id as TaskId, nodeId);
     const { task: storedTasks } = this.#queue.state;
     const isUrgent = statuses.some((status) => isUrgentReport(status, storedTasks.get(status.id)));
     this.#schedule(isUrgent ? URGENT_BATCH_MS : BATCH_MS);
@@ -68,7 +69,7 @@ export class ReportBatcher {
    */
   commitFirstReport(nodeId: NodeId, facts: Facts, statuses: readonly TaskStatus[]): Promise<void> {
     this.facts(nodeId, facts);
-    this.tasks(nodeId, statuses, []);
+    this.addTaskStatuses(nodeId, statuses, []);
     return this.#flush();
   }
 
@@ -84,35 +85,40 @@ export class ReportBatcher {
   #flush(): Promise<void> {
     this.#timer?.cancel();
     this.#timer = undefined;
-    const tasks = [...this.#tasks.values()];
-    const removed = [...this.#removedTasks];
+    const addTaskStatuses = [...this.#tasks.values()];
+    const removedTasks = [...this.#removedTasks];
     const facts = [...this.#facts];
-    const requeue = (): void => this.#requeue(tasks, removed, facts);
+    const requeue = (): void => this.#requeue(addTaskStatuses, removedTasks, facts);
     this.#tasks.clear();
     this.#removedTasks.clear();
     this.#facts.clear();
     return this.#queue
-      .commit((state) => ({ ...applyReports(state, tasks, removed, facts, this.#clock.nowMs()), result: undefined }))
+      .commit((state) => ({
+        ...applyReports(state, addTaskStatuses, removedTasks, facts, this.#clock.nowMs()),
+        result: undefined,
+      }))
       .then(() => void (this.#isDiskFull = false))
       .catch((error: unknown) => {
         const wasFull = this.#isDiskFull;
         this.#isDiskFull = error instanceof DiskFullError;
-        if (!wasFull || !this.#isDiskFull) this.#log.error("observations not committed", { reason: reasonOf(error) });
-        // Agents report each change only once, so requeue reports that failed because of a full disk or another change
-        // in the same batch.
+        if (!wasFull || !this.#isDiskFull)
+          this.#log.error("cannot save the agents' status reports", { reason: reasonOf(error) });
+        // Agents report each change only once. So requeue the reports if the commit failed because of a full disk or
+        // because of another change in the same batch.
         if (this.#isDiskFull || (error instanceof DavitError && error.code === "out_of_sequence")) requeue();
       });
   }
 
   /** Requeues reports after a failed commit, unless newer ones have arrived. */
   #requeue(
-    tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
-    removed: readonly (readonly [TaskId, NodeId])[],
+    addTaskStatuses: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
+    removedTasks: readonly (readonly [TaskId, NodeId])[],
     facts: readonly (readonly [NodeId, Facts])[],
   ): void {
-    for (const report of tasks) if (!this.#tasks.has(report.status.id)) this.#tasks.set(report.status.id, report);
-    for (const [id, nodeId] of removed) this.#removedTasks.set(id, nodeId);
-    for (const [id, reported] of facts) if (!this.#facts.has(id)) this.#facts.set(id, reported);
+    for (const report of addTaskStatuses)
+      if (!this.#tasks.has(report.status.id)) this.#tasks.set(report.status.id, report);
+    for (const [id, nodeId] of removedTasks) this.#removedTasks.set(id, nodeId);
+    for (const [id, reportedFacts] of facts) if (!this.#facts.has(id)) this.#facts.set(id, reportedFacts);
     this.#schedule(BATCH_MS);
   }
 }
@@ -129,7 +135,7 @@ function isUrgentReport({ state, healthy }: TaskStatus, task: Task | undefined):
 function applyReports(
   state: State,
   tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
-  removed: readonly (readonly [TaskId, NodeId])[],
+  removedTasks: readonly (readonly [TaskId, NodeId])[],
   facts: readonly (readonly [NodeId, Facts])[],
   nowMs: number,
 ): CommitRequest {
@@ -151,17 +157,17 @@ function applyReports(
         : taskEvent(state, task, merged);
     if (event !== undefined) events.push(event);
   }
-  for (const [id, nodeId] of removed) {
+  for (const [id, nodeId] of removedTasks) {
     const task = state.task.get(id);
     if (task?.nodeId !== nodeId || task.desired !== "remove") continue;
     changes.push(...deleteTaskRecords(state, id));
   }
-  for (const [id, reported] of facts) {
+  for (const [id, reportedFacts] of facts) {
     if (!state.node.has(id)) continue;
     const stored = state.nodeStatus.get(id);
-    const record = mergeFacts(id, stored, reported, nowMs);
+    const record = mergeFacts(id, stored, reportedFacts, nowMs);
     if (JSON.stringify(record) !== JSON.stringify(stored)) changes.push({ op: "put", kind: "nodeStatus", record });
-    if (stored !== undefined && stored.bootId !== reported.bootId)
+    if (stored !== undefined && stored.bootId !== reportedFacts.bootId)
       events.push(nodeEvent(state, id, "node.rebooted", "has rebooted"));
     events.push(...conditionEvents(state, stored, record));
   }

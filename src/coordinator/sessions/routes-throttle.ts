@@ -5,7 +5,7 @@
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";
 
-/** Sending for longer than this would noticeably delay requests. */
+/** Maximum length of one time slice. Sending for longer would noticeably delay requests. */
 const TIME_SLICE_MS = 10;
 
 export class RoutesThrottle {

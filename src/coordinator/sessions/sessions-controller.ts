@@ -17,7 +17,7 @@ export class SessionsController extends Controller {
     return undefined;
   }
 
-  override stop(reason = "the coordinator stops"): void {
+  override stop(reason = "the coordinator is stopping"): void {
     super.stop();
     this.#sessions.stop(reason);
   }

@@ -153,7 +153,7 @@ export class Sessions {
 
   /** Sends a node whose host is shutting down the number of its tasks that are still moving. */
   sendMovingCount(id: NodeId, tasks: number): void {
-    this.#connections.get(id)?.session?.sendMoving(tasks);
+    this.#connections.get(id)?.session?.sendMovingCount(tasks);
   }
 
   /** Sends changed routes to all nodes. */
@@ -172,10 +172,10 @@ export class Sessions {
     if (connection === undefined) return false;
     // The direct connection may work again by now.
     if (connection.session === undefined) this.#retryNow(connection);
-    const others = [...this.#connections.values()]
+    const relayConnections = [...this.#connections.values()]
       .filter((other) => other.node.id !== id && other.session !== undefined)
       .slice(0, MAX_INDIRECT_PROBES);
-    const probes = others.map(async (other) => {
+    const probes = relayConnections.map(async (other) => {
       const stream = await this.#input.dialer.control(connection.node, other.node);
       await this.#openSession(connection, stream);
     });
@@ -246,19 +246,19 @@ export class Sessions {
   async #openSession(connection: NodeConnection, stream: ControlStream): Promise<void> {
     const session = await NodeSession.open(connection.node, stream, this.#context);
     if (this.#isStopped || this.#connections.get(connection.node.id) !== connection)
-      return session.close("no longer wanted");
+      return session.close("the session is no longer needed");
     const pauseReason = this.#input.pauseReason();
     if (pauseReason !== undefined) {
       session.close(pauseReason);
       throw new DavitError("unavailable", pauseReason);
     }
-    const previous = connection.session;
+    const previousSession = connection.session;
     connection.session = session;
     connection.message = "";
     connection.attempt = 0;
-    previous?.close("replaced by a newer connection");
+    previousSession?.close("replaced by a newer connection");
     this.#input.onConnected(connection.node.id);
-    // Send the routes first, because a container may start only after the routes that include it are applied.
+    // Send the routes first. A container may start only after the node has applied routes that include the container.
     session.sendRoutes();
     session.sendAssignments();
   }
@@ -303,14 +303,14 @@ export class NodeTaskIndex {
 
   #trackTask(change: Extract<Change, { kind: "task" }>, affectedNodes: Set<NodeId>): void {
     const id = change.op === "put" ? change.record.id : change.id;
-    const before = this.#nodeOfTask.get(id);
-    const after = change.op === "put" ? change.record.nodeId : undefined;
-    if (before !== undefined) affectedNodes.add(before);
-    if (after !== undefined) affectedNodes.add(after);
-    if (before === after) return;
-    if (before !== undefined) this.#tasksOfNode.get(before)?.delete(id);
+    const oldNodeId = this.#nodeOfTask.get(id);
+    const newNodeId = change.op === "put" ? change.record.nodeId : undefined;
+    if (oldNodeId !== undefined) affectedNodes.add(oldNodeId);
+    if (newNodeId !== undefined) affectedNodes.add(newNodeId);
+    if (oldNodeId === newNodeId) return;
+    if (oldNodeId !== undefined) this.#tasksOfNode.get(oldNodeId)?.delete(id);
     this.#nodeOfTask.delete(id);
-    if (after !== undefined) this.#addTask(id, after);
+    if (newNodeId !== undefined) this.#addTask(id, newNodeId);
   }
 
   #addTask(taskId: string, nodeId: NodeId): void {

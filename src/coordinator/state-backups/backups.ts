@@ -13,7 +13,7 @@ import { clusterOf } from "../../core/facts/nodes.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 
 export type BackupInput = {
-  readonly copy: () => Promise<DatabaseSnapshot>;
+  readonly snapshot: () => Promise<DatabaseSnapshot>;
   readonly secretKey: Uint8Array;
   readonly queue: Pick<CommitQueue, "state">;
   readonly chain: EpochChain;
@@ -22,9 +22,9 @@ export type BackupInput = {
 };
 
 /**
- * Creates one backup at a time, because each needs several times the database's size in memory. `isStateBackup` marks
- * the automatic backups that are stored on nodes. These are queued. A user's backup also waits in the queue, but fails
- * if another user's backup is in progress.
+ * Returns a function that creates backups one at a time, because each backup needs several times the database's size in
+ * memory. `isStateBackup` marks the automatic backups that are stored on nodes. All backups wait in one queue, but a
+ * user's backup fails if another user's backup is in progress.
  */
 export function createBackups(input: BackupInput): (isStateBackup?: boolean) => Promise<PackedBackup> {
   const serialQueue = new SerialQueue();
@@ -44,7 +44,14 @@ export function createBackups(input: BackupInput): (isStateBackup?: boolean) => 
   };
 }
 
-async function createBackup({ copy, clock, queue, chain, options, secretKey }: BackupInput): Promise<PackedBackup> {
+async function createBackup({
+  snapshot: copy,
+  clock,
+  queue,
+  chain,
+  options,
+  secretKey,
+}: BackupInput): Promise<PackedBackup> {
   const { bytes, revision } = await copy();
   const metadata = {
     davitVersion: packageJson.version,

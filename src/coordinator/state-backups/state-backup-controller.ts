@@ -10,10 +10,13 @@ import type { Change, Node } from "../../core/model/records.ts";
 import { type StateBackupHeader, stateBackupName } from "../../core/model/state-backup.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
-/** Not immediately after a change, because changes often arrive in bursts. */
+/**
+ * Time between checks for changes. A backup does not follow each change immediately, because changes often arrive in
+ * bursts.
+ */
 const CHECK_INTERVAL_MS = 10_000;
 export const MIN_BACKUP_INTERVAL_MS = 120_000;
-/** Limits the final backup at shutdown, because the process must exit in time and nodes may be unreachable. */
+/** Timeout for the final backup at shutdown. The process must exit in time, and nodes may be unreachable. */
 const FINAL_BACKUP_TIMEOUT_MS = 4_000;
 /** Changes of these kinds need no backup, because agents report them again when they reconnect. */
 const STATUS_KINDS: ReadonlySet<Change["kind"]> = new Set(["taskStatus", "nodeStatus"]);
@@ -36,7 +39,7 @@ type SentBackup = {
 export class StateBackupController extends Controller {
   readonly #input: StateBackupControllerInput;
   readonly #lastSent = new Map<NodeId, SentBackup>();
-  readonly #problems = new Map<NodeId, string>();
+  readonly #lastErrors = new Map<NodeId, string>();
   /** The newest revision that needs a backup. A coordinator start counts as a change. */
   #requiredRevision: number;
   #sending: Promise<void> | undefined;
@@ -61,7 +64,8 @@ export class StateBackupController extends Controller {
     const timeout = Promise.withResolvers<void>();
     const timer = clock.after(FINAL_BACKUP_TIMEOUT_MS, timeout.resolve);
     const sendFinalBackup = async (): Promise<void> => {
-      // Wait for a running backup, then send another: it may lack the latest changes. Ignore its failure.
+      // Wait for a running backup and ignore its failure. It may lack the latest changes, so send a new backup
+      // afterwards.
       await this.#sending?.catch(() => undefined);
       await this.#sendIfDue(0);
     };
@@ -74,11 +78,11 @@ export class StateBackupController extends Controller {
     return [...nodes.values()]
       .sort((a, b) => (a.name < b.name ? -1 : 1))
       .map(({ id, name }) => {
-        const sent = this.#lastSent.get(id);
-        const problem = this.#problems.get(id);
+        const sentBackup = this.#lastSent.get(id);
+        const problem = this.#lastErrors.get(id);
         return {
           node: name,
-          ...(sent === undefined ? {} : { at: sent.at, sizeBytes: sent.sizeBytes }),
+          ...(sentBackup === undefined ? {} : { at: sentBackup.at, sizeBytes: sentBackup.sizeBytes }),
           ...(problem === undefined ? {} : { problem }),
         };
       });
@@ -93,30 +97,31 @@ export class StateBackupController extends Controller {
     const { clock } = this.context;
     const { nodes, backup, seal } = this.#input;
     const isDue = ({ id }: Node): boolean => {
-      const sent = this.#lastSent.get(id);
+      const sentBackup = this.#lastSent.get(id);
       return (
-        sent === undefined || (sent.revision < this.#requiredRevision && clock.bootMs() - sent.sentMs >= minIntervalMs)
+        sentBackup === undefined ||
+        (sentBackup.revision < this.#requiredRevision && clock.bootMs() - sentBackup.sentMs >= minIntervalMs)
       );
     };
-    const due = nodes().filter(isDue);
-    if (due.length === 0) return;
+    const dueNodes = nodes().filter(isDue);
+    if (dueNodes.length === 0) return;
     const { manifest, bytes } = await backup();
     const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
     const encrypted = seal({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
-    const sent = { revision, sentMs: clock.bootMs(), at: createdAt, sizeBytes: encrypted.length };
-    await Promise.all(due.map((node) => this.#sendTo(node, stateBackupName(manifest), encrypted, sent)));
+    const sentBackup = { revision, sentMs: clock.bootMs(), at: createdAt, sizeBytes: encrypted.length };
+    await Promise.all(dueNodes.map((node) => this.#sendTo(node, stateBackupName(manifest), encrypted, sentBackup)));
   }
 
-  async #sendTo(node: Node, name: string, encrypted: Uint8Array, sent: SentBackup): Promise<void> {
+  async #sendTo(node: Node, name: string, encrypted: Uint8Array, sentBackup: SentBackup): Promise<void> {
     try {
       await this.#input.send(node, name, encrypted);
-      this.#lastSent.set(node.id, sent);
-      this.#problems.delete(node.id);
+      this.#lastSent.set(node.id, sentBackup);
+      this.#lastErrors.delete(node.id);
     } catch (error) {
       const reason = reasonOf(error);
-      if (this.#problems.get(node.id) !== reason)
-        this.context.log.warn("a node does not keep a copy of the state", { node: node.name, reason });
-      this.#problems.set(node.id, reason);
+      if (this.#lastErrors.get(node.id) !== reason)
+        this.context.log.warn("cannot store a state backup on a node", { node: node.name, reason });
+      this.#lastErrors.set(node.id, reason);
     }
   }
 }

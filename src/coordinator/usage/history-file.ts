@@ -10,7 +10,7 @@ import { emptyHistory, type History, MAX_SERIES, SERIES_LENGTH } from "../../cor
 
 const FORMAT = 1;
 const SERIES_BYTES = SERIES_LENGTH * Float32Array.BYTES_PER_ELEMENT;
-/** Allows 100 bytes for each series key. */
+/** Maximum size of the unpacked file. It allows 100 bytes for each series key. */
 const MAX_BYTES = MAX_SERIES * (SERIES_BYTES + 100);
 
 type Header = { readonly format: number; readonly minute: number; readonly keys: readonly string[] };

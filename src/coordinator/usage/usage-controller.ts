@@ -10,20 +10,20 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { HistoryFile } from "./history-file.ts";
 import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
 
-/** A mean over a longer time no longer counts as current usage. */
+/** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;
-/** Nodes are queried at most this often, however many requests arrive. */
+/** How long a measurement is cached. This limits the queries to nodes, however many requests arrive. */
 const CACHE_TTL_MS = 1_500;
-/** A crash loses at most this much of the history. Each save writes the whole file. */
+/** Time between saves. A crash loses at most this much of the history. Each save writes the whole file. */
 const SAVE_INTERVAL_MINUTES = 5;
 
 export type UsageControllerInput = Pick<SamplerInput, "fetchCounters"> & { readonly file: HistoryFile };
 
 export class UsageController extends Controller implements UsageBackend {
-  readonly present: UsageBackend["present"];
+  readonly current: UsageBackend["current"];
   readonly readings: UsageBackend["readings"];
   readonly #file: HistoryFile;
-  readonly #sampleMinute: UsageBackend["present"];
+  readonly #sampleMinute: UsageBackend["current"];
   #history = emptyHistory();
   #isSaved = true;
   /** Serialises reads and writes of the file. Never rejects. */
@@ -34,14 +34,15 @@ export class UsageController extends Controller implements UsageBackend {
     const { queue, clock, log, worldOf } = this.context;
     const input: SamplerInput = { clock, fetchCounters, world: () => worldOf(queue.state) };
     this.#file = file;
-    this.present = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
+    this.current = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
     this.readings = cached(clock, () =>
       Promise.all([...queue.state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) }))),
     );
     this.#sampleMinute = createSampler(input, 2 * MINUTE_MS);
     this.#fileQueue = file.read().then(
       (history) => void (this.#history = history),
-      (error: unknown) => log.warn("cannot read the history of usage; it starts empty", { reason: reasonOf(error) }),
+      (error: unknown) =>
+        log.warn("cannot read the usage history; starting with an empty history", { reason: reasonOf(error) }),
     );
   }
 
@@ -86,14 +87,16 @@ export class UsageController extends Controller implements UsageBackend {
         await this.#file.write(this.#history);
         this.#isSaved = true;
       } catch (error) {
-        log.warn("cannot save the history of usage; a restart would leave a gap", { reason: reasonOf(error) });
+        log.warn("cannot save the usage history; a restart would leave a gap", { reason: reasonOf(error) });
       }
     });
     return this.#fileQueue;
   }
 }
 
-/** Adds a margin, because timers and the wall clock differ by milliseconds. */
+/**
+ * Returns the time until the next full minute. Adds a margin, because timers and the wall clock differ by milliseconds.
+ */
 function untilNextMinuteMs(clock: Clock): number {
   return MINUTE_MS - (clock.nowMs() % MINUTE_MS) + 50;
 }

@@ -80,10 +80,10 @@ export type ResticClient = {
   readonly verify: (target: BackupTarget, bytes: number) => Promise<VerifyOutcome>;
 };
 
-/** Result files are numbered modulo this value. There are never this many at once. */
+/** Result files are numbered modulo this value. Far fewer files exist at any one time. */
 const MAX_RESULT_FILES = 100;
 
-/** The kernel timestamps files with a clock that can lag by one tick. */
+/** Tolerance for file timestamps. The kernel's clock for them can lag by one tick. */
 const CLOCK_TICK_MS = 20;
 /** The maximum number of files that an error message lists. */
 const MAX_LISTED_FILES = 3;
@@ -99,12 +99,12 @@ type RunScript = (
 type Runner = Pick<VolumeClientInput, "clusterId" | "stream"> & { readonly run: RunScript };
 
 function createRunScript({ shell, stream, pipe }: VolumeClientInput): RunScript {
-  let calls = 0;
+  let callCount = 0;
   return async function* (target, argvOf) {
     const { node, volume } = target;
     await installRestic(shell(node));
-    calls = (calls + 1) % MAX_RESULT_FILES;
-    const result = resultFile(volume.id, calls);
+    callCount = (callCount + 1) % MAX_RESULT_FILES;
+    const result = resultFile(volume.id, callCount);
     const argv = argvOf({ ...resticLocation(target), result });
     const head = new TextEncoder().encode(secretLines(target.secrets));
     const repositoryNode = target.repositoryNode;
@@ -132,9 +132,10 @@ export function createResticClient(input: VolumeClientInput): ResticClient {
       return repositoryFormat(await Promise.all(versions));
     },
     snapshots: (target) => listSnapshots(runner, target),
-    restore: async (target, requested, bytes) => {
+    restore: async (target, requestedSnapshot, bytes) => {
       const into = incomingVolumeName(target.volume.id);
-      const snapshot = requested === "latest" ? (await newestComplete(runner, target)).id : requested;
+      const snapshot =
+        requestedSnapshot === "latest" ? (await newestCompleteSnapshot(runner, target)).id : requestedSnapshot;
       await discardOutput(run(target, (location) => restoreArgv(location, { into, clusterId, snapshot, bytes })));
       return snapshot;
     },
@@ -195,8 +196,8 @@ async function removeOldBackups(
 }
 
 /**
- * Parses restic's stderr lines and returns the reason why the backup is incomplete. Returns undefined if it lacks only
- * files that vanished.
+ * Parses restic's stderr lines and returns the reason why the backup is incomplete. Returns undefined if the only
+ * missing files are those that vanished during the backup.
  */
 async function backupFailure(
   { stream }: Runner,
@@ -204,30 +205,39 @@ async function backupFailure(
   lines: AsyncIterable<string>,
   { hasErrors, startS }: { readonly hasErrors: boolean; readonly startS: number },
 ): Promise<string | undefined> {
-  const [unreadable, unclear]: [FileError[], FileError[]] = [[], []];
+  const [unreadableFiles, unclearFiles]: [FileError[], FileError[]] = [[], []];
   let [hasFileError, lastLine] = [false, ""];
   for await (const line of lines) {
     const error = hasErrors ? parseFileError(line) : undefined;
-    if (error?.kind === "unreadable") unreadable.push(error);
-    if (error?.kind === "unclear") unclear.push(error);
+    if (error?.kind === "unreadable") unreadableFiles.push(error);
+    if (error?.kind === "unclear") unclearFiles.push(error);
     [hasFileError, lastLine] = [hasFileError || error !== undefined, line];
   }
   if (!hasErrors) return undefined;
   if (!hasFileError) return `restic could not read all files on ${node.name}: ${lastLine}`;
-  const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
+  const paths = Buffer.from(unclearFiles.map(({ path }) => `${path}\0`).join(""));
   const times =
-    unclear.length === 0 ? [] : (await readAsText(stream(node, fileTimesArgv(volume.name), [paths]))).split("\n");
-  const missed = [...unreadable, ...unclear.filter((_, index) => !hasVanished(times[index] ?? "", startS))];
-  if (missed.length === 0) return undefined;
-  return `cannot read these files on ${node.name}: ${listFirstItems(missed, describeFileError)}. Repair or delete them; no old backup was removed`;
+    unclearFiles.length === 0 ? [] : (await readAsText(stream(node, fileTimesArgv(volume.name), [paths]))).split("\n");
+  const missedFiles = [
+    ...unreadableFiles,
+    ...unclearFiles.filter((_, index) => !hasVanished(times[index] ?? "", startS)),
+  ];
+  if (missedFiles.length === 0) return undefined;
+  return `cannot read these files on ${node.name}: ${listFirstItems(missedFiles, describeFileError)}. Repair or delete them; no old backup was removed`;
 }
 
 async function verify(runner: Runner, target: BackupTarget, estimatedBytes: number): Promise<VerifyOutcome> {
-  const { id: snapshot, atMs } = await newestComplete(runner, target);
+  const { id: snapshot, atMs } = await newestCompleteSnapshot(runner, target);
   const { id, name: volume } = target.volume;
-  const trial = { into: `davit-trial-${id}`, clusterId: runner.clusterId, snapshot, bytes: estimatedBytes, volume };
+  const testRestore = {
+    into: `davit-trial-${id}`,
+    clusterId: runner.clusterId,
+    snapshot,
+    bytes: estimatedBytes,
+    volume,
+  };
   const result = runner.run(target, (location) =>
-    verifyBackupArgv(location, { ...trial, unchangedSinceMs: atMs - CLOCK_TICK_MS }),
+    verifyBackupArgv(location, { ...testRestore, unchangedSinceMs: atMs - CLOCK_TICK_MS }),
   );
   const records = splitRecords(result, "\0");
   const [files = 0, bytes = 0] = (await nextRecord(records)).split(" ").map(Number);
@@ -244,15 +254,15 @@ async function verify(runner: Runner, target: BackupTarget, estimatedBytes: numb
   );
 }
 
-async function newestComplete(runner: Runner, target: BackupTarget): Promise<Snapshot> {
-  const all = await listSnapshots(runner, target);
-  const newest = all.findLast(({ isIncomplete }) => isIncomplete !== true);
+async function newestCompleteSnapshot(runner: Runner, target: BackupTarget): Promise<Snapshot> {
+  const snapshots = await listSnapshots(runner, target);
+  const newest = snapshots.findLast(({ isIncomplete }) => isIncomplete !== true);
   if (newest !== undefined) return newest;
   const { name } = target.volume;
   const reason =
-    all.length === 0
+    snapshots.length === 0
       ? `the repository has no backup of ${name}`
-      : `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${name} --snapshot ${all.at(-1)?.id}`;
+      : `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${name} --snapshot ${snapshots.at(-1)?.id}`;
   throw new DavitError("not_found", reason);
 }
 
@@ -286,7 +296,10 @@ const RESTIC_VERSION_SCRIPT = `version=$(restic version 2>/dev/null | cut -d' ' 
 [ -n "$version" ] || ! command -v dnf >/dev/null || version=0.16
 echo "$version"`;
 
-/** Format 2 supports compression, but needs restic 0.14 on every node. */
+/**
+ * Returns the newest repository format that all these restic versions support. Format 2 adds compression and needs
+ * restic 0.14.
+ */
 export function repositoryFormat(versions: readonly string[]): 1 | 2 {
   const supportsFormat2 = (version: string): boolean => {
     const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)/.exec(version) ?? [];

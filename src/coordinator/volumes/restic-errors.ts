@@ -7,7 +7,7 @@ export type FileError = {
   readonly path: string;
   /** `unclear`: the file may have vanished or been replaced. */
   readonly kind: "vanished" | "unreadable" | "unclear";
-  /** Empty if restic gave none. */
+  /** Empty if restic reported no reason. */
   readonly reason: string;
 };
 
@@ -18,7 +18,9 @@ type ErrorLine = {
   readonly error?: { readonly Err?: unknown; readonly message?: string } | null;
 };
 
-/** Older restic versions report the Linux error number, newer ones these messages. */
+/**
+ * The messages for Linux error numbers. Older restic versions report the number, and newer versions report the message.
+ */
 const ERRNO_MESSAGES: Readonly<Record<number, string>> = {
   1: "operation not permitted",
   2: "no such file or directory",
@@ -27,7 +29,10 @@ const ERRNO_MESSAGES: Readonly<Record<number, string>> = {
   20: "not a directory",
   40: "too many levels of symbolic links",
 };
-/** The last message means that a file was replaced with a symbolic link. */
+/**
+ * Matches the errors for a file that has vanished. "Too many levels" means that the file was replaced with a symbolic
+ * link.
+ */
 const VANISHED_PATTERN = /^(no such file or directory|not a directory|too many levels of symbolic links)$/i;
 
 /** Parses a stderr line of `restic backup --json`. Returns undefined unless it is an error about a file. */

@@ -1,6 +1,6 @@
-// Compares a test restore of a backup with its volume. Every file that has not changed since the backup began must be
-// in the restored data, with the same type, size and checksum. The file lists are streamed, and only the differences
-// are kept in memory. Pure.
+// Compares a trial restore of a backup with its volume. If a file has not changed since the backup began, the restored
+// data must contain it with the same type, size and checksum. The file lists are streamed, and only the differences are
+// kept in memory. Pure.
 
 import { posix } from "node:path";
 
@@ -10,33 +10,33 @@ export type Difference = { readonly path: string; readonly kind: "missing" | "di
 type Entry = { readonly fingerprint: string; readonly path: string };
 
 /**
- * Reads three lists, each terminated by an empty record. The first has the unchanged volume entries that the restored
- * data lacks. The second has the restored entries that match no unchanged entry. The third has the types and sizes of
- * the entries that were still unchanged after the checksums were read.
+ * Returns the differences. Reads three lists, each terminated by an empty record. List 1 has the volume's unchanged
+ * entries that are missing from the restored data. List 2 has the restored entries without a match in the volume. List
+ * 3 has the types and sizes of the entries that were still unchanged after the checksums were read.
  */
 export async function differencesOf(records: AsyncIterator<string>): Promise<readonly Difference[]> {
   const suspects = await Array.fromAsync(readEntries(records));
   const paths = new Set(suspects.flatMap(({ path }) => [path, ...parentFoldersOf(path)]));
   const identities = new Set(suspects.map(identityOf));
-  const [restored, foundElsewhere, unchanged] = [new Set<string>(), new Set<string>(), new Set<string>()];
+  const [restoredPaths, foundElsewhere, unchangedPaths] = [new Set<string>(), new Set<string>(), new Set<string>()];
   for await (const entry of readEntries(records)) {
-    if (paths.has(entry.path)) restored.add(entry.path);
+    if (paths.has(entry.path)) restoredPaths.add(entry.path);
     if (identities.has(identityOf(entry))) foundElsewhere.add(identityOf(entry));
   }
-  for await (const { path } of readEntries(records)) if (paths.has(path)) unchanged.add(path);
+  for await (const { path } of readEntries(records)) if (paths.has(path)) unchangedPaths.add(path);
   // Renaming a folder does not mark its files as changed, so the backup has them under their old paths.
   const wasRenamed = (entry: Entry): boolean =>
-    foundElsewhere.has(identityOf(entry)) && parentFoldersOf(entry.path).some((folder) => !unchanged.has(folder));
-  const mismatches = suspects.filter((entry) => unchanged.has(entry.path) && !wasRenamed(entry));
+    foundElsewhere.has(identityOf(entry)) && parentFoldersOf(entry.path).some((folder) => !unchangedPaths.has(folder));
+  const mismatches = suspects.filter((entry) => unchangedPaths.has(entry.path) && !wasRenamed(entry));
   return [...new Set(mismatches.map(({ path }) => path))]
     .sort()
-    .map((path) => ({ path, kind: restored.has(path) ? "differs" : "missing" }));
+    .map((path) => ({ path, kind: restoredPaths.has(path) ? "differs" : "missing" }));
 }
 
 async function* readEntries(records: AsyncIterator<string>): AsyncGenerator<Entry> {
   for (;;) {
     const { done, value } = await records.next();
-    if (done === true) throw new Error("the file lists of the trial restore are cut off");
+    if (done === true) throw new Error("the file lists of the trial restore are truncated");
     if (value === "") return;
     const separatorIndex = value.indexOf(" ./");
     yield { fingerprint: value.slice(0, separatorIndex), path: value.slice(separatorIndex + " ./".length) };

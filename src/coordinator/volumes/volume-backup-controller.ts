@@ -35,7 +35,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 import type { BackupTarget, ResticClient, Snapshot } from "./restic-client.ts";
 
-/** Schedules are checked at this interval even if their next run is far away, because the clock may jump. */
+/** Maximum time between schedule checks. It applies even if the next run is far away, because the clock may jump. */
 const CHECK_INTERVAL_MS = 30_000;
 const MIN_DELAY_MS = 1_000;
 /** Errors that a retry cannot fix. */
@@ -77,11 +77,14 @@ export class VolumeBackupController extends Controller {
     const { queue, worldOf } = this.context;
     const { hosts } = this.#input;
     const stage = repositoryStage(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
-    if (stage.kind !== "go") throw new DavitError("unavailable", `list the backups: ${stage.reason}`);
+    if (stage.kind !== "proceed") throw new DavitError("unavailable", `list the backups: ${stage.reason}`);
     return await hosts.snapshots(await this.#readTargetOf(stage));
   }
 
-  /** Starts at most one run per volume, because parallel runs would block each other anyway. */
+  /**
+   * Starts at most one run per volume, because parallel runs would block each other anyway. A stage of kind "proceed"
+   * is ready to run.
+   */
   #startRuns(): void {
     const { queue, worldOf } = this.context;
     for (const record of queue.state.volumeBackup.values()) {
@@ -97,7 +100,7 @@ export class VolumeBackupController extends Controller {
   async #runStage(id: VolumeId, run: BackupRun, stage: BackupStage): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
     try {
-      if (stage.kind !== "go") throw new DavitError("conflict", stage.reason);
+      if (stage.kind !== "proceed") throw new DavitError("conflict", stage.reason);
       await this.#execute(run, stage);
       return undefined;
     } catch (error) {
@@ -110,7 +113,11 @@ export class VolumeBackupController extends Controller {
     }
   }
 
-  async #execute(run: BackupRun, stage: Extract<BackupStage, { kind: "go" }>): Promise<void> {
+  /**
+   * Runs a verification, a restore or a backup. In the record, `last` is the latest backup, and `used` describes the
+   * repository that it was written to.
+   */
+  async #execute(run: BackupRun, stage: Extract<BackupStage, { kind: "proceed" }>): Promise<void> {
     const { queue, clock, worldOf } = this.context;
     const { hosts, commandContext, newPassword } = this.#input;
     const { volume } = stage;
@@ -144,12 +151,12 @@ export class VolumeBackupController extends Controller {
       ];
       const summary = descriptionParts.filter((text) => text !== "").join("; ");
       const used = repositoryAccess(repository, volume);
-      await queue.commit(recordBackup({ ...runEnd(), ...outcome, used, description: summary }));
+      await queue.commit(recordBackup({ ...runEnd(), ...outcome, usedSettings: used, description: summary }));
     }
   }
 
   /** If the backups may be in two repositories, returns the first one that has any. */
-  async #readTargetOf(stage: Extract<BackupStage, { kind: "go" }>): Promise<BackupTarget> {
+  async #readTargetOf(stage: Extract<BackupStage, { kind: "proceed" }>): Promise<BackupTarget> {
     const { queue, worldOf } = this.context;
     const volume = queue.state.volume.get(stage.volume.id) ?? stage.volume;
     const candidates = readStages(worldOf(queue.state), backupOf(queue.state, volume.id), stage.node.id, volume);
@@ -157,7 +164,7 @@ export class VolumeBackupController extends Controller {
     const reasons: string[] = [];
     for (const { name, stage: candidate } of candidates) {
       try {
-        if (candidate.kind !== "go") throw new Error(candidate.reason);
+        if (candidate.kind !== "proceed") throw new Error(candidate.reason);
         const target = this.#targetOf(candidate);
         if ((await this.#input.hosts.snapshots(target)).length > 0) return target;
         reasons.push(`${name}: it has no backups`);
@@ -168,7 +175,7 @@ export class VolumeBackupController extends Controller {
     throw new DavitError("unavailable", reasons.join("; "));
   }
 
-  #targetOf({ node, volume, repository, repositoryNode }: Extract<BackupStage, { kind: "go" }>): BackupTarget {
+  #targetOf({ node, volume, repository, repositoryNode }: Extract<BackupStage, { kind: "proceed" }>): BackupTarget {
     const { queue } = this.context;
     const { unseal } = this.#input;
     const record = backupOf(queue.state, volume.id);

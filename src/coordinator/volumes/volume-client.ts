@@ -39,8 +39,8 @@ export type VolumeClient = {
   /** Streams the data of a volume as a tar archive. */
   readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
-   * Unpacks an archive into a staging volume, which is deleted on failure. Resolves once all data is on disk, with the
-   * number of files that the volume currently has.
+   * Unpacks an archive into a staging volume, which is deleted on failure. Resolves once all data is on disk. The
+   * result is the number of files that the volume currently has.
    */
   readonly receive: (node: Node, volume: Volume, archive: AsyncIterable<Uint8Array>) => Promise<number>;
   /**
@@ -55,7 +55,10 @@ export type VolumeClient = {
     volume: Volume,
     transfer: Pick<MoveCheck, "transferId" | "replaces">,
   ) => Promise<void>;
-  /** Puts the data that has arrived in the volume's place. Resolves with true if the volume `keepAs` holds replaced data. */
+  /**
+   * Replaces the volume's data with the staged data. Resolves with true if the replaced data was saved in the volume
+   * named `keepAs`.
+   */
   readonly activate: (
     node: Node,
     volume: Volume,
@@ -88,8 +91,8 @@ export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeCli
     read: (node, { name }) => withholdEndUntilSuccess(stream(node, exportArgv(name))),
     receive: async (node, volume, archive) => {
       if (importsInProgress.has(volume.id))
-        throw new DavitError("conflict", `cannot import ${volume.name}: somebody else is doing that`, {
-          hint: "wait for its end",
+        throw new DavitError("conflict", `cannot import ${volume.name}: another import of it is in progress`, {
+          hint: "wait until it has finished",
         });
       importsInProgress.add(volume.id);
       try {
@@ -105,14 +108,14 @@ export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeCli
     },
     copy: async (from, to, { id, name }, isLast) => {
       const stagingName = incomingVolumeName(id);
-      const pass = { volume: name, work: workDirOf(id), isLast };
+      const pass = { volume: name, workDir: workDirOf(id), isLast };
       const listStaged = (): AsyncIterable<Uint8Array> => stream(to, listArgv(stagingName, clusterId));
       await discardOutput(
         stream(to, removeArgv(stagingName, clusterId), stream(from, compareArgv(pass), listStaged())),
       );
       await pipe({ node: from, argv: sendArgv(pass) }, { node: to, argv: unpackArgv(stagingName) });
       await discardOutput(
-        isLast ? stream(from, verifyArgv(pass), listStaged()) : stream(from, completePassArgv(pass.work)),
+        isLast ? stream(from, verifyArgv(pass), listStaged()) : stream(from, completePassArgv(pass.workDir)),
       );
     },
     checkMove: (from, to, { name, labels }, transfer) =>

@@ -1,5 +1,6 @@
-// Deletes the data of removed volumes from nodes, once no task uses it and the node is reachable. Failures are retried
-// with backoff for as long as the node exists.
+// Deletes the data of removed volumes from nodes, once no task uses the data and the node is reachable. Failures are
+// retried with backoff for as long as the node exists. In a deletion record, `copies` lists the nodes that still have
+// data.
 
 import {
   recordDataDeleted,
@@ -43,7 +44,7 @@ export class VolumeDeletionController extends Controller {
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);
-      log.warn("data of a removed volume stays for now", { volume, nodeId, reason });
+      log.warn("cannot delete the data of a removed volume yet", { volume, nodeId, reason });
       await queue.commit(recordDeletionFailure(volume, nodeId, reason));
       return { reason };
     }

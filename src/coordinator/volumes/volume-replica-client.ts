@@ -1,4 +1,4 @@
-// Runs the commands on nodes that keep a replica of a volume on a second node. The commands run through the agents.
+// Runs the commands that replicate a volume to a second node. The commands run through the nodes' agents.
 
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
@@ -56,14 +56,14 @@ export function createVolumeReplicaClient({
     sync: async (from, to, volume, isPaused) => {
       const workDir = workDirOf(volume.id);
       const volumeNames = volumeNamesOf(volume);
-      const pass = { volume: volume.name, work: workDir, nodeId: from.id, isPaused };
-      const changed = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
-      if (Number(changed) === 0) return false;
+      const pass = { volume: volume.name, workDir, nodeId: from.id, isPaused };
+      const changeCount = await readText(stream(from, compareReplicaArgv(pass), listReplica(to, volume)));
+      if (Number(changeCount) === 0) return false;
       await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
       await discardOutput(
         stream(to, removeArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
       );
-      const send = sendArgv({ volume: volume.name, work: workDir, isLast: isPaused });
+      const send = sendArgv({ volume: volume.name, workDir, isLast: isPaused });
       await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(volumeNames.staging) });
       await discardOutput(
         stream(to, saveSyncTimeArgv(volumeNames.staging), stream(from, syncTimeArgv(workDir, from.id))),
@@ -77,14 +77,14 @@ export function createVolumeReplicaClient({
       discardOutput(stream(from, verifyReplicaArgv(workDirOf(volume.id)), listReplica(to, volume))),
     activate: async (to, volume, options) => {
       const labels = { ...volume.labels, "davit.cluster": clusterId };
-      const placeOptions = {
+      const swapOptions = {
         ...options,
         incoming: stagingVolumeName(volume.id),
         volume: volume.name,
         labels,
         isOptional: true,
       };
-      await discardOutput(stream(to, swapInArgv(placeOptions)));
+      await discardOutput(stream(to, swapInArgv(swapOptions)));
     },
     discard: (to, id) => discardOutput(stream(to, discardArgv(stagingVolumeName(id)))).catch(() => undefined),
   };

@@ -1,6 +1,7 @@
-// Keeps replicas of volumes on other nodes, and promotes a replica when failover is allowed. Most data is copied while
-// the services run. If they write continuously, their containers are paused for the last changes, so that the replica
-// is a consistent snapshot. An interrupted sync leaves the previous replica intact, and the next attempt resumes it.
+// Keeps replicas of volumes (`volumeCopy` records) on other nodes, and promotes a replica when failover is allowed.
+// Most data is copied while the services run. If they write continuously, their containers are paused for the last
+// changes, so that the replica is a consistent snapshot. An interrupted sync leaves the previous replica intact, and
+// the next attempt resumes the sync.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import {
@@ -22,8 +23,8 @@ import type { VolumeReplicaClient } from "./volume-replica-client.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 /**
- * Sync passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
- * little to copy during the pause.
+ * Maximum number of sync passes while the services run. Each pass copies the changes made during the previous pass.
+ * After a short pass, little is left to copy during the pause.
  */
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 2_000;
@@ -99,6 +100,10 @@ export class VolumeReplicaController extends Controller {
     }
   }
 
+  /**
+   * Runs a stage: "copy" syncs the data and then activates it, while "place" activates data that is already staged. A
+   * pin's `old` field lists the nodes with stale data.
+   */
   async #runStage(state: State, replica: VolumeReplica, stage: ReplicaStage): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;
     const to = state.node.get(replica.nodeId);
@@ -118,7 +123,7 @@ export class VolumeReplicaController extends Controller {
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);
-      log.warn("the second copy of a volume is not renewed", { volume: volumes[0]?.name ?? replica.id, reason });
+      log.warn("cannot sync the replica of a volume", { volume: volumes[0]?.name ?? replica.id, reason });
       await queue.commit(recordReplicaFailure(replica, reason));
       return { reason };
     }

@@ -21,8 +21,8 @@ import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeClient } from "./volume-client.ts";
 
 /**
- * Copy passes while the services run. Each pass copies what changed during the previous one, so a short pass leaves
- * little to copy while they are stopped.
+ * Maximum number of copy passes while the services run. Each pass copies the changes made during the previous pass.
+ * After a short pass, little is left to copy while the services are stopped.
  */
 const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
@@ -96,7 +96,7 @@ export class VolumeTransferController extends Controller {
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);
-      log.warn("data of a volume has not arrived yet", { transfer: id, reason });
+      log.warn("a volume transfer failed", { transfer: id, reason });
       const isDataLost = transfer.from === undefined && reason.includes(INCOMING_DATA_MISSING_MESSAGE);
       await queue.commit(isDataLost ? endTransfer(id, reason) : recordTransferFailure(id, reason));
       return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
@@ -121,17 +121,17 @@ export class VolumeTransferController extends Controller {
       await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
     } else {
       if (from !== undefined) for (const volume of volumes) await hosts.copy(from, to, volume, true);
-      let keepsReplaced = false;
+      let hasSavedReplacedData = false;
       for (const volume of volumes) {
-        // a move replaces only an older copy of the same data
+        // Only an import or restore saves the replaced data. A move replaces just a stale version of the same data.
         const keepAs = from === undefined ? replacedDataName(volume, transfer) : undefined;
-        keepsReplaced = await hosts.activate(to, volume, {
+        hasSavedReplacedData = await hosts.activate(to, volume, {
           transferId: id,
           replaces: hasData(state, volume, to),
           keepAs,
         });
       }
-      await queue.commit(completeTransfer(id, keepsReplaced));
+      await queue.commit(completeTransfer(id, hasSavedReplacedData));
     }
   }
 
@@ -176,8 +176,11 @@ function volumesOf({ volume }: State, { volumeIds }: VolumeTransfer): readonly V
   return volumeIds.flatMap((id) => volume.get(id) ?? []);
 }
 
-/** True if the node's volume of this name holds current or stale data of this volume. */
+/**
+ * True if the node has current or stale data of this volume. `madeOn` lists the nodes on which a task has used the
+ * volume, and `old` those with stale data.
+ */
 function hasData({ volumePin }: State, { id }: Volume, node: Node): boolean {
-  const { nodeIds = [], madeOn = [], old = [] } = volumePin.get(id) ?? {};
-  return [...nodeIds, ...madeOn, ...old].includes(node.id);
+  const { nodeIds = [], madeOn: createdOnNodeIds = [], old: staleNodeIds = [] } = volumePin.get(id) ?? {};
+  return [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id);
 }

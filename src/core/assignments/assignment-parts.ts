@@ -15,6 +15,7 @@ export type SizedSection = {
 };
 
 export type AssignmentsPart = {
+  /** The sections that the agent must add or replace. */
   readonly put: Assignments["sections"];
   /** The last reported status of the tasks in `put`; empty unless `statusOf` was given. */
   readonly known: Readonly<Record<string, TaskStatus>>;
@@ -23,30 +24,31 @@ export type AssignmentsPart = {
 };
 
 /**
- * Takes as many of the missing sections as fit, and at least one. Pass `statusOf` if the agent has no assignments yet.
+ * Selects as many of the unsent sections as fit, and at least one. Pass `statusOf` if the agent has no assignments yet.
  * Such an agent accepts statuses only in the first part, so that part is as large as a frame allows.
  */
 export function nextAssignmentsPart(
-  missing: readonly SizedSection[],
+  unsentSections: readonly SizedSection[],
   statusOf?: (taskId: TaskId) => TaskStatus | undefined,
 ): AssignmentsPart {
   const maxBytes = statusOf === undefined ? ASSIGNMENTS_PART_BYTES : MAX_SECTION_BYTES;
-  const ranked = missing.map((sized) => {
+  const ranked = unsentSections.map((sized) => {
     const { content } = sized.section;
     const status = content.kind === "task" ? statusOf?.(content.taskId) : undefined;
     return { ...sized, status, rank: rankOf(content, status) };
   });
-  const put: Record<string, Assignments["sections"][string]> = {};
-  const known: Record<string, TaskStatus> = {};
+  const sections: Record<string, Assignments["sections"][string]> = {};
+  const knownStatuses: Record<string, TaskStatus> = {};
   let bytes = 0;
   for (const { key, section, status, bytes: sectionBytes } of ranked.toSorted((a, b) => a.rank - b.rank)) {
     const addedBytes = key.length + sectionBytes + (status === undefined ? 0 : key.length + jsonBytes(status));
-    if (bytes > 0 && bytes + addedBytes > maxBytes) return { put, known, bytes, isLast: false };
+    if (bytes > 0 && bytes + addedBytes > maxBytes)
+      return { put: sections, known: knownStatuses, bytes, isLast: false };
     bytes += addedBytes;
-    put[key] = section;
-    if (status !== undefined) known[status.id] = status;
+    sections[key] = section;
+    if (status !== undefined) knownStatuses[status.id] = status;
   }
-  return { put, known, bytes, isLast: true };
+  return { put: sections, known: knownStatuses, bytes, isLast: true };
 }
 
 /** Lower ranks are sent first. */

@@ -31,7 +31,7 @@ export function taskSectionKey(taskId: string): string {
 /** Builds the section with the node's own settings. */
 export function nodeAssignment(state: State, node: Node): NodeAssignment {
   const [cluster] = state.cluster.values();
-  invariant(cluster !== undefined, "a node without a cluster");
+  invariant(cluster !== undefined, "a node exists, but the cluster record is missing");
   return {
     kind: "node",
     nodeId: node.id,
@@ -48,12 +48,12 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
   invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
   invariant(
     task.nodeId !== undefined && task.address !== undefined,
-    `task ${task.id} is work without a node or an address`,
+    `task ${task.id} is assigned but has no node or no address`,
   );
   const { spec } = version;
   const { template } = spec;
   const container = withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {}));
-  const awaits = awaitedPorts(spec);
+  const readinessPorts = awaitedPorts(spec);
   return {
     kind: "task",
     taskId: task.id,
@@ -73,7 +73,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     restart: template.restart,
     isJob: isJobMode(spec.mode),
     settleMs: template.settleMs,
-    ...(awaits === undefined ? {} : { awaits }),
+    ...(readinessPorts === undefined ? {} : { awaits: readinessPorts }),
     ...leaseOf(template),
     ...(acceptsConnections(spec) && task.isLastServing !== true
       ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }
@@ -149,7 +149,10 @@ function withDevices({ runtime }: ContainerSpec, assignedIds: GenericResourceIds
   };
 }
 
-/** vendor.com/class=name: https://github.com/cncf-tags/container-device-interface/blob/main/SPEC.md */
+/**
+ * Matches a Container Device Interface name (vendor.com/class=name):
+ * https://github.com/cncf-tags/container-device-interface/blob/main/SPEC.md
+ */
 const CDI_NAME = /^[A-Za-z0-9.-]+\/[A-Za-z0-9_-]+=[^,\s]+$/;
 
 /** True if the service's tasks can receive connections by address, name or published port. */
@@ -215,6 +218,10 @@ export function mountedConfigs(
   return ids;
 }
 
+/**
+ * Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node
+ * (`madeOn`).
+ */
 function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeAssignment[] {
   const names = new Set<string>();
   for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedName(mount, slot));

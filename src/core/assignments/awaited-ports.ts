@@ -5,6 +5,7 @@ import { FUNCTION_PORT, isFunction } from "../model/function.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 
 /**
+ * Returns the ports that davit routes connections to (`called`) and the ports that are only exposed (`declared`).
  * Returns undefined if ports do not decide readiness: the service has a health check or a custom settle time, or davit
  * routes no connections to it.
  */
@@ -27,15 +28,23 @@ export function awaitedPorts({
 }
 
 /**
- * A range in `expose` may have thousands of ports. No program listens on all of them, so the first hundred make a task
- * wait just as long.
+ * The maximum number of `expose` ports that are stored. A range may have thousands of ports, but checking more than a
+ * hundred would not change how long a task waits, because no program listens on all of them.
  */
 const MAX_EXPOSED_PORTS = 100;
 
-/** Adds the `expose` ports only if they decide readiness, so that they create no new version of other services. */
+/**
+ * Adds the `expose` ports to a specification, but only if they decide readiness. Otherwise they would needlessly create
+ * a new service version.
+ */
 export function withExposed(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
-  const awaited = awaitedPorts(spec);
-  if (ports.length === 0 || awaited === undefined || awaited.called.length + awaited.declared.length > 0) return spec;
+  const readinessPorts = awaitedPorts(spec);
+  if (
+    ports.length === 0 ||
+    readinessPorts === undefined ||
+    readinessPorts.called.length + readinessPorts.declared.length > 0
+  )
+    return spec;
   return { ...spec, exposed: sortedUnique(ports).slice(0, MAX_EXPOSED_PORTS) };
 }
 

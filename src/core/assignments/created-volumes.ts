@@ -5,7 +5,10 @@ import type { NodeId } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
-/** Returns changes to the pins of volumes with which a task has started on a node that is not recorded yet. */
+/**
+ * Adds a node to a volume pin's `madeOn` (the nodes where the volume was created) once a task has started there with
+ * the volume. `isRenewed` means that the volume was reset to start empty, so only tasks that should be running count.
+ */
 export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.
   if (state.volumePin.size === 0) return [];
@@ -24,10 +27,10 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
     const pin = state.volumePin.get(volume.id);
     const nodes = (pin?.isRenewed === true ? runningOn : startedOn).get(volume.name);
     if (pin === undefined || nodes === undefined) continue;
-    const recorded = pin.madeOn ?? [];
-    const added = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recorded.includes(id)).sort();
-    if (added.length > 0)
-      changes.push({ op: "put", kind: "volumePin", record: { ...pin, madeOn: [...recorded, ...added] } });
+    const recordedNodeIds = pin.madeOn ?? [];
+    const newNodeIds = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recordedNodeIds.includes(id)).sort();
+    if (newNodeIds.length > 0)
+      changes.push({ op: "put", kind: "volumePin", record: { ...pin, madeOn: [...recordedNodeIds, ...newNodeIds] } });
   }
   return changes;
 }

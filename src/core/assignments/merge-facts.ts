@@ -23,8 +23,8 @@ export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported:
 }
 
 /**
- * An agent that starts while its engine is down cannot report these. Without the labels, tasks with constraints on them
- * would be moved.
+ * Returns the facts that come from the container engine. An agent that starts while its engine is down cannot report
+ * them. If the labels were dropped, tasks with constraints on those labels would be moved.
  */
 function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resources }: NodeStatus): Partial<NodeStatus> {
   return { engineVersion, engineLabels, platform, kernel, resources };

@@ -19,8 +19,8 @@ export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus
   if (reported.attempt !== stored.attempt) return reported.attempt > stored.attempt ? reported : undefined;
   const rankDifference = stateRank(reported.state) - stateRank(stored.state);
   if (rankDifference > 0) return reported;
-  // An agent that lost its data may report a different result. Keep the stored one, but record that the task will not
-  // restart.
+  // An agent that lost its data may report a different result. Keep the stored result, but record that the task will
+  // not restart (`exhausted`).
   if (rankDifference < 0) return reported.exhausted && !stored.exhausted ? { ...stored, exhausted: true } : undefined;
   if (stored.exhausted && !reported.exhausted) return undefined;
   return hasSameDetails(stored, reported) ? undefined : reported;
@@ -30,6 +30,10 @@ function isFinal({ state, exhausted }: TaskStatus): boolean {
   return state === "shutdown" || exhausted;
 }
 
+/**
+ * Compares the fields that can change within one state. `limitsOf` is the spec version whose resource limits the
+ * container has. `unresizedTo` is the version whose limits could not be applied.
+ */
 function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
   return (
     a.reason === b.reason &&

@@ -12,7 +12,10 @@ export function stoppingAssignment(assignment: TaskAssignment): TaskAssignment {
   return jsonBytes(stopping) > MAX_SECTION_BYTES ? minimalAssignment(assignment) : stopping;
 }
 
-/** For a task that was too large to ever be sent, and so has no container. */
+/**
+ * Builds the smallest valid assignment. It is used for a task that was too large to ever be sent, and so has no
+ * container.
+ */
 function minimalAssignment(assignment: TaskAssignment): TaskAssignment {
   const { image, pullPolicy, stopGraceMs } = assignment.container;
   return {

@@ -19,7 +19,7 @@ const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "sealedPem">;
 
 /** Stores or replaces a user's certificate. If its name is a host name, it replaces that host's automatic certificate. */
-export function putCertificate(name: string, sealed: SealedCertificate): Command<Certificate> {
+export function putCertificate(name: string, certificate: SealedCertificate): Command<Certificate> {
   return (state) => {
     if (!CERTIFICATE_NAME_PATTERN.test(name) && hostProblem(name) !== undefined)
       throw new DavitError("invalid_input", `cannot add certificate: '${name.slice(0, 80)}' is not a valid name`, {
@@ -27,22 +27,22 @@ export function putCertificate(name: string, sealed: SealedCertificate): Command
       });
     const existing = state.certificate.get(name);
     const uncoveredRoutes = routesUsing(state, name).filter(
-      ({ host }) => !sealed.hosts.some((pattern) => coversHost(pattern, host)),
+      ({ host }) => !certificate.hosts.some((pattern) => coversHost(pattern, host)),
     );
-    const [first] = uncoveredRoutes;
-    if (first !== undefined)
+    const [uncoveredRoute] = uncoveredRoutes;
+    if (uncoveredRoute !== undefined)
       throw new DavitError(
         "conflict",
-        `cannot add certificate ${name}: it does not cover ${first.host}, for which ${first.service} uses it`,
+        `cannot add certificate ${name}: it does not cover ${uncoveredRoute.host}, for which ${uncoveredRoute.service} uses it`,
         {
-          hint: `add a certificate for that host name; this one is for ${sealed.hosts.join(", ")}`,
+          hint: `add a certificate for that host name; this one is for ${certificate.hosts.join(", ")}`,
         },
       );
-    const record = { id: name, source: "own" as const, ...sealed };
+    const record = { id: name, source: "own" as const, ...certificate };
     const changeSet = new ChangeSet();
     if (existing === undefined) changeSet.create("certificate", record);
     else changeSet.replace("certificate", existing, record);
-    const message = `certificate ${name} ${existing === undefined ? "added" : "replaced"}: ${sealed.hosts.join(", ")}`;
+    const message = `certificate ${name} ${existing === undefined ? "added" : "replaced"}: ${certificate.hosts.join(", ")}`;
     changeSet.event({ type: "certificate.added", subject: { kind: "certificate", id: name, name }, message });
     return changeSet.finish({ ...record, index: (existing?.index ?? 0) + 1 });
   };
@@ -52,13 +52,13 @@ export function putCertificate(name: string, sealed: SealedCertificate): Command
 export function removeCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = findCertificate(state, "remove", name);
-    const [use] = routesUsing(state, name);
+    const [usage] = routesUsing(state, name);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
         hint: "davit removes it with the last of these routes. To replace it now: davit certificate renew",
       });
-    if (use !== undefined && use.isExplicit)
-      throw new DavitError("in_use", `cannot remove certificate ${name}: ${use.service} uses it for ${use.host}`, {
+    if (usage !== undefined && usage.isExplicit)
+      throw new DavitError("in_use", `cannot remove certificate ${name}: ${usage.service} uses it for ${usage.host}`, {
         hint: "change the route's tls first",
       });
     const changeSet = new ChangeSet();
@@ -69,7 +69,10 @@ export function removeCertificate(name: string): Command<Certificate> {
   };
 }
 
-/** Requests an immediate renewal, even after failures. Throws `conflict` for a certificate that the user added. */
+/**
+ * Requests an immediate renewal by setting `isAsked`, even after failures. Throws `conflict` for a certificate that the
+ * user added.
+ */
 export function renewCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = findCertificate(state, "renew", name);

@@ -17,8 +17,8 @@ export type CommandContext = {
   readonly hashBytes: (bytes: Uint8Array) => string;
   readonly nextRunTime: NextRunTime;
   /**
-   * True if nodes have a watchdog that stops tasks when their lease expires, even if the agent is dead. No node has one
-   * yet.
+   * True if nodes have a watchdog that stops tasks when their lease expires, even if the agent is dead. This watchdog
+   * is not implemented yet.
    */
   readonly hasFence?: boolean;
   /** The sender of the request: "socket" for the local socket, otherwise the token's name. */

@@ -27,7 +27,7 @@ export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   for (const service of state.service.values()) {
     if (!isRunningFunction(state, service)) continue;
-    // A restart would resume an update that has failed or that a user has paused.
+    // Skip a paused update (failed, or paused by a user), because a restart would resume it.
     if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
       changeSet.event(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
       continue;

@@ -1,5 +1,6 @@
 // Implements scale to zero: decides which services are idle and when to check again, scales them down, and wakes them
-// on a connection. A service that has changed since it was selected is skipped. Pure.
+// on a connection. A service is skipped if it has changed since it was selected. While a service is scaled down, its
+// `asleep` field holds the reduced number of replicas. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -19,9 +20,13 @@ export function canScaleDown(state: State, service: Service): boolean {
   const { scale } = currentVersion(state, service).spec;
   const rollout = state.rollout.get(service.id)?.state;
   const isStable = rollout === undefined || rollout === "completed" || rollout === "rolled_back";
-  const { mode, asleep } = service;
+  const { mode, asleep: idleReplicas } = service;
   return (
-    scale !== undefined && asleep === undefined && isStable && mode.kind === "replicated" && mode.replicas > scale.min
+    scale !== undefined &&
+    idleReplicas === undefined &&
+    isStable &&
+    mode.kind === "replicated" &&
+    mode.replicas > scale.min
   );
 }
 
@@ -40,10 +45,12 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
 
 /** Scales these services up again, because a connection arrived on the named node. */
 export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: string): CommandOutcome<void> {
-  const sleeping = ids.flatMap((id) => state.service.get(id) ?? []).filter((service) => service.asleep !== undefined);
-  if (sleeping.length === 0) return unchanged(undefined);
+  const sleepingServices = ids
+    .flatMap((id) => state.service.get(id) ?? [])
+    .filter((service) => service.asleep !== undefined);
+  if (sleepingServices.length === 0) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  for (const service of sleeping) {
+  for (const service of sleepingServices) {
     changeSet.event(
       serviceEvent(
         "service.woken",
@@ -60,9 +67,9 @@ function formatTaskCount(count: number): string {
 }
 
 export type ScalePlan = {
-  readonly idle: readonly ServiceId[];
+  readonly idleServiceIds: readonly ServiceId[];
   /** When to check again (boot time in milliseconds). If undefined, check only after an event. */
-  readonly nextMs: number | undefined;
+  readonly nextCheckMs: number | undefined;
 };
 
 /**
@@ -70,8 +77,8 @@ export type ScalePlan = {
  * coordinator's boot clock.
  */
 export function planScale(world: World, lastActivityMs: (id: ServiceId) => number, nowMs: number): ScalePlan {
-  const idle: ServiceId[] = [];
-  let nextMs: number | undefined;
+  const idleServiceIds: ServiceId[] = [];
+  let nextCheckMs: number | undefined;
   // Scale down only if all live nodes are connected, because a disconnected node cannot report its traffic.
   const areAllNodesReporting = [...world.state.node.values()].every(
     ({ id }) => world.presence.get(id) === "ready" || isLost(world, id),
@@ -80,8 +87,8 @@ export function planScale(world: World, lastActivityMs: (id: ServiceId) => numbe
     if (!canScaleDown(world.state, service)) continue;
     const { scale } = currentVersion(world.state, service).spec;
     const idleAtMs = lastActivityMs(service.id) + (scale?.idleMs ?? 0);
-    if (idleAtMs > nowMs) nextMs = Math.min(nextMs ?? idleAtMs, idleAtMs);
-    else if (areAllNodesReporting) idle.push(service.id);
+    if (idleAtMs > nowMs) nextCheckMs = Math.min(nextCheckMs ?? idleAtMs, idleAtMs);
+    else if (areAllNodesReporting) idleServiceIds.push(service.id);
   }
-  return { idle, nextMs };
+  return { idleServiceIds, nextCheckMs };
 }

@@ -20,13 +20,13 @@ import { ChangeSet } from "./change-set.ts";
 import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
 
 /**
- * How long an unused image is kept while it has its name. This leaves time to deploy a pushed image, or to redeploy a
+ * How long an unused image is kept while it is tagged. This leaves time to deploy a pushed image, or to redeploy a
  * removed stack.
  */
 export const CURRENT_IMAGE_RETENTION_MS = 24 * 3_600_000;
-/** How long an unused image is kept after a newer push took its name. A concurrent deployment may still need it. */
+/** How long an unused image is kept after its tag moved to a newer image. A concurrent deployment may still need it. */
 export const REPLACED_IMAGE_RETENTION_MS = 10 * 60_000;
-/** Container engines accept 255 characters, including davit's own prefix. */
+/** The maximum length of an image name. Container engines accept 255 characters, including davit's own prefix. */
 const MAX_NAME_CHARS = 200;
 
 type ImageSelector = { readonly name: string; readonly stack?: string | undefined };
@@ -34,7 +34,7 @@ type ImageSelector = { readonly name: string; readonly stack?: string | undefine
 /** Validates and normalises the name under which an image is stored. Throws `invalid_input`. */
 export function parseImageName(text: string): string {
   if (isImageName(text) && !text.includes("@") && text.length <= MAX_NAME_CHARS) return normalizeImageName(text);
-  throw new DavitError("invalid_input", `cannot call an image '${text.slice(0, MAX_NAME_CHARS)}'`, {
+  throw new DavitError("invalid_input", `cannot name an image '${text.slice(0, MAX_NAME_CHARS)}'`, {
     hint: `use a name such as app:1.2, in lower case, without a digest, with at most ${MAX_NAME_CHARS} characters`,
   });
 }
@@ -66,8 +66,8 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
 }
 
 /**
- * Removes a name and its images. Images that a stored service version still needs are kept and returned. Throws
- * `not_found`.
+ * Removes the images with a given name. If a stored service version still needs an image, it is only untagged. Returns
+ * the untagged images. Throws `not_found`.
  */
 export function removeImage(selector: ImageSelector): Command<readonly StoredImage[]> {
   return (state) => {
@@ -78,17 +78,15 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
       });
     const users = imageUsers(state);
     const changeSet = new ChangeSet();
-    const retained: StoredImage[] = [];
+    const retainedImages: StoredImage[] = [];
     for (const image of images) {
       const isNeeded = users.has(image.reference);
-      const unnamed = { ...image, isCurrent: false };
-      if (isNeeded) retained.push(unnamed);
-      changeSet.change(isNeeded ? putImage(unnamed) : { op: "delete", kind: "image", id: image.id });
-      changeSet.event(
-        imageEvent("image.removed", image, isNeeded ? "lost its name; services still need it" : "removed"),
-      );
+      const untaggedImage = { ...image, isCurrent: false };
+      if (isNeeded) retainedImages.push(untaggedImage);
+      changeSet.change(isNeeded ? putImage(untaggedImage) : { op: "delete", kind: "image", id: image.id });
+      changeSet.event(imageEvent("image.removed", image, isNeeded ? "untagged; services still need it" : "removed"));
     }
-    return changeSet.finish(retained);
+    return changeSet.finish(retainedImages);
   };
 }
 
@@ -103,7 +101,7 @@ export function collectImages(state: State, nowMs: number): CommandOutcome<void>
       changeSet.change(putImage({ ...image, unusedSinceMs: nowMs }));
     } else if (nowMs - unusedSinceMs >= (image.isCurrent ? CURRENT_IMAGE_RETENTION_MS : REPLACED_IMAGE_RETENTION_MS)) {
       changeSet.change({ op: "delete", kind: "image", id: image.id });
-      changeSet.event(imageEvent("image.removed", image, "removed: no kept version of a service needs it"));
+      changeSet.event(imageEvent("image.removed", image, "removed: no stored service version needs it"));
     }
   }
   return changeSet.finish(undefined);
@@ -136,8 +134,8 @@ export function keptReferences(state: State): ReadonlySet<string> {
 export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
   const name = normalizeImageName(container.image);
-  const visible = [...state.image.values()].filter(({ stack }) => stack === undefined || stack === spec.stack);
-  const matches = visible.filter(
+  const visibleImages = [...state.image.values()].filter(({ stack }) => stack === undefined || stack === spec.stack);
+  const matches = visibleImages.filter(
     (image) => (image.isCurrent && image.name === name) || shortReference(image.reference) === container.image,
   );
   const image = (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference;

@@ -20,16 +20,19 @@ export function resolveJob(state: State, ref: string): Service {
   });
 }
 
-/** Requests a run. Throws `conflict` while another run is active and runs must not overlap. */
+/**
+ * Requests a run by incrementing the job's `requested` counter. Throws `conflict` if another run is active and runs
+ * must not overlap.
+ */
 export function runJob(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const service = findJobForUpdate(state, "run", input);
     const overlap = currentVersion(state, service).spec.job?.overlap ?? "forbid";
-    const active = [...state.run.values()].find((run) => run.serviceId === service.id && run.state === "running");
-    if (active !== undefined && overlap === "forbid")
+    const activeRun = [...state.run.values()].find((run) => run.serviceId === service.id && run.state === "running");
+    if (activeRun !== undefined && overlap === "forbid")
       throw new DavitError(
         "conflict",
-        `cannot run ${service.name}: run ${active.number} is still active, and x-davit.job.overlap is forbid`,
+        `cannot run ${service.name}: run ${activeRun.number} is still active, and x-davit.job.overlap is forbid`,
         {
           hint: `wait until it ends (davit job history ${service.name}), or set overlap to allow or replace`,
         },

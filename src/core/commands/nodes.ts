@@ -15,7 +15,7 @@ import { deepEqual } from "../model/canonical.ts";
 import { patchMap } from "./services.ts";
 import { removeNodeFromDeletion } from "./volumes/volume-deletions.ts";
 
-/** Node names appear in task names and on command lines. */
+/** Matches a valid node name. Names are restricted because they appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
 /** The label keys that the engine and placement constraints accept. */
 const LABEL_KEY = /^[a-zA-Z0-9][a-zA-Z0-9_./-]{0,127}$/;
@@ -88,24 +88,27 @@ export function confirmDead(input: { readonly ref: string; readonly isConnected:
   };
 }
 
-/** Removes a node. Its tasks are replaced elsewhere, except those that wait for data that remains on its host. */
+/**
+ * Removes a node. Its tasks are replaced elsewhere, unless they need data that is left on its host. The result lists
+ * the volumes with such data.
+ */
 export function removeNode(
   id: NodeId,
   removal: NodeRemoval = { isCleaned: true, deleted: new Set() },
-): Command<{ readonly node: Node; readonly staying: readonly Volume[] }> {
+): Command<{ readonly node: Node; readonly remainingVolumes: readonly Volume[] }> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), id);
     const changeSet = new ChangeSet();
     changeSet.remove("node", node);
     changeSet.change({ op: "delete", kind: "nodeStatus", id: node.id });
     changeSet.change({ op: "put", kind: "freedAddress", record: { id: node.subnet } });
-    const staying = volumesOnlyOn(state, node.id).filter(
+    const remainingVolumes = volumesOnlyOn(state, node.id).filter(
       ({ name, external }) => external || !removal.deleted.has(name),
     );
     for (const change of nodeRemovalChanges(state, node, removal, nowMs)) changeSet.change(change);
-    const names = staying.map(({ name }) => name).join(", ");
+    const names = remainingVolumes.map(({ name }) => name).join(", ");
     changeSet.event(nodeEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
-    return changeSet.finish({ node, staying });
+    return changeSet.finish({ node, remainingVolumes });
   };
 }
 
@@ -115,19 +118,19 @@ export function removeNode(
  */
 export function abandonRemovedNode(ref: string): Command<RemovedNode> {
   return (state) => {
-    const removed = findByNameOrId("removed node", state.removedNode.values(), ref);
+    const removedNode = findByNameOrId("removed node", state.removedNode.values(), ref);
     const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
-      removeNodeFromDeletion(deletion, removed.id),
+      removeNodeFromDeletion(deletion, removedNode.id),
     );
-    if (removed.cleanup === undefined && deletions.length === 0) return unchanged(removed);
-    const { cleanup: _cleanup, ...rest } = removed;
+    if (removedNode.cleanup === undefined && deletions.length === 0) return unchanged(removedNode);
+    const { cleanup: _cleanup, ...rest } = removedNode;
     const changeSet = new ChangeSet();
     for (const change of deletions) changeSet.change(change);
     changeSet.change({ op: "put", kind: "removedNode", record: rest });
     changeSet.event({
       type: "node.cleanup_given_up",
-      subject: { kind: "node", id: removed.id, name: removed.name },
-      message: `the host of removed node ${removed.name} will not be cleaned, as requested`,
+      subject: { kind: "node", id: removedNode.id, name: removedNode.name },
+      message: `the host of removed node ${removedNode.name} will not be cleaned, as requested`,
     });
     return changeSet.finish(rest);
   };
@@ -143,7 +146,7 @@ function patchedGenericResources({ generic }: Node, patch: NodePatch): Node["gen
   return Object.keys(next).length === 0 ? undefined : next;
 }
 
-function checkPatch(node: Node, patch: NodePatch, all: readonly Node[]): void {
+function checkPatch(node: Node, patch: NodePatch, allNodes: readonly Node[]): void {
   const prefix = `cannot update ${node.name}`;
   if (patch.name !== undefined && patch.name !== node.name) {
     if (!NODE_NAME.test(patch.name))
@@ -151,7 +154,7 @@ function checkPatch(node: Node, patch: NodePatch, all: readonly Node[]): void {
         "invalid_input",
         `${prefix}: '${patch.name}' is not a node name: 1–63 characters of [a-zA-Z0-9.-]`,
       );
-    if (all.some((other) => other.name === patch.name))
+    if (allNodes.some((other) => other.name === patch.name))
       throw new DavitError("already_exists", `${prefix}: there is a node named ${patch.name} already`);
   }
   for (const [key, value] of Object.entries(patch.labels ?? {})) {
@@ -184,13 +187,13 @@ function checkPatch(node: Node, patch: NodePatch, all: readonly Node[]): void {
   if (address === undefined) return;
   if (address.host.trim() === "" || !(address.port >= 1 && address.port <= 65_535))
     throw new DavitError("invalid_input", `${prefix}: '${address.host}:${address.port}' is not an address`);
-  const conflicting = all.find(
+  const conflictingNode = allNodes.find(
     (other) => other.id !== node.id && other.address.host === address.host && other.address.port === address.port,
   );
-  if (conflicting !== undefined)
+  if (conflictingNode !== undefined)
     throw new DavitError(
       "already_exists",
-      `${prefix}: ${address.host}:${address.port} is the address of ${conflicting.name}`,
+      `${prefix}: ${address.host}:${address.port} is the address of ${conflictingNode.name}`,
     );
 }
 

@@ -1,7 +1,7 @@
 // Assigns the published ports of a stack's services. A port must be unique in the cluster, because every node serves it
 // and takes precedence over local programs. A single port is used as given. From a range, the service gets the first
-// free port and keeps it while it stays in the range. If another service or a program on any host uses a port, the
-// error names that owner. Pure.
+// free port, and keeps that port as long as the range includes it. If another service or a program on any host uses a
+// port, the error names that owner. Pure.
 
 import { firstFreePort, type HostPortBinding } from "../facts/ports.ts";
 import { DavitError } from "../model/errors.ts";
@@ -12,8 +12,8 @@ import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { bindingOf } from "../place/node-usage.ts";
 
-/** A port that is in use. `by` describes its owner, and `node` is the host on which a program listens on it. */
-type UsedPort = HostPortBinding & { readonly by: string; readonly node?: string; readonly hint?: string };
+/** A port that is in use. `usage` describes who uses it, and `node` is the host on which a program listens on it. */
+type UsedPort = HostPortBinding & { readonly usage: string; readonly node?: string; readonly hint?: string };
 
 /**
  * Returns the assigned ports, keyed by full service name. Throws `conflict` if another service or a program uses a
@@ -25,10 +25,10 @@ export function assignPublishedPorts(
   specs: readonly ServiceSpec[],
 ): ReadonlyMap<string, readonly PublishedPort[]> {
   const services = [...state.service.values()];
-  const used: UsedPort[] = [...otherStacksPorts(state, stack), ...stackHostPorts(specs)];
+  const usedPorts: UsedPort[] = [...otherStacksPorts(state, stack), ...stackHostPorts(specs)];
   const listeners = hostListenerPorts(state);
   const currentPorts = new Map(services.map((service) => [service.name, service.ports ?? []]));
-  const assigned = new Map<string, PublishedPort[]>();
+  const assignedPorts = new Map<string, PublishedPort[]>();
   // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
   for (const isSinglePortPass of [true, false]) {
     for (const { name, template } of specs) {
@@ -39,19 +39,22 @@ export function assignPublishedPorts(
           .map((port) => port.published);
         // A service keeps its current port even if a program listens on it, because connections are already routed to
         // the service.
-        const unavailable = [...used, ...listeners.filter(({ published }) => !currentNumbers.includes(published))];
-        const port = firstFreePort(spec, unavailable, currentNumbers);
+        const unavailablePorts = [
+          ...usedPorts,
+          ...listeners.filter(({ published }) => !currentNumbers.includes(published)),
+        ];
+        const port = firstFreePort(spec, unavailablePorts, currentNumbers);
         if ("owners" in port) throw portConflictError(name, spec, port.owners);
-        used.push({ ...port, by: `also published by ${name}` });
-        assigned.set(name, [...(assigned.get(name) ?? []), port]);
+        usedPorts.push({ ...port, usage: `also published by ${name}` });
+        assignedPorts.set(name, [...(assignedPorts.get(name) ?? []), port]);
       }
     }
   }
-  return assigned;
+  return assignedPorts;
 }
 
 function usedByService(port: PublishedPort, name: string): UsedPort {
-  return { ...port, by: `already published by ${name}` };
+  return { ...port, usage: `already published by ${name}` };
 }
 
 function otherStacksPorts(state: State, stack: string): readonly UsedPort[] {
@@ -72,7 +75,7 @@ function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
     template.ports
       .filter(({ mode }) => mode === "host")
       .flatMap(singlePort)
-      .map((port) => ({ ...port, by: `also published by ${name}` })),
+      .map((port) => ({ ...port, usage: `also published by ${name}` })),
   );
 }
 
@@ -86,7 +89,7 @@ function hostListenerPorts({ cluster: clusters, node, nodeStatus }: State): read
   const mesh: UsedPort = {
     published: cluster?.meshPort ?? DEFAULT_MESH_PORT,
     protocol: "udp",
-    by: "used by the network between the nodes",
+    usage: "used by the network between the nodes",
     hint: "publish another port",
   };
   const nodePorts = [...node.values()].flatMap(({ id, name, confirmedDeadAtMs }) => {
@@ -95,7 +98,7 @@ function hostListenerPorts({ cluster: clusters, node, nodeStatus }: State): read
       .filter((listener) => !isInAddressPool(listener, pool))
       .map((listener): UsedPort => {
         const process = listener.process === undefined ? "" : ` by ${listener.process}`;
-        return { ...bindingOf(listener), by: `in use on ${name}${process}`, node: name };
+        return { ...bindingOf(listener), usage: `in use on ${name}${process}`, node: name };
       });
   });
   return [mesh, ...nodePorts];
@@ -120,7 +123,7 @@ function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPo
     first?.node === undefined
       ? (first?.hint ?? "publish another port. A published port answers on every node, so only one service can have it")
       : `stop that program on ${hostList}, or publish another port. A published port answers on every node, so davit would take the program's connections`;
-  const message = `${subject} ${first?.by ?? "taken"}`;
+  const message = `${subject} ${first?.usage ?? "taken"}`;
   return new DavitError("conflict", `cannot publish the ports of ${name}: ${message}`, {
     hint,
     details: [{ where: name, message }],

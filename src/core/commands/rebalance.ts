@@ -13,6 +13,7 @@ import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { serviceEvent } from "./services.ts";
 
+/** `stays` lists the services whose tasks are not moved, each with the reason. */
 export type RebalanceResult = Pick<RebalanceView, "moves" | "stays">;
 
 /**
@@ -24,22 +25,25 @@ export function rebalance(input: {
   readonly confirmedMoves?: readonly { readonly taskId: string; readonly nodeId: string }[] | undefined;
 }): Command<RebalanceResult> {
   return (state, { nowMs }) => {
-    const { moves, stays } = planRebalance(input.worldOf(state), nowMs);
+    const { moves, skippedServices } = planRebalance(input.worldOf(state), nowMs);
     const views = moves.map((move) => toMoveView(state, move));
-    const chosen = input.confirmedMoves === undefined ? views : selectConfirmed(views, input.confirmedMoves);
+    const selectedMoves = input.confirmedMoves === undefined ? views : selectConfirmed(views, input.confirmedMoves);
     const changeSet = new ChangeSet();
-    for (const [serviceId, serviceMoves] of Map.groupBy(chosen, (move) => move.serviceId)) {
+    for (const [serviceId, serviceMoves] of Map.groupBy(selectedMoves, (move) => move.serviceId)) {
       const service = state.service.get(serviceId);
       if (service !== undefined) saveMoves(changeSet, service, serviceMoves, "");
     }
-    const result = { moves: chosen, stays: stays.map(({ service, reason }) => ({ service: service.name, reason })) };
+    const result = {
+      moves: selectedMoves,
+      stays: skippedServices.map(({ service, reason }) => ({ service: service.name, reason })),
+    };
     return changeSet.finish(result);
   };
 }
 
 /**
- * Spreads out one service whose tasks all run on one node. `reason` appears in the event. The result is false if
- * nothing moves, for example because the tasks have already moved.
+ * Spreads out one service whose tasks all run on one node. `reason` appears in the event, and `alone` marks the moves
+ * as automatic. The result is false if nothing moves, for example because the tasks have already moved.
  */
 export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: string): CommandOutcome<boolean> {
   const { state } = world;
@@ -52,7 +56,7 @@ export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: st
   return changeSet.finish(true);
 }
 
-function toMoveView(state: State, { task, nodeId, why }: RebalancePlan["moves"][number]): MoveView {
+function toMoveView(state: State, { task, nodeId, reason }: RebalancePlan["moves"][number]): MoveView {
   const service = state.service.get(task.serviceId);
   return {
     service: service?.name ?? task.serviceId,
@@ -62,7 +66,7 @@ function toMoveView(state: State, { task, nodeId, why }: RebalancePlan["moves"][
     from: state.node.get(task.nodeId ?? "")?.name ?? "",
     to: state.node.get(nodeId)?.name ?? nodeId,
     nodeId,
-    why,
+    why: reason,
   };
 }
 

@@ -8,13 +8,13 @@ import type { Service, Task } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * A shorter prefix is treated as a mistyped name. Four characters match a wrong record with a chance of one in 1.7
- * million.
+ * The minimum length of an ID prefix. A shorter text is treated as a mistyped name. Four characters match a wrong
+ * record with a chance of one in 1.7 million.
  */
 const MIN_PREFIX_LENGTH = 4;
 /** The maximum number of matches that are listed for an ambiguous prefix. */
 const MAX_LISTED_CANDIDATES = 8;
-/** If more stacks than this have a service of that name, they are not all suggested. */
+/** The maximum number of full names that are suggested for a short service name. */
 const MAX_SUGGESTIONS = 3;
 
 type Named = { readonly id: string; readonly name: string };
@@ -82,20 +82,20 @@ export function resolveService(state: State, ref: string, noun: "service" | "job
 }
 
 /**
- * Finds a task by ID, ID prefix or name (`shop_web.2`). If several have that name, prefers the newest that should be
- * running, then the newest.
+ * Finds a task by ID, ID prefix or name (`shop_web.2`). If several tasks have that name, those that should be running
+ * are preferred, and the newest is chosen.
  */
 export function resolveTask(state: State, ref: string): Task {
-  const exact = state.task.get(ref);
-  if (exact !== undefined) return exact;
-  const named = [...state.task.values()].filter((task) => taskName(task, state) === ref);
-  const [best] = named.sort(
+  const exactMatch = state.task.get(ref);
+  if (exactMatch !== undefined) return exactMatch;
+  const tasksWithName = [...state.task.values()].filter((task) => taskName(task, state) === ref);
+  const [bestMatch] = tasksWithName.sort(
     (a, b) =>
       Number(b.desired === "running") - Number(a.desired === "running") ||
       b.createdAtMs - a.createdAtMs ||
       (a.id < b.id ? -1 : 1),
   );
-  if (best !== undefined) return best;
+  if (bestMatch !== undefined) return bestMatch;
   const found = findByNameOrId(
     "task",
     [...state.task.values()]

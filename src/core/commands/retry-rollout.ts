@@ -9,27 +9,28 @@ import type { ChangeSet } from "./change-set.ts";
 
 /**
  * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
- * undefined if there is nothing to retry.
+ * undefined if there is nothing to retry. `service.asked` counts the user's requests, and `rollout.answered` counts
+ * those already handled.
  */
 export function retryFailedRollout(
   state: State,
   changeSet: ChangeSet,
   service: Service,
   nowMs: number,
-): { readonly next: Service; readonly failure: string } | undefined {
+): { readonly updatedService: Service; readonly failure: string } | undefined {
   const rollout = state.rollout.get(service.id);
   const { resumes, promotions } = service.asked ?? { resumes: 0, promotions: 0 };
   if (rollout?.toVersion !== service.version || rollout.force !== service.force || !isPausedByFailure(rollout))
     return undefined;
   if (resumes > (rollout.answered?.resumes ?? 0)) return undefined;
   const request = { paused: false, promotions, resumes: resumes + 1 };
-  const next = changeSet.replace("service", service, { ...service, asked: request, updatedAtMs: nowMs });
+  const updatedService = changeSet.replace("service", service, { ...service, asked: request, updatedAtMs: nowMs });
   changeSet.event({
     type: "service.rollout_resumed",
     subject: { kind: "service", id: service.id, name: service.name },
     message: `service ${service.name} rollout resumed: it was deployed again`,
   });
-  return { next, failure: rollout.message };
+  return { updatedService, failure: rollout.message };
 }
 
 /**

@@ -1,5 +1,6 @@
-// Defines the commands for a service's rollout: pause, resume, abort and promote. They save the request, and the
-// scheduler executes it. A request that does not apply fails with the reason. Pure.
+// Defines the commands for a service's rollout: pause, resume, abort and promote. They save the request in
+// `service.asked`. The scheduler executes it and counts the handled requests in `rollout.answered`. A request fails
+// with a reason if it is not possible in the rollout's state. Pure.
 
 import { isPaused, isInProgress, phaseOf, manualRollbackVersion } from "../facts/rollouts.ts";
 import { DavitError } from "../model/errors.ts";
@@ -12,7 +13,10 @@ import { checkIndex, ChangeSet } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { revertToVersion, serviceEvent, type ServiceRef } from "./services.ts";
 
-/** Pauses a rollout: task updates in progress finish, no new ones start. Throws `conflict` if there is nothing to pause. */
+/**
+ * Pauses a rollout. Task updates that have started will finish, but no new ones start. Throws `conflict` if there is
+ * nothing to pause.
+ */
 export function pauseRollout(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
     const { service, rollout } = findRollout(state, "pause", input);

@@ -19,7 +19,10 @@ export function ownerOfSecret(state: State, { name, stack }: Secret): string | u
   return servicesUsingSecret(state, name).some((service) => service.stack === stack) ? stack : undefined;
 }
 
-/** True if the volume's backups are encrypted with this secret, so they cannot be read without it. */
+/**
+ * True if the volume's backups are encrypted with this secret, so they cannot be read without it. `used` holds the
+ * settings with which the existing backups were made.
+ */
 export function isEncryptedWith(state: State, { id }: Volume, secret: string): boolean {
   return state.volumeBackup.get(id)?.used?.password === secret;
 }

@@ -17,51 +17,51 @@ import { specOf } from "./versions.ts";
 /**
  * Creates a shared secret. With `replace`, changes the value of an existing one and updates the services that use it.
  */
-export function putSecret(incoming: IncomingSecret, replace: boolean): Command<Secret> {
+export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<Secret> {
   return (state, context) => {
-    const { name } = incoming;
+    const { name } = newSecret;
     throwIfInvalid(`create secret ${name}`, validateSecretName(name, name));
     const existing = secretNamed(state, name);
     if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
-        hint: "change it where its Compose file says, and deploy the stack; or choose another name",
+        hint: "change it at the source named in its Compose file, and deploy the stack; or choose another name",
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
         hint: `to change its value, and update the services that have it: davit secret create --replace ${name}`,
       });
     const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, name));
-    if (existing !== undefined && existing.value !== incoming.value.id && encryptedVolumes.length > 0)
+    if (existing !== undefined && existing.value !== newSecret.value.id && encryptedVolumes.length > 0)
       throw new DavitError(
         "in_use",
-        `cannot change secret ${name}: backups of ${encryptedVolumes.map((volume) => volume.name).join(", ")} can be read with its present value only`,
+        `cannot change secret ${name}: backups of ${encryptedVolumes.map((volume) => volume.name).join(", ")} can only be read with its current value`,
         { hint: "create another secret, and name it as x-davit.backup.password with a new repository" },
       );
     const changeSet = new ChangeSet();
-    const step = storeSecret(state, incoming, undefined, context, changeSet);
+    const step = storeSecret(state, newSecret, undefined, context, changeSet);
     if (step.kind === "unchanged" && existing !== undefined) return unchanged(existing);
-    updateServices(state, incoming, context, changeSet);
+    updateServices(state, newSecret, context, changeSet);
     const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");
     return { ...outcome, result: (stored as { readonly record: Secret }).record };
   };
 }
 
-function updateServices(state: State, incoming: IncomingSecret, context: CommandContext, changeSet: ChangeSet): void {
-  const valueOf = secretValueLookup(state, [incoming]);
-  const users = servicesUsingSecret(state, incoming.name);
+function updateServices(state: State, newSecret: IncomingSecret, context: CommandContext, changeSet: ChangeSet): void {
+  const valueOf = secretValueLookup(state, [newSecret]);
+  const users = servicesUsingSecret(state, newSecret.name);
   throwIfInvalid(
-    `change secret ${incoming.name}`,
+    `change secret ${newSecret.name}`,
     users.flatMap((service) => validateSecretVariables(specOf(state, service), valueOf)),
   );
-  const reason = `secret ${incoming.name} changed`;
-  const changed = users.map((service) => {
+  const reason = `secret ${newSecret.name} changed`;
+  const updatedServices = users.map((service) => {
     const spec = withSecretValues(specOf(state, service), valueOf);
     const next = applySpec(state, changeSet, service, spec, { isNew: true, force: false, reason }, context);
     changeSet.event(serviceEvent("service.updated", next, reason));
     return next;
   });
-  restartDependents(state, changeSet, changed, context);
+  restartDependents(state, changeSet, updatedServices, context);
 }
 
 /** Removes a secret. Throws `in_use` while a service or a volume's backups use it. */

@@ -25,19 +25,19 @@ export function releaseAddress(changeSet: ChangeSet, { address }: Service): void
 export function createAddressAllocator(state: State): () => string {
   const [cluster] = state.cluster.values();
   const services = [...state.service.values()].filter(({ address }) => address !== undefined);
-  const newest = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);
-  const taken = new Set([...services.flatMap(({ address }) => address ?? []), ...state.freedAddress.keys()]);
-  let last = newest?.address;
+  const newestService = services.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1)).at(-1);
+  const usedAddresses = new Set([...services.flatMap(({ address }) => address ?? []), ...state.freedAddress.keys()]);
+  let lastAddress = newestService?.address;
   return () => {
-    invariant(cluster !== undefined, "a service is made in a cluster");
+    invariant(cluster !== undefined, "cannot allocate an address without a cluster record");
     const pool = cluster.addressPool;
-    const address = nextServiceAddress(parseCidr(pool), taken, last);
+    const address = nextServiceAddress(parseCidr(pool), usedAddresses, lastAddress);
     if (address === undefined)
       throw new DavitError("conflict", `cannot create a service: the address pool ${pool} has no free address`, {
         hint: "remove services that are not needed",
       });
-    taken.add(address);
-    last = address;
+    usedAddresses.add(address);
+    lastAddress = address;
     return address;
   };
 }

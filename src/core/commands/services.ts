@@ -23,7 +23,10 @@ import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
 /** `ref` is a name, ID or ID prefix. `ifMatch` is the index that the caller expects, if any. */
 export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | undefined };
 
-/** Sets the number of replicas. Throws `conflict` for a service that is not replicated. */
+/**
+ * Sets the number of replicas, and wakes a service that was scaled down while idle (`asleep`). Throws `conflict` for a
+ * service that is not replicated.
+ */
 export function scaleService(input: ServiceRef & { readonly replicas: number }): Command<Service> {
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "scale", input);
@@ -82,7 +85,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     const changeSet = new ChangeSet();
     if (differences.length === 0) {
       const retry = retryFailedRollout(state, changeSet, service, context.nowMs);
-      return retry === undefined ? unchanged(service) : changeSet.finish(retry.next);
+      return retry === undefined ? unchanged(service) : changeSet.finish(retry.updatedService);
     }
     const next = applySpec(
       state,
@@ -124,11 +127,11 @@ export function restartService(input: ServiceRef): Command<Service> {
 }
 
 /** Rolls a service back to an earlier version, by default the previous one. The number of replicas is kept. */
-export function rollbackService(input: ServiceRef & { readonly to?: number | undefined }): Command<Service> {
+export function rollbackService(input: ServiceRef & { readonly targetVersion?: number | undefined }): Command<Service> {
   return (state, context) => {
     const service = findServiceForUpdate(state, "roll back", input);
     const storedVersions = versionsOf(state, service.id).map((version) => version.version);
-    if (input.to === undefined && (service.isAutoRollback === true || service.isAborted === true)) {
+    if (input.targetVersion === undefined && (service.isAutoRollback === true || service.isAborted === true)) {
       const outcome = service.isAborted === true ? "was aborted" : "failed";
       throw new DavitError(
         "conflict",
@@ -136,39 +139,39 @@ export function rollbackService(input: ServiceRef & { readonly to?: number | und
         { hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to` },
       );
     }
-    const to = input.to ?? service.previousVersion;
-    if (to === undefined) {
+    const targetVersion = input.targetVersion ?? service.previousVersion;
+    if (targetVersion === undefined) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it has no previous version`, {
         hint: "change the Compose file and run davit deploy",
       });
     }
-    if (!storedVersions.includes(to)) {
-      throw new DavitError("not_found", `cannot roll back ${service.name}: there is no version ${to}`, {
+    if (!storedVersions.includes(targetVersion)) {
+      throw new DavitError("not_found", `cannot roll back ${service.name}: there is no version ${targetVersion}`, {
         hint: `available versions: ${storedVersions.join(", ")}`,
       });
     }
-    if (to === service.version) {
-      throw new DavitError("conflict", `cannot roll back ${service.name}: it already has version ${to}`, {
+    if (targetVersion === service.version) {
+      throw new DavitError("conflict", `cannot roll back ${service.name}: it already has version ${targetVersion}`, {
         hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to`,
       });
     }
-    return revertToVersion(state, service, to, context);
+    return revertToVersion(state, service, targetVersion, context);
   };
 }
 
-/** Switches the service to version `to` at a user's request. `isAbort` is true if this aborts a running rollout. */
+/** Switches the service to `targetVersion` at a user's request. `isAbort` is true if this aborts a running rollout. */
 export function revertToVersion(
   state: State,
   service: Service,
-  to: number,
+  targetVersion: number,
   context: CommandContext,
   isAbort = false,
 ): CommandOutcome<Service> {
-  const change = `version ${service.version} → ${to}${isAbort ? " (rollout aborted)" : ""}`;
+  const change = `version ${service.version} → ${targetVersion}${isAbort ? " (rollout aborted)" : ""}`;
   const changeSet = new ChangeSet();
   const next = changeSet.replace("service", service, {
     ...withoutLastChange(service),
-    version: to,
+    version: targetVersion,
     previousVersion: service.version,
     isRollback: true,
     ...(isAbort ? { isAborted: true } : {}),
@@ -180,9 +183,12 @@ export function revertToVersion(
   return changeSet.finish(next);
 }
 
-/** Returns the service without the fields that apply only to its last change. */
+/**
+ * Returns the service without the fields that apply only to its last change, such as the user's rollout requests
+ * (`asked`).
+ */
 export function withoutLastChange({
-  asked: _asked,
+  asked: _rolloutRequests,
   isAutoRollback: _isAuto,
   isAborted: _isAborted,
   ...rest
@@ -212,30 +218,32 @@ function findServiceForUpdate(state: State, verb: string, { ref, ifMatch }: Serv
 export function restartDependents(
   state: State,
   changeSet: ChangeSet,
-  changed: readonly Service[],
+  changedServices: readonly Service[],
   { nowMs }: { readonly nowMs: number },
 ): void {
-  const causes = changed.filter(({ stack, mode }) => stack !== undefined && !isJobMode(mode));
-  const stacks = new Set(causes.map(({ stack }) => stack));
+  const changedDependencies = changedServices.filter(({ stack, mode }) => stack !== undefined && !isJobMode(mode));
+  const stacks = new Set(changedDependencies.map(({ stack }) => stack));
   const others = [...state.service.values()].filter(
-    ({ stack, id }) => stacks.has(stack) && !changed.some((other) => other.id === id),
+    ({ stack, id }) => stacks.has(stack) && !changedServices.some((other) => other.id === id),
   );
   const names = dependentsToRestart(
     others.map((service) => specOf(state, service)),
-    new Set(causes.map(({ name }) => name)),
+    new Set(changedDependencies.map(({ name }) => name)),
   );
   for (const service of others.filter(({ name, mode }) => names.has(name) && !isJobMode(mode))) {
-    const reasons = causes.flatMap(({ name, stack }) => (stack === service.stack ? name : []));
-    const changeReason = `restarted with ${reasons.join(", ")}, which it depends on`;
+    const dependencyNames = changedDependencies.flatMap(({ name, stack }) => (stack === service.stack ? name : []));
+    const changeReason = `restarted with ${dependencyNames.join(", ")}, which it depends on`;
     const { force } = service;
-    const change = {
+    const restartedService = {
       ...withoutLastChange(service),
       force: force + 1,
       isRollback: false,
       changeReason,
       updatedAtMs: nowMs,
     };
-    changeSet.event(serviceEvent("service.restarted", changeSet.replace("service", service, change), changeReason));
+    changeSet.event(
+      serviceEvent("service.restarted", changeSet.replace("service", service, restartedService), changeReason),
+    );
   }
 }
 

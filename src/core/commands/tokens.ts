@@ -14,7 +14,7 @@ export const DEFAULT_TOKEN_LIFETIME_S = 90 * 86_400;
 export const MAX_TOKEN_LIFETIME_S = 10 * 366 * 86_400;
 /** Expired and revoked tokens stay listed for this long. Older ones are deleted when the next token is created. */
 const INACTIVE_TOKEN_RETENTION_MS = 30 * 86_400_000;
-/** Tokens are meant for people and pipelines, not for single requests. */
+/** The maximum number of active tokens. Tokens are meant for people and pipelines, not for single requests. */
 const MAX_TOKENS = 1_000;
 
 const TOKEN_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9 ._@-]{0,62}$/;
@@ -34,19 +34,19 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       });
     }
     const changeSet = new ChangeSet();
-    const active: UserToken[] = [];
+    const activeTokens: UserToken[] = [];
     for (const token of state.userToken.values()) {
       const endedAtMs = token.revokedAtMs ?? token.expiresAtMs;
-      if (endedAtMs > nowMs) active.push(token);
+      if (endedAtMs > nowMs) activeTokens.push(token);
       else if (endedAtMs + INACTIVE_TOKEN_RETENTION_MS < nowMs) changeSet.remove("userToken", token);
     }
-    if (active.some((token) => token.name === request.name)) {
+    if (activeTokens.some((token) => token.name === request.name)) {
       throw new DavitError("already_exists", `${prefix}: a token with this name exists`, {
         hint: `revoke it first (davit token revoke '${request.name}'), or choose another name`,
       });
     }
-    if (active.length >= MAX_TOKENS)
-      throw new DavitError("too_many", `${prefix}: there are ${active.length} tokens already`, {
+    if (activeTokens.length >= MAX_TOKENS)
+      throw new DavitError("too_many", `${prefix}: there are ${activeTokens.length} tokens already`, {
         hint: "revoke tokens that are not used: davit token ls",
       });
     const { name, role, stack } = request;

@@ -69,18 +69,18 @@ export function addVersion(
  * kept.
  */
 function versionsToDelete(state: State, service: Service, versions: readonly ServiceVersion[]): readonly string[] {
-  const excess = versions.length + 1 - VERSION_HISTORY_LIMIT;
-  if (excess <= 0) return [];
-  const needed = new Set<number | undefined>([
+  const excessCount = versions.length + 1 - VERSION_HISTORY_LIMIT;
+  if (excessCount <= 0) return [];
+  const neededVersions = new Set<number | undefined>([
     service.version,
     service.previousVersion,
     versions.findLast((version) => version.stable)?.version,
   ]);
   const rollout = state.rollout.get(service.id);
-  if (rollout !== undefined) needed.add(rollout.toVersion).add(rollout.fromVersion);
-  for (const task of state.task.values()) if (task.serviceId === service.id) needed.add(task.specVersion);
+  if (rollout !== undefined) neededVersions.add(rollout.toVersion).add(rollout.fromVersion);
+  for (const task of state.task.values()) if (task.serviceId === service.id) neededVersions.add(task.specVersion);
   return versions
-    .filter((version) => !needed.has(version.version))
-    .slice(0, excess)
+    .filter((version) => !neededVersions.has(version.version))
+    .slice(0, excessCount)
     .map((version) => version.id);
 }

@@ -42,7 +42,7 @@ export function unmetDependency(
 
 /**
  * Whether a task was already placed or a job run created. If so, the service does not wait again, even if the task's
- * node is gone.
+ * node is gone. A job's `made` field is the key of the last deployment that started a run.
  */
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return world.state.job.get(service.id)?.made === deploymentKey(service, version);
@@ -52,7 +52,7 @@ function hasVersionStarted(world: World, service: Service, version: ServiceVersi
   return tasks.some((task) => task.nodeId !== undefined && isCurrent(world.state, service, version, task));
 }
 
-/** Whether a service is being updated too. The update of a dependent service waits for it only in that case. */
+/** Whether a dependency is being updated too. During an update, a service waits only for such dependencies. */
 function isChanging(world: World, service: Service): boolean {
   if (isJobMode(service.mode)) return true;
   const rollout = world.state.rollout.get(service.id);
@@ -63,11 +63,13 @@ function isChanging(world: World, service: Service): boolean {
 function checkDependency(world: World, target: Service, dependency: Dependency): string | undefined {
   const version = world.state.serviceVersion.get(versionKey(target.id, target.version));
   if (version === undefined) return undefined;
-  const unmet = isJobMode(target.mode)
+  const unmetCondition = isJobMode(target.mode)
     ? checkJobDependency(world, target, version, dependency)
     : checkServiceDependency(world, target, version, dependency);
   // A service waits for an optional dependency that is starting, but not for one that has failed.
-  return unmet === undefined || (unmet.hasFailed && !dependency.required) ? undefined : unmet.reason;
+  return unmetCondition === undefined || (unmetCondition.hasFailed && !dependency.required)
+    ? undefined
+    : unmetCondition.reason;
 }
 
 type UnmetCondition = { readonly reason: string; readonly hasFailed: boolean };
@@ -84,16 +86,16 @@ function checkJobDependency(
   if (target.job?.suspended === true) return undefined;
   if (!runsAtDeploy)
     return (job?.succeeded ?? 0) > 0 ? undefined : { reason: "none of its runs has succeeded yet", hasFailed: false };
-  if (job?.made !== deploymentKey(target, version)) return { reason: "its run is still to be made", hasFailed: false };
+  if (job?.made !== deploymentKey(target, version)) return { reason: "its run has not started yet", hasFailed: false };
   const runs = runsOf(world, target).filter(({ state }) => state !== "skipped");
-  const last = runs.at(-1);
+  const lastRun = runs.at(-1);
   // After one successful run of this version, later failed runs do not matter.
   const deploymentRunNumber = runs.findLast(({ cause }) => cause === "deployed")?.number ?? 0;
   const isDone = runs.some(({ number, state }) => number >= deploymentRunNumber && state === "succeeded");
-  if (last === undefined || isDone || condition === "service_started") return undefined;
-  if (last.state === "running") return { reason: `its run ${last.number} is under way`, hasFailed: false };
-  const detail = last.message === "" ? "" : `: ${last.message}`;
-  return { reason: `its run ${last.number} ${last.state}${detail}`, hasFailed: true };
+  if (lastRun === undefined || isDone || condition === "service_started") return undefined;
+  if (lastRun.state === "running") return { reason: `its run ${lastRun.number} is under way`, hasFailed: false };
+  const detail = lastRun.message === "" ? "" : `: ${lastRun.message}`;
+  return { reason: `its run ${lastRun.number} ${lastRun.state}${detail}`, hasFailed: true };
 }
 
 function checkServiceDependency(
@@ -110,8 +112,8 @@ function checkServiceDependency(
   );
   const rollout = state.rollout.get(target.id);
   const isPaused = rollout?.state === "paused" || rollout?.state === "rollback_paused";
-  const failed = tasks.filter((task) => hasFailed(state.taskStatus.get(task.id)));
-  const isStuck = isPaused || (tasks.length > 0 && failed.length === tasks.length);
+  const failedTasks = tasks.filter((task) => hasFailed(state.taskStatus.get(task.id)));
+  const isStuck = isPaused || (tasks.length > 0 && failedTasks.length === tasks.length);
   switch (condition) {
     case "service_started": {
       const hasStarted = (task: Task): boolean =>

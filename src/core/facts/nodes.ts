@@ -20,7 +20,9 @@ export function isLost(world: World, nodeId: NodeId): boolean {
   return presence === "lost" || world.state.nodeStatus.get(nodeId)?.unseenSinceMs !== undefined;
 }
 
-/** Set while the node's agent reports that its container engine does not answer. */
+/**
+ * Returns the node's engine condition. It is set while the agent reports that the container engine is not responding.
+ */
 export function engineCondition(state: State, nodeId: NodeId | undefined): NodeCondition | undefined {
   return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;
 }
@@ -46,13 +48,13 @@ export function nodesBehind(world: World, generation: number): readonly Node[] {
  * count.
  */
 export function oldestAppliedGeneration(world: World): number {
-  const applied = [...world.state.node.keys()].map((id) => world.progress.get(asId(id))?.routesApplied ?? 0);
-  return Math.min(Infinity, ...applied);
+  const appliedGenerations = [...world.state.node.keys()].map((id) => world.progress.get(asId(id))?.routesApplied ?? 0);
+  return Math.min(Infinity, ...appliedGenerations);
 }
 
 /** Returns the cluster record. */
 export function clusterOf(state: State): Cluster {
   const [cluster] = state.cluster.values();
-  invariant(cluster !== undefined, "a state that has begun has a cluster");
+  invariant(cluster !== undefined, "an initialised state must have a cluster record");
   return cluster;
 }

@@ -12,7 +12,10 @@ export function mountedName({ volume, perReplica }: VolumeMount, slot: number): 
   return perReplica === true ? `${volume}.${slot}` : volume;
 }
 
-/** Returns the name that services use to mount a volume. */
+/**
+ * Returns the name that services use to mount a volume. For a per-replica volume, that is the name of its template
+ * (`replica.of`).
+ */
 export function declaredName({ name, replica }: Pick<Volume, "name" | "replica">): string {
   return replica?.of ?? name;
 }
@@ -30,8 +33,8 @@ export function volumesWithData(state: State): readonly Volume[] {
 }
 
 /** Whether one task can mount both volumes. Per-replica volumes must belong to the same slot. */
-export function canMountTogether({ replica: one }: Volume, { replica: other }: Volume): boolean {
-  return one === undefined || other === undefined || one.slot === other.slot;
+export function canMountTogether({ replica: firstReplica }: Volume, { replica: secondReplica }: Volume): boolean {
+  return firstReplica === undefined || secondReplica === undefined || firstReplica.slot === secondReplica.slot;
 }
 
 export type NewVolume = Omit<Volume, "id" | "index" | "createdAtMs">;
@@ -48,10 +51,10 @@ export function missingPerReplicaVolumes(
   if (perReplicaMounts.length === 0) return [];
   const byName = new Map([...volume.values()].map((existing) => [existing.name, existing]));
   return perReplicaMounts.flatMap((mount) => {
-    const declared = byName.get(mount.volume);
+    const templateVolume = byName.get(mount.volume);
     const name = mountedName(mount, slot);
-    if (declared === undefined || byName.has(name)) return [];
-    const { id: _id, index: _index, createdAtMs: _created, ...spec } = declared;
+    if (templateVolume === undefined || byName.has(name)) return [];
+    const { id: _id, index: _index, createdAtMs: _created, ...spec } = templateVolume;
     return [perReplicaVolumeFor(spec, slot)];
   });
 }

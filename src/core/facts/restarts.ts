@@ -1,6 +1,6 @@
-// Computes the restart backoff, and defines the hint for tasks that always exit successfully and were probably meant to
-// run once. The delay doubles, so a broken image costs little. It is capped at one minute, so a repaired dependency is
-// noticed soon. Pure.
+// Computes the restart backoff. The delay doubles, so a broken image costs little. It is capped at one minute, so a
+// repaired dependency is noticed soon. Also defines the hint for a task that keeps exiting successfully and was
+// probably meant to run once. Pure.
 
 /** The maximum delay between two attempts. */
 export const BACKOFF_MAX_MS = 60_000;
@@ -11,7 +11,7 @@ export function backoffMs(firstMs: number, failures: number): number {
   return Math.min(firstMs * 2 ** Math.min(failures - 1, 20), Math.max(BACKOFF_MAX_MS, firstMs));
 }
 
-/** The agent and commands that wait for tasks show this message. */
+/** The message for a task that exited successfully. Both the agent and the CLI show it. */
 export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
 export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
 

@@ -17,7 +17,10 @@ export function isPaused({ state }: Rollout): boolean {
   return state === "paused" || state === "rollback_paused";
 }
 
-/** Whether the rollout was paused by a failure or a missed deadline. Its version then gets no new tasks. */
+/**
+ * Whether the rollout was paused by a failure or a missed deadline, rather than by a user (`byHand`). Its version then
+ * gets no new tasks.
+ */
 export function isPausedByFailure(rollout: Rollout): boolean {
   return isPaused(rollout) && rollout.paused?.byHand !== true;
 }
@@ -28,7 +31,10 @@ export function phaseOf(rollout: Rollout): RolloutState {
   return rollout.paused?.from ?? (rollout.state === "paused" ? "updating" : "rolling_back");
 }
 
-/** Whether old and new tasks run side by side (canary or blue-green). */
+/**
+ * Whether old and new tasks run side by side. `trial` is the canary or blue-green preview phase. `switched` means that
+ * a blue-green update has moved traffic to the new tasks.
+ */
 export function runsBothVersions(rollout: Rollout | undefined): rollout is Rollout {
   if (rollout === undefined) return false;
   const phase = phaseOf(rollout);
@@ -113,10 +119,12 @@ export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): Ser
 export function manualRollbackVersion(state: State, serviceId: string, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
   const versionOf: VersionLookup = (version) => state.serviceVersion.get(versionKey(serviceId, version));
-  const from = versionOf(rollout.fromVersion);
+  const previousVersion = versionOf(rollout.fromVersion);
   const wasRolledOut =
-    from?.stable === true || from?.outcome?.state === "completed" || from?.outcome?.state === "rolled_back";
-  return wasRolledOut ? from : lastGoodVersion(versionOf, rollout);
+    previousVersion?.stable === true ||
+    previousVersion?.outcome?.state === "completed" ||
+    previousVersion?.outcome?.state === "rolled_back";
+  return wasRolledOut ? previousVersion : lastGoodVersion(versionOf, rollout);
 }
 
 /**
@@ -128,14 +136,18 @@ export function versionOutcomes(rollout: Rollout, atMs: number, state: State): r
     const version = state.serviceVersion.get(versionKey(rollout.id, number));
     return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, outcome } }];
   };
-  const previous = state.rollout.get(rollout.id);
+  const previousRollout = state.rollout.get(rollout.id);
   const { toVersion, message } = rollout;
   const isRollingBack = rollout.state === "rolling_back";
   const isSuperseded =
-    previous !== undefined && previous.toVersion !== toVersion && (isRollingBack || !isFinalState(previous.state));
+    previousRollout !== undefined &&
+    previousRollout.toVersion !== toVersion &&
+    (isRollingBack || !isFinalState(previousRollout.state));
   const reason = isRollingBack ? message : `version ${toVersion} took over from it`;
-  const superseded = isSuperseded ? putOutcome(previous.toVersion, { state: "superseded", message: reason, atMs }) : [];
-  return [...superseded, ...putOutcome(toVersion, { state: rollout.state, message, atMs })];
+  const supersededChanges = isSuperseded
+    ? putOutcome(previousRollout.toVersion, { state: "superseded", message: reason, atMs })
+    : [];
+  return [...supersededChanges, ...putOutcome(toVersion, { state: rollout.state, message, atMs })];
 }
 
 function isFinalState(state: RolloutState): boolean {

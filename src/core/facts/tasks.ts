@@ -1,7 +1,7 @@
 // Derives facts about one task: its name, and whether it is healthy, has failed, has terminated or still uses
-// resources. The planner, the API and sessions share these functions, so they agree. A task that must never run twice
-// has a task lease (`x-davit.on_lease_lost: stop`). The delay after which such a task has certainly stopped follows
-// Gray and Cheriton (1989), for clocks with bounded drift. Pure.
+// resources. The planner, the API and sessions share these functions, so they agree. Tasks with `x-davit.on_lease_lost:
+// stop` must never run twice, so they have a task lease. Their replacement delay allows for bounded clock drift (Gray
+// and Cheriton, 1989). Pure.
 
 import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
@@ -37,14 +37,17 @@ export function isOnlyPrepared({ onlyPrepare, startsAfter }: Task): boolean {
   return onlyPrepare === true && startsAfter === undefined;
 }
 
-/** Its node is lost, so its last status may be wrong. A stranded task counts too: its node can do as little for it. */
+/**
+ * Whether the task's node is lost, so that the task's last status may be wrong. Also true for a stranded task (see
+ * `isStranded`), because its node cannot restart it either.
+ */
 export function isOnLostNode(world: World, task: Task): boolean {
   return task.nodeId !== undefined && (isLost(world, task.nodeId) || isStranded(world, task));
 }
 
 /**
- * It does not work, and its connected node cannot start it, because the container engine does not answer. A task whose container still works
- * is not stranded. Neither is one that must never run twice: it waits for the engine.
+ * Whether the task is down and cannot be restarted because its node's container engine is not responding, although the
+ * node is connected. A task with a task lease is never stranded, because it must wait for the engine.
  */
 export function isStranded(world: World, task: Task): boolean {
   const { nodeId } = task;
@@ -54,7 +57,10 @@ export function isStranded(world: World, task: Task): boolean {
   return status?.state !== "running" || status.outage !== undefined;
 }
 
-/** The state for people. A task whose process is gone stays `running` in its status until the engine tells how it ended. */
+/**
+ * Returns the task state to display. If the process has exited while the engine is down, the stored state stays
+ * `running` until the engine reports the exit.
+ */
 export function shownState({ desired }: Task, { state, outage }: TaskStatus): TaskState {
   if (state !== "running" || outage !== "exited") return state;
   return desired === "running" ? "failed" : "shutdown";
@@ -91,7 +97,7 @@ export function hasFailed(status: TaskStatus | undefined): boolean {
   return (status?.state === "running" && status.healthy === false) || failedAttempts(status) > 0;
 }
 
-/** Whether the reason of a task says that its node cannot get the image. Agents report this only as text. */
+/** Whether a task's failure reason says that its node cannot get the image. Agents report this only as text. */
 export function isImageFailure(reason: string): boolean {
   return reason.startsWith("image ");
 }
@@ -122,12 +128,18 @@ export function hasExhaustedRetries(state: State, task: Task): boolean {
   return templateOf(state, task)?.restart.condition !== "none";
 }
 
-/** Whether the agent has yet to confirm the new limits of the task's running container. */
+/**
+ * Whether the agent has yet to confirm the new limits of the task's running container. `limitsOf` is the spec version
+ * whose limits the container has.
+ */
 export function isResizing(state: State, task: Task): boolean {
   return task.resize !== undefined && state.taskStatus.get(task.id)?.limitsOf !== task.specVersion;
 }
 
-/** Whether the engine rejected the new limits. The task is then still outdated. */
+/**
+ * Whether the engine rejected the new limits (`unresizedTo` is the rejected spec version). The task is then still
+ * outdated.
+ */
 export function isResizeRefused(state: State, task: Task): boolean {
   return task.resize !== undefined && state.taskStatus.get(task.id)?.unresizedTo === task.specVersion;
 }
@@ -196,9 +208,9 @@ export function isPresent(state: State, task: Task): boolean {
   return task.desired === "shutdown" && status !== undefined && !hasTerminated(status);
 }
 
-/** A shorter lease would stop tasks whenever a node reconnects. */
+/** The minimum task lease. A shorter lease would stop tasks whenever a node reconnects. */
 export const MIN_TASK_LEASE_MS = 10_000;
-/** A longer lease would delay the replacement of a dead node's tasks too much. */
+/** The maximum task lease. A longer lease would delay the replacement of a dead node's tasks too much. */
 export const MAX_TASK_LEASE_MS = 3_600_000;
 /** The maximum failover delay: one week. */
 export const MAX_REPLACE_AFTER_MS = 7 * 86_400_000;
@@ -214,8 +226,8 @@ export function taskLeaseMs({ onLeaseLost, leaseMs }: TaskTemplate): number | un
 }
 
 /**
- * Returns the time without a heartbeat after which no task of this template still runs on the node. Returns undefined
- * if the template has no task lease.
+ * Returns how long a node must be silent before its tasks of this template have certainly stopped. Returns undefined if
+ * the template has no task lease.
  */
 export function safeReplacementDelayMs(template: TaskTemplate): number | undefined {
   const leaseMs = taskLeaseMs(template);

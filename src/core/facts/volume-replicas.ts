@@ -7,16 +7,19 @@ import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 
 /** Returns the volume replica that includes this volume. */
-export function volumeReplicaOf({ volumeCopy }: State, id: VolumeId): VolumeReplica | undefined {
-  if (volumeCopy.size === 0) return undefined;
-  return volumeCopy.get(id) ?? [...volumeCopy.values()].find(({ volumeIds }) => volumeIds.includes(id));
+export function volumeReplicaOf({ volumeCopy: replicaRecords }: State, id: VolumeId): VolumeReplica | undefined {
+  if (replicaRecords.size === 0) return undefined;
+  return replicaRecords.get(id) ?? [...replicaRecords.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
-/** Returns the nodes that hold stale data of a volume. The node with the volume replica is excluded. */
+/**
+ * Returns the nodes that hold stale data of a volume (the pin's `old` list). The node with the volume replica is
+ * excluded.
+ */
 export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
-  const { old = [] } = state.volumePin.get(id) ?? {};
+  const { old: staleNodeIds = [] } = state.volumePin.get(id) ?? {};
   const replica = volumeReplicaOf(state, id);
-  return replica === undefined ? old : old.filter((nodeId) => nodeId !== replica.nodeId);
+  return replica === undefined ? staleNodeIds : staleNodeIds.filter((nodeId) => nodeId !== replica.nodeId);
 }
 
 /** Returns the node that currently holds the primary data of the replicated volumes. */

@@ -10,12 +10,15 @@ import { hasReleasedResources } from "./tasks.ts";
 /** A volume that no task may currently mount on these nodes. */
 export type LockedVolume = { readonly volume: string; readonly nodeIds: readonly NodeId[]; readonly reason: string };
 
-/** Returns the volumes that are locked while a transfer puts their data in place. */
+/**
+ * Returns the volumes that are locked while a transfer puts their data in place. The transfer's `isHeld` field marks
+ * the lock.
+ */
 export function lockedVolumes({ volumeTransfer, volume, node }: State): readonly LockedVolume[] {
   // Fast path: this runs for every placement, and most clusters have no transfers.
   if (volumeTransfer.size === 0) return [];
-  return [...volumeTransfer.values()].flatMap(({ volumeIds, from, to, isHeld }) =>
-    isHeld !== true
+  return [...volumeTransfer.values()].flatMap(({ volumeIds, from, to, isHeld: isLocked }) =>
+    isLocked !== true
       ? []
       : volumeIds.flatMap((id) => {
           const name = volume.get(id)?.name;
@@ -50,5 +53,5 @@ export function uncopyableReason(volume: VolumeSpec): string | undefined {
   if (driver !== "local") return `its driver ${driver} keeps the data`;
   if (!isPinnedVolume(volume)) return `it is on a server, which every node can reach`;
   const { device } = driverOpts;
-  return device === undefined ? undefined : `it stands for ${device} of its host`;
+  return device === undefined ? undefined : `it is backed by ${device} on its host`;
 }

@@ -4,7 +4,7 @@
 import type { Certificate } from "../model/certificate.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { type CertificateNeed, retryDelayMs } from "./plan-certificates.ts";
+import { type RequiredCertificate, retryDelayMs } from "./plan-certificates.ts";
 
 export type SealedCertificate = Pick<Certificate, "issuer" | "notBeforeMs" | "notAfterMs"> & {
   readonly sealedPem: string;
@@ -19,17 +19,17 @@ type CertificateChangeSet = {
 /** Records an issued or renewed certificate. */
 export function certificateIssued(
   state: State,
-  need: CertificateNeed,
-  sealed: SealedCertificate,
+  request: RequiredCertificate,
+  issuedCertificate: SealedCertificate,
 ): CertificateChangeSet {
-  const previous = state.certificate.get(need.name);
+  const existingRecord = state.certificate.get(request.name);
   // A user may have added their own certificate in the meantime.
-  if (previous?.source === "own") return { changes: [], events: [], result: undefined };
-  const record: Certificate = { ...emptyRecord(previous, need), ...sealed };
-  const message = `certificate ${need.name} ${previous?.sealedPem === undefined ? "issued" : "renewed"} by ${sealed.issuer ?? "its authority"}`;
+  if (existingRecord?.source === "own") return { changes: [], events: [], result: undefined };
+  const record: Certificate = { ...emptyRecord(existingRecord, request), ...issuedCertificate };
+  const message = `certificate ${request.name} ${existingRecord?.sealedPem === undefined ? "issued" : "renewed"} by ${issuedCertificate.issuer ?? "its authority"}`;
   return {
-    changes: [put(record)],
-    events: [event("certificate.issued", need.name, message)],
+    changes: [putChange(record)],
+    events: [certificateEvent("certificate.issued", request.name, message)],
     result: undefined,
   };
 }
@@ -38,28 +38,28 @@ export function certificateIssued(
 const MAX_RETRY_MS = 7 * 86_400_000;
 
 /**
- * Records a failed attempt. An existing certificate stays in use. The retry delay grows with each failure and is at
- * least `waitMs`, the delay that the server requested.
+ * Records a failed attempt, with its error in `trouble`. An existing certificate stays in use. The retry delay grows
+ * with each failure and is at least `waitMs`, the delay that the server requested.
  */
 export function certificateFailed(
   state: State,
-  need: CertificateNeed,
+  request: RequiredCertificate,
   reason: string,
   nowMs: number,
   waitMs = 0,
 ): CertificateChangeSet {
-  const previous = state.certificate.get(need.name);
-  if (previous?.source === "own") return { changes: [], events: [], result: undefined };
-  const failures = (previous?.failures ?? 0) + 1;
+  const existingRecord = state.certificate.get(request.name);
+  if (existingRecord?.source === "own") return { changes: [], events: [], result: undefined };
+  const failures = (existingRecord?.failures ?? 0) + 1;
   const record: Certificate = {
-    ...recordKeepingCertificate(previous, need),
+    ...recordKeepingCertificate(existingRecord, request),
     failures,
     trouble: reason,
     nextTryAtMs: nowMs + Math.max(retryDelayMs(failures), Math.min(waitMs, MAX_RETRY_MS)),
   };
   return {
-    changes: [put(record)],
-    events: [event("certificate.failed", need.name, `certificate ${need.name}: ${reason}`)],
+    changes: [putChange(record)],
+    events: [certificateEvent("certificate.failed", request.name, `certificate ${request.name}: ${reason}`)],
     result: undefined,
   };
 }
@@ -67,64 +67,70 @@ export function certificateFailed(
 /** Records a started ACME challenge, so that every node can answer the certificate authority. */
 export function challengeStarted(
   state: State,
-  need: CertificateNeed,
+  request: RequiredCertificate,
   { token, answer }: { readonly token: string; readonly answer: string },
 ): CertificateChangeSet {
-  const previous = state.certificate.get(need.name);
-  const { failures, trouble } = previous ?? {};
+  const existingRecord = state.certificate.get(request.name);
+  const { failures, trouble: lastError } = existingRecord ?? {};
   const record: Certificate = {
-    ...recordKeepingCertificate(previous, need),
+    ...recordKeepingCertificate(existingRecord, request),
     ...(failures === undefined ? {} : { failures }),
-    ...(trouble === undefined ? {} : { trouble }),
+    ...(lastError === undefined ? {} : { trouble: lastError }),
     challenges: [{ token, answer }],
   };
-  return { changes: [put(record)], events: [], result: undefined };
+  return { changes: [putChange(record)], events: [], result: undefined };
 }
 
 /** Removes certificates that no route uses any more. */
 export function certificatesRemoved(state: State, certificates: readonly Certificate[]): CertificateChangeSet {
-  const removable = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);
+  const removableCertificates = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);
   return {
-    changes: removable.map(({ id }) => ({ op: "delete", kind: "certificate", id })),
-    events: removable.map(({ id }) => event("certificate.removed", id, `certificate ${id} removed: no route needs it`)),
+    changes: removableCertificates.map(({ id }) => ({ op: "delete", kind: "certificate", id })),
+    events: removableCertificates.map(({ id }) =>
+      certificateEvent("certificate.removed", id, `certificate ${id} removed: no route needs it`),
+    ),
     result: undefined,
   };
 }
 
 /**
- * Classifies a certificate record as requested by a user ("asked"), supplied by a user ("own"), issued ("had") or not
- * yet issued ("wanted").
+ * Classifies a certificate record: a user requested its renewal (`isAsked`), a user supplied it, it has been issued, or
+ * it has not been issued yet.
  */
-export function classifyCertificate({ isAsked, source, sealedPem }: Certificate): "asked" | "own" | "had" | "wanted" {
-  if (isAsked === true) return "asked";
-  return source === "own" ? "own" : sealedPem === undefined ? "wanted" : "had";
+export function classifyCertificate({
+  isAsked: isRenewalRequested,
+  source,
+  sealedPem,
+}: Certificate): "renewalRequested" | "own" | "issued" | "pending" {
+  if (isRenewalRequested === true) return "renewalRequested";
+  return source === "own" ? "own" : sealedPem === undefined ? "pending" : "issued";
 }
 
-function emptyRecord(previous: Certificate | undefined, { name, source }: CertificateNeed): Certificate {
-  return { id: name, index: (previous?.index ?? 0) + 1, source, hosts: [name] };
+function emptyRecord(existingRecord: Certificate | undefined, { name, source }: RequiredCertificate): Certificate {
+  return { id: name, index: (existingRecord?.index ?? 0) + 1, source, hosts: [name] };
 }
 
 /**
  * Returns the next record, keeping the certificate in use and its source. A certificate from another source is better
  * than none.
  */
-function recordKeepingCertificate(previous: Certificate | undefined, need: CertificateNeed): Certificate {
-  if (previous?.sealedPem === undefined) return emptyRecord(previous, need);
+function recordKeepingCertificate(existingRecord: Certificate | undefined, request: RequiredCertificate): Certificate {
+  if (existingRecord?.sealedPem === undefined) return emptyRecord(existingRecord, request);
   const {
     challenges: _challenges,
-    isAsked: _isAsked,
+    isAsked: _isRenewalRequested,
     nextTryAtMs: _next,
     failures: _failures,
-    trouble: _trouble,
+    trouble: _lastError,
     ...rest
-  } = previous;
-  return { ...rest, index: previous.index + 1 };
+  } = existingRecord;
+  return { ...rest, index: existingRecord.index + 1 };
 }
 
-function put(record: Certificate): Change {
+function putChange(record: Certificate): Change {
   return { op: "put", kind: "certificate", record };
 }
 
-function event(type: string, name: string, message: string): EventDraft {
+function certificateEvent(type: string, name: string, message: string): EventDraft {
   return { type, subject: { kind: "certificate", id: name, name }, message };
 }

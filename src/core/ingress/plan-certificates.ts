@@ -5,13 +5,13 @@ import { type Certificate } from "../model/certificate.ts";
 import { isPublicName } from "../model/ingress.ts";
 import { type State, versionKey } from "../model/world.ts";
 
-export type CertificateNeed = { readonly name: string; readonly source: "acme" | "internal" };
+export type RequiredCertificate = { readonly name: string; readonly source: "acme" | "internal" };
 
 export type CertificatePlan = {
   /** Certificates to obtain, in order. Those from the cluster's own CA come first, because it issues them instantly. */
-  readonly toObtain: readonly CertificateNeed[];
+  readonly toObtain: readonly RequiredCertificate[];
   readonly toDelete: readonly Certificate[];
-  /** The time of the next check. If undefined, the next check follows a change. */
+  /** The time of the next check. If undefined, no check is needed until the state changes. */
   readonly nextCheckAtMs: number | undefined;
 };
 
@@ -25,24 +25,24 @@ const RETRY_DELAYS_MS = [1, 5, 15, 60, 240].map((minutes) => minutes * MINUTE_MS
 const RENEWAL_FRACTION = 2 / 3;
 const JITTER = 1 / 20;
 /**
- * The latest renewal point, regardless of the authority's suggestion. It leaves a tenth of the lifetime for failed
- * attempts.
+ * The fraction of its lifetime after which a certificate is renewed at the latest, whatever the authority suggests. It
+ * leaves a tenth of the lifetime for failed attempts.
  */
 const LATEST_RENEWAL_FRACTION = 9 / 10;
 
 /** Returns the certificates that routes need, by host name, excluding those supplied by users. */
-export function neededCertificates(state: State): ReadonlyMap<string, CertificateNeed> {
-  const needs = new Map<string, CertificateNeed>();
+export function neededCertificates(state: State): ReadonlyMap<string, RequiredCertificate> {
+  const requirements = new Map<string, RequiredCertificate>();
   for (const service of state.service.values()) {
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
     for (const { host, tls } of spec?.ingress ?? []) {
       if (tls !== "auto" && tls !== "internal") continue;
       const source = tls === "auto" && isPublicName(host) ? "acme" : "internal";
       // If two routes of one host request different sources, a public authority satisfies both.
-      if (needs.get(host)?.source !== "acme") needs.set(host, { name: host, source });
+      if (requirements.get(host)?.source !== "acme") requirements.set(host, { name: host, source });
     }
   }
-  return needs;
+  return requirements;
 }
 
 /** Returns the renewal window that the authority suggests for a certificate, if any. */
@@ -60,31 +60,36 @@ export function planCertificates(
   jitterOf: (name: string) => number,
   renewalWindowOf: RenewalWindowLookup = () => undefined,
 ): CertificatePlan {
-  const needs = neededCertificates(state);
-  const due: CertificateNeed[] = [];
+  const requirements = neededCertificates(state);
+  const dueCertificates: RequiredCertificate[] = [];
   let nextCheckAtMs: number | undefined;
-  for (const need of [...needs.values()].sort(bySourceThenName)) {
-    const record = state.certificate.get(need.name);
+  for (const requirement of [...requirements.values()].sort(bySourceThenName)) {
+    const record = state.certificate.get(requirement.name);
     if (record?.source === "own") continue;
-    const atMs = dueAt(record, need, jitterOf(need.name), renewalWindowOf);
-    if (atMs <= nowMs) due.push(need);
+    const atMs = dueAt(record, requirement, jitterOf(requirement.name), renewalWindowOf);
+    if (atMs <= nowMs) dueCertificates.push(requirement);
     else nextCheckAtMs = Math.min(nextCheckAtMs ?? atMs, atMs);
   }
-  const toDelete = [...state.certificate.values()].filter(({ id, source }) => source !== "own" && !needs.has(id));
-  return { toObtain: due, toDelete, nextCheckAtMs };
+  const toDelete = [...state.certificate.values()].filter(
+    ({ id, source }) => source !== "own" && !requirements.has(id),
+  );
+  return { toObtain: dueCertificates, toDelete, nextCheckAtMs };
 }
 
-/** Returns the time at which to obtain a certificate, in milliseconds. 0 means now. */
+/**
+ * Returns the time at which to obtain a certificate, in milliseconds. 0 means now. `isAsked` means that a user
+ * requested a renewal.
+ */
 function dueAt(
   record: Certificate | undefined,
-  need: CertificateNeed,
+  requirement: RequiredCertificate,
   jitter: number,
   renewalWindowOf: RenewalWindowLookup,
 ): number {
   if (record === undefined || record.isAsked === true) return 0;
   const retryMs = record.nextTryAtMs ?? 0;
   const { notBeforeMs, notAfterMs } = record;
-  if (record.source !== need.source || notBeforeMs === undefined || notAfterMs === undefined) return retryMs;
+  if (record.source !== requirement.source || notBeforeMs === undefined || notAfterMs === undefined) return retryMs;
   const renewalWindow = renewalWindowOf(record);
   const suggestedMs =
     renewalWindow === undefined
@@ -104,6 +109,6 @@ export function retryDelayMs(failures: number): number {
   return RETRY_DELAYS_MS[Math.min(failures, RETRY_DELAYS_MS.length) - 1] ?? MINUTE_MS;
 }
 
-function bySourceThenName(a: CertificateNeed, b: CertificateNeed): number {
+function bySourceThenName(a: RequiredCertificate, b: RequiredCertificate): number {
   return Number(a.source === "acme") - Number(b.source === "acme") || (a.name < b.name ? -1 : 1);
 }

@@ -1,27 +1,32 @@
-// Decides whether a coordinator may run the cluster when nodes refuse it. A node refuses a coordinator whose data lacks an epoch that the node has
-// accepted. Either the coordinator has old data, or the node followed an old coordinator; the majority of the nodes decides which. Pure.
+// Decides whether a coordinator may run the cluster when some nodes refuse it. A node refuses a coordinator that does
+// not know an epoch that the node has accepted. Then either the coordinator's data is outdated, or the node was
+// connected to an outdated coordinator. The majority of the nodes decides. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 
-/** A node's last answer to this start of the coordinator. A node that was never reached has none. */
-export type Answer = "accepts" | "refuses";
+/**
+ * A node's latest vote on this coordinator since the coordinator started. A node that was never reached has no vote.
+ */
+export type NodeVote = "accepts" | "refuses";
 
 export type Acceptance = {
   /** `undecided`: some nodes refuse, and neither side has a majority. */
   readonly verdict: "accepted" | "undecided" | "refused";
+  /** The number of voting nodes that accept the coordinator. */
   readonly accepting: number;
-  /** Names of the nodes that count and refuse, sorted. */
+  /** The sorted names of the voting nodes that refuse the coordinator. */
   readonly refusing: readonly string[];
+  /** The total number of voting nodes. */
   readonly counted: number;
 };
 
-/** Nodes that were confirmed dead do not count, unless there are no others. */
-export function judgeAcceptance(nodes: readonly Node[], answers: ReadonlyMap<NodeId, Answer>): Acceptance {
-  const alive = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
-  const voters = alive.length === 0 ? nodes : alive;
-  const accepting = voters.filter(({ id }) => answers.get(id) === "accepts").length;
-  const refusing = voters.flatMap(({ id, name }) => (answers.get(id) === "refuses" ? [name] : [])).toSorted();
+/** Counts the votes. Nodes that were confirmed dead do not vote, unless there are no other nodes. */
+export function evaluateAcceptance(nodes: readonly Node[], votes: ReadonlyMap<NodeId, NodeVote>): Acceptance {
+  const liveNodes = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
+  const voters = liveNodes.length === 0 ? nodes : liveNodes;
+  const accepting = voters.filter(({ id }) => votes.get(id) === "accepts").length;
+  const refusing = voters.flatMap(({ id, name }) => (votes.get(id) === "refuses" ? [name] : [])).toSorted();
   const counts = { accepting, refusing, counted: voters.length };
   if (refusing.length * 2 > voters.length) return { ...counts, verdict: "refused" };
   const isAccepted = refusing.length === 0 || accepting * 2 > voters.length;

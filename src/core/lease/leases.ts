@@ -92,31 +92,31 @@ function isStalled({ lastTickMs }: LeaseTable, bootMs: number): boolean {
 
 /**
  * Updates the presence of all nodes. Call it at least every HEARTBEAT_INTERVAL_MS: after a longer gap every node gets a
- * full lease again. `nodeIds` lists the nodes to track, in any order. `dead` holds the nodes that an operator confirmed
- * dead; they do not count as silent.
+ * full lease again. `nodeIds` lists the nodes to track, in any order. `deadNodeIds` holds the nodes that an operator
+ * confirmed dead; they do not count as silent.
  */
 export function tickLeases(
-  previous: LeaseTable,
+  previousTable: LeaseTable,
   nodeIds: Iterable<NodeId>,
-  dead: ReadonlySet<NodeId>,
+  deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
 ): LeaseTick {
-  const stalled = isStalled(previous, bootMs);
+  const stalled = isStalled(previousTable, bootMs);
   const nodes = new Map<NodeId, NodeLease>();
   for (const id of nodeIds) {
-    const lease = previous.nodes.get(id) ?? initialLease(bootMs);
+    const lease = previousTable.nodes.get(id) ?? initialLease(bootMs);
     nodes.set(id, stalled ? initialLease(bootMs) : lease);
   }
 
-  const failoverSuspended = areMostSilent(nodes, dead, bootMs);
-  if (previous.failoverSuspended && !failoverSuspended) renewSilent(nodes, bootMs);
+  const failoverSuspended = areMostSilent(nodes, deadNodeIds, bootMs);
+  if (previousTable.failoverSuspended && !failoverSuspended) renewSilentLeases(nodes, bootMs);
 
   const presence = new Map<NodeId, Presence>();
   const toProbe: NodeId[] = [];
   const connecting = new Set<NodeId>();
   for (const [id, lease] of nodes) {
     const silentMs = bootMs - lease.receivedMs;
-    if (lease.isConnecting === true && silentMs < LEASE_MS && !dead.has(id)) connecting.add(id);
+    if (lease.isConnecting === true && silentMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
     if (silentMs >= INDIRECT_PROBE_AFTER_MS && lease.indirectProbe === "none") {
       toProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending" });
@@ -127,8 +127,8 @@ export function tickLeases(
 }
 
 /**
- * Returns how long a node has been silent in milliseconds, or 0 for an unknown node. At most one tick interval counts
- * since the last tick, because a longer gap may be a stall in which no heartbeat could arrive.
+ * Returns how long a node has been silent in milliseconds, or 0 for an unknown node. The time since the last tick is
+ * capped at one tick interval, because a longer gap may be a stall in which no heartbeat could arrive.
  */
 export function silenceOf(
   { nodes, lastTickMs }: LeaseTable,
@@ -147,18 +147,22 @@ function presenceOf(lease: NodeLease, silentMs: number, failoverSuspended: boole
   return isProbePending ? "silent" : "lost";
 }
 
-function areMostSilent(nodes: ReadonlyMap<NodeId, NodeLease>, dead: ReadonlySet<NodeId>, bootMs: number): boolean {
-  let counted = 0;
-  let silent = 0;
+function areMostSilent(
+  nodes: ReadonlyMap<NodeId, NodeLease>,
+  deadNodeIds: ReadonlySet<NodeId>,
+  bootMs: number,
+): boolean {
+  let totalCount = 0;
+  let silentCount = 0;
   for (const [id, lease] of nodes) {
-    if (dead.has(id)) continue;
-    counted += 1;
-    if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) silent += 1;
+    if (deadNodeIds.has(id)) continue;
+    totalCount += 1;
+    if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) silentCount += 1;
   }
-  return silent * 2 > counted;
+  return silentCount * 2 > totalCount;
 }
 
-function renewSilent(nodes: Map<NodeId, NodeLease>, bootMs: number): void {
+function renewSilentLeases(nodes: Map<NodeId, NodeLease>, bootMs: number): void {
   for (const [id, lease] of nodes) {
     if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) nodes.set(id, initialLease(bootMs));
   }

@@ -13,7 +13,9 @@ export type PeerMeasurement = {
   readonly handshakeAgoS?: number;
   /** Whether the peer's host answers a ping outside the mesh. Absent if this could not be tried. */
   readonly hostAnswers?: boolean;
-  /** Small packets through the mesh: the number sent, the number that came back, and the median round-trip time. */
+  /**
+   * Small packets through the mesh: the number sent, the number of replies (`back`), and the median round-trip time.
+   */
   readonly small: { readonly sent: number; readonly back: number; readonly medianMs?: number };
   /** The same counts for the largest packets that the link supports. */
   readonly full: { readonly sent: number; readonly back: number; readonly bytes: number };
@@ -34,15 +36,15 @@ const MAX_TOLERATED_LOSS = 0.1;
 
 /** Rates the connection from a node to a peer, and describes any problem in one sentence. */
 export function evaluatePeer(from: string, measurement: PeerMeasurement): PeerEvaluation {
-  const { small, full, name } = measurement;
-  if (small.back === 0) return diagnoseUnreachablePeer(from, measurement);
-  if (full.back === 0)
+  const { small: smallPackets, full: largePackets, name } = measurement;
+  if (smallPackets.back === 0) return diagnoseUnreachablePeer(from, measurement);
+  if (largePackets.back === 0)
     return {
       verdict: "bad",
-      problem: `large packets (${full.bytes} bytes) from ${from} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
+      problem: `large packets (${largePackets.bytes} bytes) from ${from} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
       hint: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400, on both, and in their network configuration); the mesh follows within a minute`,
     };
-  const lossRate = 1 - small.back / small.sent;
+  const lossRate = 1 - smallPackets.back / smallPackets.sent;
   if (lossRate > MAX_TOLERATED_LOSS)
     return {
       verdict: "poor",
@@ -54,7 +56,7 @@ export function evaluatePeer(from: string, measurement: PeerMeasurement): PeerEv
 
 function diagnoseUnreachablePeer(
   from: string,
-  { name, endpoint, encryption, hasKey, handshakeAgoS, hostAnswers }: PeerMeasurement,
+  { name, endpoint, encryption, hasKey, handshakeAgoS, hostAnswers: respondsToPing }: PeerMeasurement,
 ): PeerEvaluation {
   const host = endpoint.replace(/:\d+$/, "");
   if (encryption === "wireguard" && !hasKey)
@@ -63,7 +65,7 @@ function diagnoseUnreachablePeer(
       problem: `${name} has not sent its WireGuard key yet`,
       hint: `see why: davit node ls, and \`journalctl -u davit-agent\` on ${name}`,
     };
-  if (hostAnswers === false)
+  if (respondsToPing === false)
     return {
       verdict: "bad",
       problem: `${name} does not answer ${from} at ${host}, neither through the mesh nor outside of it`,
@@ -72,7 +74,7 @@ function diagnoseUnreachablePeer(
   if (encryption === "wireguard" && handshakeAgoS === undefined)
     return {
       verdict: "bad",
-      problem: `there was never a WireGuard handshake between ${from} and ${name}: packets to UDP ${endpoint} are lost, or the answers`,
+      problem: `there was never a WireGuard handshake between ${from} and ${name}: packets to UDP ${endpoint} or their replies are lost`,
       hint: `open UDP port ${endpoint.split(":").at(-1) ?? ""} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
     };
   return {

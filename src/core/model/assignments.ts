@@ -16,7 +16,7 @@ export type TaskAssignment = {
   readonly specVersion: number;
   readonly templateHash: string;
   /**
-   * `running`: keep the task running. `shutdown`: stop it gracefully and keep the container's record. `remove`: delete
+   * `running`: keep the task running. `shutdown`: stop it gracefully and keep the stopped container. `remove`: delete
    * the task completely.
    */
   readonly desired: DesiredState;
@@ -72,7 +72,8 @@ export type VolumeAssignment = {
   readonly labels: Readonly<Record<string, string>>;
   readonly external: boolean;
   /**
-   * The volume was already used on this node. If it is missing, report an error instead of starting on an empty one.
+   * True if the volume was already used on this node. If it is missing, the agent reports an error instead of creating
+   * an empty volume.
    */
   readonly mustExist: boolean;
   /** The initial contents of a new volume, as the parts of a `FolderMount`. If absent, it starts empty. */
@@ -119,6 +120,8 @@ export type AssignmentsDelta = DocumentVersion & {
   readonly base?: DocumentVersion;
   /** Only in a full snapshot: the last reported status of each task, for an agent that has lost its state. */
   readonly known?: Readonly<Record<string, TaskStatus>>;
+  /** The sections to add or replace. */
   readonly put: Assignments["sections"];
+  /** The keys of the sections to delete. */
   readonly drop: readonly string[];
 };

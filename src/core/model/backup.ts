@@ -44,13 +44,15 @@ export function checkBackup(
         hint: `use davit ${manifest.davitVersion} or newer`,
       },
     );
-  const missing = [...new Set([...REQUIRED_FILES, ...Object.keys(manifest.files)])].filter(
+  const missingFiles = [...new Set([...REQUIRED_FILES, ...Object.keys(manifest.files)])].filter(
     (name) => !Object.hasOwn(actualFiles, name),
   );
-  if (missing.length > 0) throw invalidBackupError(`${missing.join(" and ")} missing`);
-  const changed = Object.entries(manifest.files).filter(([name, file]) => actualFiles[name]?.sha256 !== file.sha256);
-  if (changed.length > 0)
-    throw invalidBackupError(`${changed.map(([name]) => name).join(" and ")} was changed after the backup`);
+  if (missingFiles.length > 0) throw invalidBackupError(`${missingFiles.join(" and ")} missing`);
+  const changedFiles = Object.entries(manifest.files).filter(
+    ([name, file]) => actualFiles[name]?.sha256 !== file.sha256,
+  );
+  if (changedFiles.length > 0)
+    throw invalidBackupError(`${changedFiles.map(([name]) => name).join(" and ")} was changed after the backup`);
   return manifest;
 }
 

@@ -16,7 +16,9 @@ export type Certificate = {
   readonly issuer?: string;
   readonly notBeforeMs?: number;
   readonly notAfterMs?: number;
-  /** Pending HTTP-01 challenges, which the ACME server requests during validation. */
+  /**
+   * Pending HTTP-01 challenges. The ACME server requests `token` during validation, and `answer` is the response body.
+   */
   readonly challenges?: readonly { readonly token: string; readonly answer: string }[];
   /**
    * The number of consecutive failures to issue it. `trouble` is the last error, and `nextTryAtMs` the time of the next

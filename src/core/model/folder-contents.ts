@@ -1,6 +1,5 @@
 // Encodes a folder's files as one JSON text, which is sent to nodes like a config, in chunks if it is long. Permissions
-// are kept and symlinks are not followed. So no file outside the folder is included, and a dangling link also dangles
-// in the container. Pure.
+// are kept. Symlinks are stored as links and not followed, so no file outside the folder is included. Pure.
 
 import { canonicalJson } from "./canonical.ts";
 import { DavitError } from "./errors.ts";
@@ -14,7 +13,7 @@ export type FolderEntry =
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
 export const FOLDER_ROOT = ".";
-/** Larger folders belong in an image or a volume. */
+/** The maximum number of files in a folder. Larger folders belong in an image or a volume. */
 export const MAX_FOLDER_FILES = 200;
 export const MAX_FOLDER_BYTES = 1_048_576;
 /** Limit for the total of files, links and directories, including the folder itself. */
@@ -40,7 +39,7 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
     throw new DavitError("invalid_input", "cannot read a folder's files: they are damaged", { cause });
   }
   if (!Array.isArray(value) || value.length > MAX_FOLDER_ENTRIES || !value.every(isEntry))
-    throw new DavitError("invalid_input", "cannot read a folder's files: they are not what davit writes");
+    throw new DavitError("invalid_input", "cannot read a folder's files: their format is invalid");
   const entries = value.toSorted((a, b) => (a.path < b.path ? -1 : 1));
   const kinds = new Map(entries.map(({ path, kind }) => [path, kind]));
   const lacksParentDirectory = ({ path }: FolderEntry): boolean => {
@@ -50,7 +49,7 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
   if (kinds.size < entries.length || entries.some(lacksParentDirectory))
     throw new DavitError(
       "invalid_input",
-      "cannot read a folder's files: a path is there twice, or in something that is no folder",
+      "cannot read a folder's files: a path is duplicated, or its parent is not a directory",
     );
   return entries;
 }

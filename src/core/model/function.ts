@@ -2,7 +2,7 @@
 // service with a reserved image name. Its bundle is a folder that is deployed with the stack, so versions, rollbacks
 // and backups need no special handling. Pure.
 
-/** Nodes build this image themselves and never pull it from a registry. */
+/** The reserved image name of functions. Nodes build this image themselves and never pull it from a registry. */
 export const FUNCTION_IMAGE = "davit:function";
 export const FUNCTION_PORT = 8_080;
 /** The path of the bundle in the container. Each file in it is compressed with zstd and ends in COMPRESSED_SUFFIX. */
@@ -11,7 +11,10 @@ export const COMPRESSED_SUFFIX = ".zst";
 export const BUNDLE_MAIN = "function.mjs";
 /** Size limit for the code and its imported files, before compression and without the source map. */
 export const MAX_BUNDLE_BYTES = 5 * 1024 * 1024;
-/** Shorter than the ingress timeout of 60 s, so that the timeout appears in the function's log. */
+/**
+ * The default request timeout. It is shorter than the ingress timeout of 60 s, so that a timeout appears in the
+ * function's log.
+ */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 30_000;
 /** The job that calls the `scheduled` handler is named after the function, plus this suffix. */
 export const SCHEDULED_SUFFIX = "-scheduled";
@@ -33,7 +36,10 @@ export const RUNTIME_VARIABLES = {
   localPort: "DAVIT_FUNCTION_LOCAL_PORT",
 } as const;
 
-/** Increase this after a change in workers/agent/function that running functions should get. */
+/**
+ * The revision of the runtime's code in workers/agent/function. Increase it to roll out a change there to running
+ * functions.
+ */
 const RUNTIME_REVISION = 1;
 
 /** Identifies the runtime version. When it changes on the nodes, the tasks of all functions are replaced. */

@@ -1,5 +1,5 @@
-// Calculates the greatest common divisor, to reduce load-balancing weights. Only their ratio matters: 100 and 100 equal
-// 1 and 1. Pure.
+// Calculates the greatest common divisor, to reduce load-balancing weights. Only their ratio matters, so 100:100
+// becomes 1:1. Pure.
 
 /** Returns the greatest common divisor of all weights, or 1 if there are none. */
 export function greatestCommonDivisor(weights: readonly number[]): number {

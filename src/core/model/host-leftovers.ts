@@ -1,5 +1,6 @@
-// Defines the records of leftovers on hosts: the data and davit files of a removed node, and the data of a removed
-// volume that nodes could not delete yet. They let davit find the data again and report the leftovers. Data only.
+// Defines the records of data that is left on hosts: the data and davit files of a removed node, and the data of a
+// removed volume that nodes could not delete yet. With these records, davit can find that data again and report it.
+// Data only.
 
 import type { NodeId } from "./ids.ts";
 
@@ -13,6 +14,7 @@ export type RemovedNode = {
   readonly address: { readonly host: string; readonly port: number };
   /** Identifies the host if it returns. An OpenSSH public key line: "type base64". */
   readonly hostKey: string;
+  /** The SSH jump hosts on the way to the host. */
   readonly jump: readonly {
     readonly user: string;
     readonly host: string;
@@ -39,6 +41,7 @@ export type VolumeDeletion = {
   /** The nodes whose data is still to be deleted. Never empty. */
   readonly copies: readonly PendingDataDeletion[];
   readonly stack?: string;
+  /** When the deletion was requested. */
   readonly askedAtMs: number;
 };
 
@@ -52,7 +55,7 @@ export type PendingDataDeletion = {
 };
 
 /**
- * How long davit waits to clean up a host that was off when its node was removed. At boot, such a host would start
- * outdated containers.
+ * How long davit keeps trying to clean up a host that was offline when its node was removed. Without cleanup, such a
+ * host would start outdated containers at boot.
  */
 export const CLEANUP_TIMEOUT_MS = 30 * 86_400_000;

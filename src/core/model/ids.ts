@@ -14,7 +14,7 @@ export type TokenId = Id<"token">;
 
 const ALPHABET = "0123456789abcdefghijklmnopqrstuvwxyz";
 export const ID_LENGTH = 25;
-/** 17 bytes hold more than the 129 bits that 25 base-36 digits can represent. */
+/** The number of random bytes for one id. 17 bytes hold more than the 129 bits that 25 base-36 digits can represent. */
 export const ID_BYTES = 17;
 
 const ID_PATTERN = /^[0-9a-z]{25}$/;

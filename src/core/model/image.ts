@@ -2,18 +2,21 @@
 // may reassign that name. Services use its reference instead, which contains the manifest's digest and so always means
 // the same content. Pure.
 
-/** This host cannot exist (RFC 6761), so no engine ever pulls these images from a registry. */
+/**
+ * The prefix of references to stored images. This host cannot exist (RFC 6761), so no engine ever pulls these images
+ * from a registry.
+ */
 const CLUSTER_IMAGE_PREFIX = "davit.invalid/";
 /**
- * References contain 128 bits of the digest. That is enough to prevent forged content, and leaves room for the user's
- * tag.
+ * The number of hex digits of the digest in a reference (128 bits). That is enough to prevent forged content, and
+ * leaves room for the user's tag.
  */
 const DIGEST_CHARS = 32;
 const MAX_TAG_CHARS = 128;
 const REFERENCE_DIGEST_SUFFIX = /:[\w.-]+-([0-9a-f]{32})$/;
 
 export const DIGEST = /^sha256:[0-9a-f]{64}$/;
-/** Container engines accept only about half as many layers. */
+/** The maximum number of layers in an image. Container engines accept only about half as many. */
 export const MAX_LAYERS = 256;
 /** Limit for the uncompressed size. Images with large models are tens of GiB. */
 export const MAX_IMAGE_BYTES = 128 * 1024 ** 3;
@@ -113,8 +116,8 @@ export function totalBytes(blobs: readonly ImageBlob[]): number {
 export const MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
 
 /**
- * Builds the OCI manifest. Layers are uncompressed, so it is the same whichever engine saved the image. Changing any
- * byte of it changes the references.
+ * Builds the OCI manifest. Layers are uncompressed, so the manifest does not depend on which engine saved the image. Do
+ * not change its format: that would change all image references.
  */
 export function manifestOf({ config, layers }: ImageContent): string {
   const descriptor = (mediaType: string, { digest, sizeBytes }: ImageBlob): object => ({
@@ -131,6 +134,6 @@ export function manifestOf({ config, layers }: ImageContent): string {
 }
 
 function toPathComponent(text: string): string {
-  const valid = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, (run) => (/^([._]|__|-+)$/.test(run) ? run : "-"));
-  return valid.replace(/^[^a-z0-9]/, "x$&").replace(/[^a-z0-9]$/, "$&x");
+  const sanitized = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, (run) => (/^([._]|__|-+)$/.test(run) ? run : "-"));
+  return sanitized.replace(/^[^a-z0-9]/, "x$&").replace(/[^a-z0-9]$/, "$&x");
 }

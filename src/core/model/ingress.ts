@@ -9,7 +9,10 @@ export const DEFAULT_RESPONSE_TIMEOUT_MS = 60_000;
 export const DEFAULT_TUNNEL_TIMEOUT_MS = 3_600_000;
 /** Statuses that the proxy generates itself. Each can have a custom error page. */
 export const ERROR_PAGE_STATUSES: readonly string[] = ["400", "403", "408", "413", "429", "500", "502", "503", "504"];
-/** Pages are embedded in the proxy's configuration, so larger content such as a logo must be served elsewhere. */
+/**
+ * The maximum size of an error or maintenance page. Pages are embedded in the proxy's configuration, so larger content
+ * such as a logo must be served elsewhere.
+ */
 export const MAX_PAGE_BYTES = 8_192;
 export const MAX_ROUTES_PER_SERVICE = 100;
 
@@ -42,7 +45,7 @@ export function hostProblem(host: string): string | undefined {
     host.includes("*") &&
     (!host.startsWith("*.") || labels.length < 2 || labels.some((label) => label.includes("*")))
   )
-    return `'${truncated}' has a star that stands for more than the first label: write *.example.com`;
+    return `'${truncated}' has a * that is not exactly the first label: write *.example.com`;
   if (!labels.every((label) => LABEL.test(label)))
     return `'${truncated}' is not a host name: labels of a–z, 0–9 and -, at most 63 each, separated by dots`;
   return undefined;
@@ -53,7 +56,7 @@ export function pathProblem(path: string): string | undefined {
   const truncated = path.length > 60 ? `${path.slice(0, 60)}…` : path;
   if (path.length > 1_024) return `'${truncated}' has ${path.length} characters: at most 1024`;
   if (!path.startsWith("/")) return `'${truncated}' must begin with /`;
-  if (DOT_SEGMENT.test(path)) return `'${truncated}' has a dot segment: write the path that it stands for`;
+  if (DOT_SEGMENT.test(path)) return `'${truncated}' has a dot segment: write the resolved path`;
   return PATH.test(path)
     ? undefined
     : `'${truncated}' is not a path of letters, digits and -._~!$&()+,;=:@ without a query`;
@@ -69,7 +72,7 @@ const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 // eslint-disable-next-line no-control-regex -- the pattern must match control characters
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
 const DAY_MS = 86_400_000;
-/** The proxy stores timeouts as 31-bit milliseconds. */
+/** The maximum tunnel timeout. The proxy stores timeouts as 31-bit milliseconds. */
 const MAX_TUNNEL_MS = 24 * DAY_MS;
 
 /** Returns an error message for each invalid option of a route. */
@@ -96,8 +99,8 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
 }
 
 /**
- * The options allowed for TCP routes, which are routed by SNI. All other options apply to HTTP requests, which the
- * proxy does not read there.
+ * The options allowed for TCP routes, which are routed by SNI. All other options apply to HTTP requests, and the proxy
+ * does not parse those on a TCP route.
  */
 const TCP_OPTIONS: ReadonlySet<string> = new Set([
   "protocol",
@@ -189,8 +192,8 @@ export function certificateName({ host, tls }: Pick<IngressSpec, "host" | "tls">
  */
 export function withKnownPages(route: IngressSpec): IngressSpec {
   const pages = Object.entries(route.errorPages ?? {});
-  const known = pages.filter(([status]) => ERROR_PAGE_STATUSES.includes(status));
-  return known.length === pages.length ? route : { ...route, errorPages: Object.fromEntries(known) };
+  const supportedPages = pages.filter(([status]) => ERROR_PAGE_STATUSES.includes(status));
+  return supportedPages.length === pages.length ? route : { ...route, errorPages: Object.fromEntries(supportedPages) };
 }
 
 /**

@@ -8,8 +8,8 @@ export type { JobSchedule, JobSpec, ConcurrencyPolicy } from "../../contract/ser
 
 export const MAX_RUN_HISTORY = 100;
 /**
- * Counting of missed runs stops here, so this value means "at least this many". Each takes about 50 µs to calculate,
- * which delays heartbeats.
+ * The maximum number of missed runs that are counted, so this value means "at least this many". Each run takes about 50
+ * µs to calculate, which delays heartbeats.
  */
 export const MAX_MISSED_COUNT = 1_000;
 
@@ -60,12 +60,12 @@ export type JobState = {
   readonly succeeded: number;
   /** The last value of `Service.job.requested` that was handled. */
   readonly requested: number;
-  /** The force counter and task template for which the last deploy started a run. */
+  /** The deployment key (force counter and template hash) of the last deployment that started a run. */
   readonly made: string;
   /** Identifies the schedule from which `nextTickAtMs`, the next scheduled time, was calculated. */
   readonly scheduleKey: string;
   readonly nextTickAtMs?: number;
-  /** For each job that this one runs after: the number of its last successful run that triggered a run of this job. */
+  /** Maps each job in this job's `after` list to the number of its last successful run that triggered this job. */
   readonly followed: Readonly<Record<string, number>>;
 };
 

@@ -7,8 +7,8 @@ export type Move = {
   readonly taskId: TaskId;
   readonly nodeId: NodeId;
   /**
-   * Set for moves that davit starts itself. They wait until no other task of the service is changing, whatever the
-   * update policy allows.
+   * Set for moves that davit starts automatically. Such a move waits until no other task of the service is changing,
+   * even if the update policy allows parallel changes.
    */
   readonly alone?: true;
 };

@@ -1,9 +1,12 @@
-// Conditions of a node: problems that keep a connected node from working. The agent reports them with the node's facts. Each has a reason, a
-// remedy, an event when it starts and ends, and a metric. Pure.
+// Defines node conditions, which are problems that prevent a connected node from working. The agent reports them with
+// the node's facts. Each condition has a reason, a remedy, a metric, and events for its start and end. Pure.
 
 import type { WallMs } from "./ids.ts";
 
-/** `effect`: what davit does about it. `recovery`: the message of the event at its end. */
+/**
+ * The texts for each condition. `effect` is its consequence for the node, `remedy` is the advice for the user, and
+ * `recovery` is the event message when the condition ends.
+ */
 export const CONDITIONS = {
   engine: {
     effect: "the node takes no new tasks",
@@ -16,29 +19,29 @@ export type ConditionName = keyof typeof CONDITIONS;
 export const CONDITION_NAMES = Object.keys(CONDITIONS) as readonly ConditionName[];
 
 export type NodeCondition = {
-  /** "Docker does not answer" */
+  /** For example "Docker does not answer". */
   readonly reason: string;
-  /** When the coordinator first heard of it. Agents leave it out. */
+  /** When the condition was first reported. The coordinator sets this field, and agents omit it. */
   readonly sinceMs?: WallMs;
 };
 
-/** Contains only the conditions that are bad now. */
+/** A node's active conditions, by name. */
 export type NodeConditions = { readonly [Name in ConditionName]?: NodeCondition };
 
-/** The reason with its effect and remedy, for people. */
+/** Formats a condition's reason, effect and remedy as one message for users. */
 export function describeCondition(name: ConditionName, { reason }: NodeCondition): string {
   return `${reason}, so ${CONDITIONS[name].effect}; ${CONDITIONS[name].remedy}`;
 }
 
-/** The same conditions, each replaced by what `change` returns. */
+/** Applies `transform` to each condition and returns the results. */
 export function mapConditions(
   conditions: NodeConditions,
-  change: (condition: NodeCondition, name: ConditionName) => NodeCondition,
+  transform: (condition: NodeCondition, name: ConditionName) => NodeCondition,
 ): NodeConditions {
   return Object.fromEntries(
     CONDITION_NAMES.flatMap((name) => {
       const condition = conditions[name];
-      return condition === undefined ? [] : [[name, change(condition, name)]];
+      return condition === undefined ? [] : [[name, transform(condition, name)]];
     }),
   );
 }

@@ -1,5 +1,5 @@
-// Defines the report that a node sends to a coordinator restored from a backup, before it accepts that coordinator. The
-// node may have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
+// Defines the report that a node sends before it accepts a coordinator that was restored from a backup. The node may
+// have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
 
 import type { EpochChain } from "./lease.ts";
 import type { TaskStatus } from "./records.ts";

@@ -1,8 +1,7 @@
-// The records of the store, and so of the world in memory. Desired, assigned and observed state are separate records, each with one writer:
-//   Service, Node, Volume, Network, ...   the API's commands (desired)
-//   Rollout, Task                          the control loop (assigned)
-//   TaskStatus, NodeStatus                 the sessions with agents (observed)
-// `index` is on desired records only: it grows with each change of the desired record, never by observations (it is the ETag). Pure.
+// Defines the records of the store, which are also held in memory. Each kind of state has its own records and a single
+// writer. API commands write the desired state (Service, Node, Volume, Network and others). The control loop writes the
+// assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
+// records have an `index`. It increases with each change of the record and serves as the ETag. Pure.
 
 import type { TaskState } from "../../contract/constants.ts";
 import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
@@ -45,11 +44,11 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh on every node (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
-  /** The sorted function runtimes that the nodes had at the last comparison. */
+  /** The sorted function runtimes that the nodes reported when they were last checked. */
   readonly functionRuntimes?: readonly string[];
   /**
-   * Wall clock and boot clock of the coordinator's machine. Recorded at the first comparison after a boot, and after
-   * each jump of the wall clock.
+   * The wall clock and boot clock of the coordinator's machine. Recorded at the first clock check after a boot, and
+   * after each jump of the wall clock.
    */
   readonly clock?: { readonly bootId: string; readonly wallMs: WallMs; readonly bootMs: number };
 };
@@ -97,8 +96,8 @@ export type Service = {
   /** The ports that every node publishes for the service, allocated at deploy time. */
   readonly ports?: readonly PublishedPort[];
   /**
-   * The number of tasks while the service sleeps because it is idle. Absent while it is awake. The next change clears
-   * it.
+   * The reduced number of replicas while the service is scaled down because it is idle. Absent otherwise. The next
+   * change of the service clears it.
    */
   readonly asleep?: number;
   /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */
@@ -121,7 +120,7 @@ export type ServiceVersion = {
   readonly createdAtMs: WallMs;
   /** Set by the control loop when the version has converged and its monitor period has passed without a failure. */
   readonly stable: boolean;
-  /** Who created the version, and why (`reason`). Absent for versions from earlier releases. */
+  /** `by` is the user who created the version, and `reason` says why. Absent for versions from earlier releases. */
   readonly by?: string;
   readonly reason?: string;
   /** The state or result of the last rollout to this version. Written by the control loop. */
@@ -171,8 +170,8 @@ export type Task = {
    */
   readonly waiting?: string;
   /**
-   * Set if the task waits for another task of its slot to stop or for a service to start, and not for a node with
-   * capacity.
+   * Set if the task is waiting for another task of its slot to stop ("task") or for a dependency to start ("service").
+   * Absent if it only waits for a node with capacity.
    */
   readonly waitsFor?: "task" | "service";
   /** The task's address on the node's bridge. It stays the same across attempts and reboots. */
@@ -211,8 +210,8 @@ export type Task = {
    */
   readonly startsAfter?: readonly TaskId[];
   /**
-   * The task stops while no other task serves requests. It stays in the routes until it has stopped, and does not wait
-   * for open connections.
+   * Set if the task is stopping and no other task can serve requests. The task stays in the routes until it has
+   * stopped, and does not wait for open connections.
    */
   readonly isLastServing?: true;
   /** When `desired` changed from "running" to another state. */
@@ -247,7 +246,10 @@ export type TaskStatus = {
   /** The last lines of output, and the last health check response (`probeAnswer`). Set only after failures. */
   readonly lastOutput?: string;
   readonly probeAnswer?: string;
-  /** Of a running task, found while the engine did not answer: its process is gone, or its health check over the network fails. */
+  /**
+   * A failure of a running task that was detected while the engine was not responding: the process has exited, or its
+   * network health check fails.
+   */
   readonly outage?: "exited" | "unhealthy";
 };
 
@@ -289,6 +291,7 @@ export type Node = {
    * mesh port.
    */
   readonly meshEndpoint?: MeshEndpoint;
+  /** The resources that are reserved for the host and not given to tasks. */
   readonly reserved: ResourceAmounts;
   /**
    * Generic resources such as GPUs that the user declared, as a count or a list of ids. They override the resources
@@ -325,7 +328,7 @@ export type NodeStatus = {
   readonly platform: { readonly os: string; readonly arch: string };
   readonly kernel: string;
   readonly resources: ResourceAmounts;
-  /** When the node was last seen. Set only while it is lost. This is an observation, not a state. */
+  /** When the node was last seen. Set only while the node is lost. */
   readonly unseenSinceMs?: WallMs;
   /**
    * The last times the node was lost (at most 5), newest last. After two losses in ten minutes, the scheduler ranks it
@@ -343,7 +346,7 @@ export type NodeStatus = {
   readonly meshKey?: string;
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkTrouble?: string;
-  /** Absent when none is bad, and from agents that do not report them. */
+  /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
   readonly conditions?: NodeConditions;
 };
 
@@ -351,13 +354,16 @@ export type NodeStatus = {
 
 export type Volume = VolumeSpec & {
   /**
-   * Set for a per-replica volume: the base volume `of` and the replica's slot. The control loop writes it with the
-   * replica's first task.
+   * Set for a per-replica volume. `of` is the name of the declared volume, and `slot` is the replica's slot. The
+   * control loop creates the volume together with the replica's first task.
    */
   readonly replica?: { readonly of: string; readonly slot: number };
-  /** The stack whose file set `backup` and `copy`, if that stack does not own the volume. */
+  /**
+   * The stack whose Compose file set the backup settings (`backup`) and replica settings (`copy`), if that stack does
+   * not own the volume.
+   */
   readonly settingsStack?: string;
-  /** It holds the data that an import or a restore replaced in the volume with this name. */
+  /** Set if this volume holds data that an import or a restore replaced. It is the name of the original volume. */
   readonly replacedIn?: string;
   readonly id: VolumeId;
   readonly index: number;
@@ -388,7 +394,7 @@ export type IssuerKey = {
   readonly publicJwk: string;
   readonly sealedPrivateJwk: string;
   readonly createdAtMs: WallMs;
-  /** After this time the key signs nothing. It still verifies tokens until all that it signed have expired. */
+  /** After this time the key signs no new tokens. It still verifies existing tokens until they have all expired. */
   readonly retiredAtMs?: WallMs;
 };
 
@@ -461,8 +467,8 @@ export type AuditDraft = {
   readonly outcome: "ok" | "refused";
   readonly message: string;
   /**
-   * For refused requests: how many this entry combines, and the time of the first (`firstAtMs`). The entry's own time
-   * is that of the last.
+   * For refused requests: `count` is the number of requests that this entry combines, and `firstAtMs` is the time of
+   * the first request. The entry's own time is the time of the last request.
    */
   readonly count?: number;
   readonly firstAtMs?: WallMs;

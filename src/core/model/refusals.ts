@@ -18,30 +18,30 @@ export const MAX_SUBJECTS = 50;
 export const OTHER_SUBJECTS = "(others)";
 
 /** Merges a refusal into the matching entry, and returns the updated entry. */
-export function addRefusal(refusals: Refusals, added: Refusal): Refusal {
-  const actorRefusals = refusals.get(added.actor) ?? new Map<string, Refusal>();
-  refusals.set(added.actor, actorRefusals);
-  const isOverLimit = actorRefusals.size >= MAX_SUBJECTS && !actorRefusals.has(keyOf(added));
-  const entry = isOverLimit ? { ...added, subject: OTHER_SUBJECTS } : added;
-  const previous = actorRefusals.get(keyOf(entry));
+export function addRefusal(refusals: Refusals, newRefusal: Refusal): Refusal {
+  const actorRefusals = refusals.get(newRefusal.actor) ?? new Map<string, Refusal>();
+  refusals.set(newRefusal.actor, actorRefusals);
+  const isOverLimit = actorRefusals.size >= MAX_SUBJECTS && !actorRefusals.has(keyOf(newRefusal));
+  const entry = isOverLimit ? { ...newRefusal, subject: OTHER_SUBJECTS } : newRefusal;
+  const existingEntry = actorRefusals.get(keyOf(entry));
   const merged = {
     ...entry,
-    count: (previous?.count ?? 0) + entry.count,
-    firstAtMs: Math.min(previous?.firstAtMs ?? entry.firstAtMs, entry.firstAtMs),
-    lastAtMs: Math.max(previous?.lastAtMs ?? entry.lastAtMs, entry.lastAtMs),
+    count: (existingEntry?.count ?? 0) + entry.count,
+    firstAtMs: Math.min(existingEntry?.firstAtMs ?? entry.firstAtMs, entry.firstAtMs),
+    lastAtMs: Math.max(existingEntry?.lastAtMs ?? entry.lastAtMs, entry.lastAtMs),
   };
   actorRefusals.set(keyOf(entry), merged);
   return merged;
 }
 
 /**
- * Merges new refusals into the stored audit entries. Returns the sequence numbers of the entries to delete (`gone`),
- * and the entries to append in their place.
+ * Merges new refusals into the stored audit entries. Returns the sequence numbers of the entries to delete, and the
+ * entries to append in their place.
  */
 export function combineRefusals(
   storedEntries: readonly AuditEntry[],
-  added: readonly Refusal[],
-): { readonly gone: readonly number[]; readonly entries: readonly (AuditDraft & { readonly atMs: number })[] } {
+  newRefusals: readonly Refusal[],
+): { readonly replacedSeqs: readonly number[]; readonly entries: readonly (AuditDraft & { readonly atMs: number })[] } {
   const refusals: Refusals = new Map();
   const seqByKey = new Map<string, number>();
   for (const { seq, atMs, revision: _revision, outcome: _outcome, count, firstAtMs, ...entry } of storedEntries) {
@@ -53,10 +53,10 @@ export function combineRefusals(
     seqByKey.set(keyWithActor(refusal), seq);
   }
   const mergedByKey = new Map(
-    added.map((refusal) => addRefusal(refusals, refusal)).map((merged) => [keyWithActor(merged), merged]),
+    newRefusals.map((refusal) => addRefusal(refusals, refusal)).map((merged) => [keyWithActor(merged), merged]),
   );
   return {
-    gone: [...mergedByKey.keys()].flatMap((key) => seqByKey.get(key) ?? []),
+    replacedSeqs: [...mergedByKey.keys()].flatMap((key) => seqByKey.get(key) ?? []),
     entries: [...mergedByKey.values()].map(({ lastAtMs: atMs, ...refusal }) => ({
       ...refusal,
       outcome: "refused",

@@ -16,7 +16,7 @@ export type Rollout = {
   readonly startedAtMs: WallMs;
   readonly completedAtMs?: WallMs;
   readonly message: string;
-  /** The rollout waits for another service, which `message` names. */
+  /** Set while the rollout is blocked by a dependency. `message` names that service. */
   readonly isHeld?: true;
   /** When the last batch became healthy. The next batch starts `delayMs` later. */
   readonly batchDoneAtMs?: WallMs;
@@ -29,8 +29,8 @@ export type Rollout = {
   /** The number of unhealthy tasks when the rollout completed. Absent means 0. */
   readonly unhealthy?: number;
   /**
-   * The highest number of updated slots so far (`done`), the total (`of`), and when that number was reached. The
-   * progress deadline counts from that time.
+   * `done` is the highest number of updated slots so far, `of` is the total number of slots, and `atMs` is when `done`
+   * last increased. The progress deadline is measured from `atMs`.
    */
   readonly progress?: { readonly done: number; readonly of: number; readonly atMs: WallMs };
   /** Since when all canary or blue-green preview tasks have been continuously healthy. */

@@ -48,9 +48,10 @@ export type MeshNode = {
 };
 
 /**
- * Whether an endpoint gets new connections. `in`: it does. `waiting`: it is not ready, or its node is lost and other
- * endpoints are ready; its own node may still report it as ready. `out`: it is deregistered or has ended, and no node
- * may report it as ready. It stays listed as a member of its networks until its address is released.
+ * Whether an endpoint is in the load-balancing rotation. `in`: it gets new connections. `waiting`: it gets none,
+ * because it is not ready, or because its node is lost and other endpoints are ready. Its own node may still report it
+ * as ready. `out`: it is deregistered or has ended, and no node may report it as ready. An `out` endpoint stays a
+ * member of its networks until its address is released.
  */
 export type EndpointState = "in" | "waiting" | "out";
 
@@ -62,6 +63,7 @@ export type Endpoint = {
   readonly slot: number;
   /** The share of new connections relative to the service's other endpoints, 0–100. An endpoint with 0 gets none. */
   readonly weight: number;
+  /** The endpoint's load-balancing state. */
   readonly standing: EndpointState;
 };
 
@@ -83,8 +85,8 @@ export type ServiceRoutes = {
   /** The virtual IP address. Absent with `endpoint_mode: dnsrr`. */
   readonly address?: string;
   /**
-   * How an endpoint is chosen for a new connection: `random` is weighted, and `client` always picks the same one for a
-   * client address.
+   * How an endpoint is chosen for a new connection: `random` is weighted, and `client` always picks the same endpoint
+   * for a client address.
    */
   readonly balance: "random" | "client";
   /** The networks of the service's tasks, by full name, with the service's aliases in each. */
@@ -146,6 +148,7 @@ export type CertificateRoutes = {
  */
 export type ChallengeRoutes = {
   readonly kind: "challenge";
+  /** The response body (`answer`) for each challenge token. */
   readonly answers: readonly { readonly token: string; readonly answer: string }[];
 };
 
@@ -171,6 +174,8 @@ export type Routes = {
  */
 export type RoutesDelta = DocumentVersion & {
   readonly base?: DocumentVersion;
+  /** The sections to add or replace. */
   readonly put: Routes["sections"];
+  /** The keys of the sections to delete. */
   readonly drop: readonly string[];
 };

@@ -3,15 +3,15 @@
 import type { Service } from "./records.ts";
 
 export const MIN_IDLE_MS = 10_000;
-/** Limited because every agent keeps a listener for each port that wakes a service. */
+/** The maximum number of ports that can wake a service. Every agent keeps a listener for each such port. */
 export const MAX_WAKE_PORTS = 20;
 
 /**
- * Returns the configured number of replicas, or fewer while the service sleeps. Returns undefined if the service is not
- * replicated.
+ * Returns the configured number of replicas, or the reduced number (`asleep`) while the service sleeps. Returns
+ * undefined if the service is not replicated.
  */
-export function desiredReplicas({ mode, asleep }: Pick<Service, "mode" | "asleep">): number | undefined {
-  return mode.kind === "replicated" ? Math.min(asleep ?? mode.replicas, mode.replicas) : undefined;
+export function desiredReplicas({ mode, asleep: idleReplicas }: Pick<Service, "mode" | "asleep">): number | undefined {
+  return mode.kind === "replicated" ? Math.min(idleReplicas ?? mode.replicas, mode.replicas) : undefined;
 }
 
 /** Returns the service without its `asleep` field. */

@@ -45,7 +45,7 @@ export const NODE_SUBNET_BITS = 24;
 
 /** Service addresses use the last 1/2^3 (one eighth) of the pool. */
 const SERVICE_SHARE_BITS = 3;
-/** A node's number must fit in one byte, because firewall marks and link addresses are derived from it. */
+/** The highest node number. It must fit in one byte, because firewall marks and link addresses are derived from it. */
 const MAX_NODE_NUMBER = 254;
 
 /**
@@ -87,33 +87,33 @@ export function meshAddress(pool: Cidr, subnet: string): string {
 }
 
 /** Returns the first free subnet after subnet 0, or undefined if the pool is exhausted. */
-export function nextSubnet(pool: Cidr, taken: ReadonlySet<string>): string | undefined {
+export function nextSubnet(pool: Cidr, usedSubnets: ReadonlySet<string>): string | undefined {
   const size = 2 ** (32 - NODE_SUBNET_BITS);
   for (let index = 1; index <= lastNodeNumber(pool); index++) {
     const subnet = renderCidr({ base: pool.base + index * size, bits: NODE_SUBNET_BITS });
-    if (!taken.has(subnet)) return subnet;
+    if (!usedSubnets.has(subnet)) return subnet;
   }
   return undefined;
 }
 
 /**
- * Returns the first free service address after `last`, wrapping around at the end of the range. Returns undefined if
- * all are in use.
+ * Returns the first free service address after `lastAddress`, wrapping around at the end of the range. Returns
+ * undefined if all are in use.
  */
 export function nextServiceAddress(
   pool: Cidr,
-  taken: ReadonlySet<string>,
-  last: string | undefined,
+  usedAddresses: ReadonlySet<string>,
+  lastAddress: string | undefined,
 ): string | undefined {
   const { base, bits } = servicePool(pool);
   const size = 2 ** (32 - bits);
   // the loop skips the network address and the broadcast address
-  const startOffset = last === undefined ? 0 : parseCidr(`${last}/32`).base - base;
+  const startOffset = lastAddress === undefined ? 0 : parseCidr(`${lastAddress}/32`).base - base;
   for (let step = 1; step <= size; step++) {
     const offset = (startOffset + step) % size;
     if (offset === 0 || offset === size - 1) continue;
     const address = renderAddress(base + offset);
-    if (!taken.has(address)) return address;
+    if (!usedAddresses.has(address)) return address;
   }
   return undefined;
 }

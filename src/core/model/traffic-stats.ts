@@ -8,9 +8,14 @@ export type { TrafficStats } from "../../contract/ingress.ts";
 /** The counters that only increase while the service has routes on the node. */
 export type TrafficCounts = Omit<TrafficStats, "open" | "firstByteMs" | "tookMs">;
 
-/** One node's traffic statistics, by service. */
+/** One node's traffic statistics (`figures`), by service. */
 export type NodeTrafficStats = readonly { readonly serviceId: string; readonly figures: TrafficStats }[];
 
+/**
+ * All-zero statistics. `answers` counts responses by status class ("2" is 2xx), `unreached` counts requests that
+ * reached no container, `broken` counts incomplete or invalid responses, `open` is the number of open requests or
+ * connections, and `tookMs` is the mean total response time.
+ */
 export const NO_TRAFFIC: TrafficStats = {
   answers: { "1": 0, "2": 0, "3": 0, "4": 0, "5": 0 },
   requests: 0,
@@ -27,28 +32,31 @@ export const NO_TRAFFIC: TrafficStats = {
 
 /** Adds two sets of counters. */
 export function addCounts(a: TrafficCounts, b: TrafficCounts): TrafficCounts {
-  return combineCounts(a, b, (one, other) => one + other);
+  return combineCounts(a, b, (left, right) => left + right);
 }
 
 /**
  * Returns the increase since `before`. If the counters are lower than before, they were reset, and their whole value is
  * the increase.
  */
-export function countsSince(now: TrafficCounts, before: TrafficCounts): TrafficCounts {
-  const wasReset = now.requests < before.requests || now.bytesIn < before.bytesIn || now.bytesOut < before.bytesOut;
-  return wasReset ? now : combineCounts(now, before, (one, other) => Math.max(0, one - other));
+export function countsSince(currentCounts: TrafficCounts, before: TrafficCounts): TrafficCounts {
+  const wasReset =
+    currentCounts.requests < before.requests ||
+    currentCounts.bytesIn < before.bytesIn ||
+    currentCounts.bytesOut < before.bytesOut;
+  return wasReset ? currentCounts : combineCounts(currentCounts, before, (left, right) => Math.max(0, left - right));
 }
 
 /** Combines the statistics of several nodes or backends: sums the counters and weights the mean times by requests. */
-export function sumTrafficStats(all: readonly TrafficStats[]): TrafficStats {
-  const totalRequests = all.reduce((sum, { requests }) => sum + requests, 0);
+export function sumTrafficStats(statsList: readonly TrafficStats[]): TrafficStats {
+  const totalRequests = statsList.reduce((sum, { requests }) => sum + requests, 0);
   const mean = (select: (stats: TrafficStats) => number): number =>
     totalRequests === 0
       ? 0
-      : Math.round(all.reduce((sum, stats) => sum + select(stats) * stats.requests, 0) / totalRequests);
+      : Math.round(statsList.reduce((sum, stats) => sum + select(stats) * stats.requests, 0) / totalRequests);
   return {
-    ...all.reduce<TrafficCounts>(addCounts, NO_TRAFFIC),
-    open: all.reduce((sum, { open }) => sum + open, 0),
+    ...statsList.reduce<TrafficCounts>(addCounts, NO_TRAFFIC),
+    open: statsList.reduce((sum, { open }) => sum + open, 0),
     firstByteMs: mean(({ firstByteMs }) => firstByteMs),
     tookMs: mean(({ tookMs }) => tookMs),
   };

@@ -22,7 +22,7 @@ export type BackupRun = {
   /** The number of failed attempts. `message` is the last error, or the reason for waiting. */
   readonly failures?: number;
   readonly message?: string;
-  /** The overdue event was sent. */
+  /** Set once the overdue event has been emitted. */
   readonly isOverdue?: true;
 };
 
@@ -47,11 +47,12 @@ export type VolumeBackup = {
   /** The repository that a user named in a command. A repository in the Compose file takes precedence. */
   readonly repository?: string;
   /**
-   * The repository that already holds backups, and the secret with its password. From then on the repository must
-   * exist; davit does not create it again.
+   * The settings with which the existing backups were made: the repository and the secret with its password. Once this
+   * is set, the repository must exist, and davit does not create it again.
    */
   readonly used?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
+  /** The last successful backup. */
   readonly last?: { readonly atMs: number; readonly snapshot: string; readonly bytes: number };
   /** From the start of the first to the end of the last backup try that has failed since `last`. */
   readonly failedSpan?: TimeSpan;
@@ -61,5 +62,6 @@ export type VolumeBackup = {
   readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */
   readonly failed?: Readonly<Partial<Record<BackupOperation, { readonly atMs: number; readonly message: string }>>>;
+  /** The next scheduled backup and verification. */
   readonly due?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

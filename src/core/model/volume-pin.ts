@@ -9,17 +9,18 @@ import type { NodeId, VolumeId } from "./ids.ts";
  */
 export type VolumePin = {
   readonly id: VolumeId;
-  /** May include a removed node whose host still has the data. */
+  /** The nodes that the volume is pinned to. May include a removed node whose host still has the data. */
   readonly nodeIds: readonly NodeId[];
   /**
-   * Nodes on which a task has run with the volume. The volume must exist there: no task starts on an empty replacement.
+   * The nodes where the volume was created, because a task has run with it there. If the volume is missing on such a
+   * node, tasks fail instead of starting with an empty volume.
    */
   readonly madeOn?: readonly NodeId[];
   /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
   readonly old?: readonly NodeId[];
   /**
-   * Set after a user abandoned data of the volume. Tasks that have ended then no longer prove that the current data
-   * exists.
+   * Set after earlier data of the volume was abandoned or moved. From then on, tasks that have ended are not evidence
+   * that the current data exists.
    */
   readonly isRenewed?: true;
 };

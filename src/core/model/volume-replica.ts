@@ -9,8 +9,8 @@ export const DEFAULT_REPLICA_SYNC_INTERVAL_MS = 300_000;
 export type VolumeReplica = {
   readonly id: VolumeId;
   /**
-   * Volumes that one service mounts are copied at the same point in time, because the service needs them to be
-   * consistent.
+   * The replicated volumes. Volumes that one service mounts are copied at the same point in time, because the service
+   * needs them to be consistent.
    */
   readonly volumeIds: readonly VolumeId[];
   /** The node that stores the replica. */

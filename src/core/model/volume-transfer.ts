@@ -3,7 +3,8 @@
 import type { Id, NodeId, VolumeId } from "./ids.ts";
 
 /**
- * Stored until the data is in place, so that a restarted coordinator continues the transfer. Key: the transfer's id.
+ * A transfer in progress. It is stored until the data is in place, so that a restarted coordinator continues it. Key:
+ * the transfer's id.
  */
 export type VolumeTransfer = {
   readonly id: Id<"volumeTransfer">;
@@ -14,14 +15,14 @@ export type VolumeTransfer = {
   readonly to: NodeId;
   readonly startedAtMs: number;
   /**
-   * If set, no task may use the volumes until the data is in place. Otherwise their services keep running while most of
-   * the data is copied.
+   * Set while the volumes are locked: no task may use them until the data is in place. Before that, their services keep
+   * running while most of the data is copied.
    */
   readonly isHeld?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
   /** How many tries have failed. Absent: none. */
   readonly failedTries?: number;
-  /** How many tries failed while the services were stopped. Absent: none. */
+  /** The number of cutovers that failed after the services had been stopped. Absent means 0. */
   readonly failedStops?: number;
 };

@@ -35,12 +35,14 @@ export type NodeMetrics = {
 export type NodeProgress = {
   /** A planned stop of a task waits until nodes have applied the routes without it. */
   readonly routesApplied: number;
+  /** The generation of assignments that the node has applied. */
   readonly workApplied: number;
 };
 
 export type World = {
   readonly state: State;
   readonly presence: ReadonlyMap<NodeId, Presence>;
+  /** The latest metrics of each node. */
   readonly measured: ReadonlyMap<NodeId, NodeMetrics>;
   readonly progress: ReadonlyMap<NodeId, NodeProgress>;
   /**

@@ -10,7 +10,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { templateKeyOf, type NodeUsage, type PinnedVolume } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
-/** A node ranks last for a version after this many failed attempts within the window below. */
+/** A node ranks last for a version after this many failed attempts within FAILURE_WINDOW_MS. */
 const FAILURE_THRESHOLD = 3;
 const FAILURE_WINDOW_MS = 600_000;
 
@@ -38,19 +38,22 @@ export class ClusterUsage {
   #tasksByVersion: ReadonlyMap<string, readonly Task[]> | undefined;
   #tasksByNode: ReadonlyMap<NodeId | undefined, readonly Task[]> | undefined;
   /** The cached ranking for the last placed task. The next task usually has the same template. */
-  ranked: RankedNodes | undefined;
+  cachedRanking: RankedNodes | undefined;
   /** Nodes whose allocations changed since the last ranking. The code that updates the ranking clears this set. */
-  readonly changed = new Set<NodeUsage>();
+  readonly changedNodes = new Set<NodeUsage>();
 
-  /** `hasRoutes` means that nodes route by address, so an address is free only after all nodes have dropped it. */
+  /**
+   * `hasRoutes` means that nodes route by address, so an address is free only after all nodes have dropped it. A volume
+   * pin's `old` field lists the nodes with stale data.
+   */
   constructor(state: State, hasRoutes: boolean) {
     this.#state = state;
     this.#hasRoutes = hasRoutes;
     for (const node of state.node.values()) this.#usages.set(node.id, emptyUsage(node, state.nodeStatus.get(node.id)));
     for (const volume of state.volume.values()) {
       if (!isPinnedVolume(volume) || volume.perReplica === true) continue;
-      const { nodeIds = [], old = [] } = state.volumePin.get(volume.id) ?? {};
-      this.#pins.set(volume.name, { volume, nodeIds, old });
+      const { nodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+      this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds });
     }
     for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
     if (hasRoutes) this.#reserveQuarantinedAddresses();
@@ -108,8 +111,8 @@ export class ClusterUsage {
     const counts = new Map<NodeId, number>();
     for (const task of this.#tasksByVersion.get(key) ?? []) {
       if (task.nodeId === undefined || nowMs - (task.endedAtMs ?? nowMs) > FAILURE_WINDOW_MS) continue;
-      const failed = failedAttempts(this.#state.taskStatus.get(task.id));
-      if (failed > 0) counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + failed);
+      const failureCount = failedAttempts(this.#state.taskStatus.get(task.id));
+      if (failureCount > 0) counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + failureCount);
     }
     const nodeIds = new Set([...counts].flatMap(([nodeId, count]) => (count >= FAILURE_THRESHOLD ? [nodeId] : [])));
     this.#failingNodesCache.set(key, nodeIds);
@@ -118,7 +121,7 @@ export class ClusterUsage {
 
   /** Reserves resources for a task that will get them once other tasks have stopped. */
   reserve(usage: NodeUsage, { cpus, memoryBytes, generic }: ResourceAmounts): void {
-    this.changed.add(usage);
+    this.changedNodes.add(usage);
     usage.cpus += cpus;
     usage.memoryBytes += memoryBytes;
     for (const [kind, amount] of Object.entries(generic))
@@ -137,18 +140,18 @@ export class ClusterUsage {
   }
 
   /**
-   * Allocates a task's resources on its node. A task that has released its resources only keeps its address from being
-   * reused too soon.
+   * Allocates a task's resources on its node. If the task has already released its resources, only its address is
+   * recorded, so that it is not reused too soon.
    */
   allocate(task: Task, nodeId: NodeId): void {
     const usage = this.#usages.get(nodeId);
     if (usage === undefined) return;
-    this.changed.add(usage);
+    this.changedNodes.add(usage);
     const holdsResources = !hasReleasedResources(this.#state, task);
     const isRouted = this.#hasRoutes && task.released !== true;
     if (task.address !== undefined) recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs);
     if (!holdsResources) return;
-    this.#count(usage, task, 1);
+    this.#countTask(usage, task, 1);
     if (this.#hasTerminated(task)) return;
     for (const port of task.hostPorts) usage.ports.push({ port, taskId: task.id, serviceId: task.serviceId });
   }
@@ -161,7 +164,7 @@ export class ClusterUsage {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
     const countsForAffinity = task.desired === "running" && !this.isTerminating(task) && usage !== undefined;
     if (countsForAffinity) {
-      this.changed.add(usage);
+      this.changedNodes.add(usage);
       this.#countAffinity(usage, task, this.#versionOf(task), -1);
     }
     this.#terminating.add(task.id);
@@ -173,27 +176,27 @@ export class ClusterUsage {
   }
 
   /** Calls `query` as if this task were not on its node, to check whether a replacement would fit there. */
-  without<Answer>(task: Task, query: () => Answer): Answer {
+  without<Result>(task: Task, query: () => Result): Result {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
     if (usage === undefined || hasReleasedResources(this.#state, task)) return query();
-    this.changed.add(usage);
+    this.changedNodes.add(usage);
     const taskPorts = usage.ports.filter((claim) => claim.taskId === task.id);
     const otherPorts = usage.ports.filter((claim) => claim.taskId !== task.id);
-    this.#count(usage, task, -1);
+    this.#countTask(usage, task, -1);
     if (task.address !== undefined) usage.usedAddressCount -= 1;
     usage.ports.splice(0, usage.ports.length, ...otherPorts);
     try {
       return query();
     } finally {
-      this.changed.add(usage);
-      this.#count(usage, task, 1);
+      this.changedNodes.add(usage);
+      this.#countTask(usage, task, 1);
       if (task.address !== undefined) usage.usedAddressCount += 1;
       usage.ports.push(...taskPorts);
     }
   }
 
   /** Calls `query` as if none of these tasks were on their nodes. */
-  withoutAll<Answer>(tasks: readonly Task[], query: () => Answer): Answer {
+  withoutAll<Result>(tasks: readonly Task[], query: () => Result): Result {
     return tasks.reduce((rest, task) => () => this.without(task, rest), query)();
   }
 
@@ -205,7 +208,7 @@ export class ClusterUsage {
     return hasTerminated(this.#state.taskStatus.get(id));
   }
 
-  #count(usage: NodeUsage, task: Task, sign: 1 | -1): void {
+  #countTask(usage: NodeUsage, task: Task, sign: 1 | -1): void {
     const version = this.#versionOf(task);
     if (!this.#hasTerminated(task)) this.#countResources(usage, task, version, sign);
     if (task.desired !== "running") return;
@@ -276,20 +279,24 @@ export class ClusterUsage {
     return this.#state.serviceVersion.get(versionKey(serviceId, number));
   }
 
-  /** Returns the resources that a task reserves. During a resize, the larger of the old and new amounts counts. */
+  /**
+   * Returns the resources that a task reserves. Until the agent confirms a resize (`limitsOf` is the version whose
+   * limits apply), the larger of the old and new amounts counts.
+   */
   #reservedBy(task: Task, version: ServiceVersion | undefined): ResourceAmounts | undefined {
-    const current = version?.spec.template.resources.reservations;
-    if (current === undefined || task.resize === undefined) return current;
-    const previous = this.#versionOf(task, task.resize.fromVersion)?.spec.template.resources.reservations;
-    if (previous === undefined || this.#state.taskStatus.get(task.id)?.limitsOf === task.specVersion) return current;
+    const currentReservations = version?.spec.template.resources.reservations;
+    if (currentReservations === undefined || task.resize === undefined) return currentReservations;
+    const previousReservations = this.#versionOf(task, task.resize.fromVersion)?.spec.template.resources.reservations;
+    if (previousReservations === undefined || this.#state.taskStatus.get(task.id)?.limitsOf === task.specVersion)
+      return currentReservations;
     return {
-      cpus: Math.max(current.cpus, previous.cpus),
-      memoryBytes: Math.max(current.memoryBytes, previous.memoryBytes),
-      generic: current.generic,
+      cpus: Math.max(currentReservations.cpus, previousReservations.cpus),
+      memoryBytes: Math.max(currentReservations.memoryBytes, previousReservations.memoryBytes),
+      generic: currentReservations.generic,
     };
   }
 
-  /** Returns those of the named volumes that are pinned, with the nodes that hold their data. */
+  /** Returns the pinned volumes among `names`, with the nodes that hold their data. */
   pinsOf(names: readonly string[]): readonly PinnedVolume[] {
     if (names.length === 0) return [];
     return names.flatMap((name) => this.#pins.get(name) ?? []);
@@ -305,7 +312,7 @@ export class ClusterUsage {
   addVolume(volume: Volume): boolean {
     if (this.#createdVolumes.has(volume.name)) return false;
     this.#createdVolumes.add(volume.name);
-    if (isPinnedVolume(volume)) this.#pins.set(volume.name, { volume, nodeIds: [], old: [] });
+    if (isPinnedVolume(volume)) this.#pins.set(volume.name, { volume, nodeIds: [], staleNodeIds: [] });
     return true;
   }
 
@@ -343,11 +350,11 @@ function indexAntiAffinity({ service, serviceVersion }: State): ReadonlyMap<stri
   return index;
 }
 
-function recordAddressUse(usage: NodeUsage, address: string, isHeld: boolean, sinceMs: number): void {
+function recordAddressUse(usage: NodeUsage, address: string, isInUse: boolean, sinceMs: number): void {
   const before = usage.addresses.get(address) ?? { holders: 0, sinceMs: 0 };
-  if (isHeld && before.holders === 0) usage.usedAddressCount += 1;
+  if (isInUse && before.holders === 0) usage.usedAddressCount += 1;
   usage.addresses.set(address, {
-    holders: before.holders + (isHeld ? 1 : 0),
+    holders: before.holders + (isInUse ? 1 : 0),
     sinceMs: Math.max(before.sinceMs, sinceMs),
   });
 }

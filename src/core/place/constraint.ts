@@ -71,20 +71,20 @@ function not(predicate: Predicate): Predicate {
  * Describes why a node fails a constraint, such as "lacks label disk=ssd" or "has label gpu", in singular and plural.
  */
 export function describeUnmet({ attribute, operator, value }: Constraint): {
-  readonly one: string;
-  readonly several: string;
+  readonly singular: string;
+  readonly plural: string;
 } {
   const name = attribute.replace(/^node\.labels\./, "label ").replace(/^engine\.labels\./, "engine label ");
-  if (operator === "!exists") return { one: `has ${name}`, several: `have ${name}` };
+  if (operator === "!exists") return { singular: `has ${name}`, plural: `have ${name}` };
   const shortForm = { "==": `${name}=${value}`, "!=": `${name} other than ${value}`, exists: name }[operator as string];
   const isList = operator === "in" || operator === "notin";
   const description = shortForm ?? `${name} ${operator} ${isList ? `(${value})` : value}`;
-  return { one: `lacks ${description}`, several: `lack ${description}` };
+  return { singular: `lacks ${description}`, plural: `lack ${description}` };
 }
 
 export type NodeLabel = { readonly name: string; readonly value: string };
 
-/** The label that would make a node meet the constraint, if the constraint asks for exactly one. */
+/** Returns the label that would make a node meet the constraint, if the constraint requires exactly one label value. */
 export function requiredLabel({ attribute, operator, value }: Constraint): NodeLabel | undefined {
   const name = /^node\.labels\.(.+)$/.exec(attribute)?.[1];
   return name !== undefined && operator === "==" && /^[\w./-]+$/.test(value) ? { name, value } : undefined;
@@ -345,20 +345,20 @@ function parsePattern(pattern: string): readonly PatternPart[] {
  */
 function matchesParts(parts: readonly PatternPart[], value: string): boolean {
   const characters = Array.from(value);
-  let part = 0;
-  let at = 0;
-  let star: { readonly part: number; at: number } | undefined;
-  while (at < characters.length) {
-    const expected = parts[part];
-    if (expected === ANY_CHARACTERS) star = { part: part++, at };
-    else if (expected === ONE_CHARACTER || expected === characters[at]) {
-      part += 1;
-      at += 1;
+  let partIndex = 0;
+  let charIndex = 0;
+  let star: { readonly partIndex: number; charIndex: number } | undefined;
+  while (charIndex < characters.length) {
+    const expected = parts[partIndex];
+    if (expected === ANY_CHARACTERS) star = { partIndex: partIndex++, charIndex };
+    else if (expected === ONE_CHARACTER || expected === characters[charIndex]) {
+      partIndex += 1;
+      charIndex += 1;
     } else if (star !== undefined) {
-      star.at += 1;
-      part = star.part + 1;
-      at = star.at;
+      star.charIndex += 1;
+      partIndex = star.partIndex + 1;
+      charIndex = star.charIndex;
     } else return false;
   }
-  return parts.slice(part).every((rest) => rest === ANY_CHARACTERS);
+  return parts.slice(partIndex).every((rest) => rest === ANY_CHARACTERS);
 }

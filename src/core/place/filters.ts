@@ -7,19 +7,19 @@ import { engineCondition } from "../facts/nodes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
-import { FIRST_PROTOCOL_WITH_FOLDERS, unknownToAgent } from "../protocol/agent-features.ts";
+import { FIRST_PROTOCOL_WITH_FOLDERS, findUnsupportedFeature } from "../protocol/agent-features.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
 import { describeUnmet, meetsConstraint, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
 import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */
-export type FilterFailure = { readonly one: string; readonly several: string; readonly missingLabel?: NodeLabel };
+export type FilterFailure = { readonly singular: string; readonly plural: string; readonly missingLabel?: NodeLabel };
 type Filter = (context: SchedulingContext, usage: NodeUsage) => FilterFailure | undefined;
 
 const FILTERS: readonly Filter[] = [
   checkAvailability,
   checkConnection,
-  hasEngine,
+  checkEngine,
   checkVolumes,
   checkConstraints,
   checkPlatform,
@@ -66,8 +66,8 @@ function firstFailure(
   return undefined;
 }
 
-function failure(one: string, several: string): FilterFailure {
-  return { one, several };
+function failure(singular: string, plural: string): FilterFailure {
+  return { singular, plural };
 }
 
 function checkAvailability(_context: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
@@ -80,12 +80,12 @@ function checkAvailability(_context: SchedulingContext, { node }: NodeUsage): Fi
 function checkConnection({ world }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
   const presence = world.presence.get(node.id);
   if (presence === "ready")
-    return world.leaving?.has(node.id) === true ? failure("shuts down", "shut down") : undefined;
+    return world.leaving?.has(node.id) === true ? failure("is shutting down", "are shutting down") : undefined;
   if (presence === "lost" || status?.unseenSinceMs !== undefined) return failure("is down", "are down");
   return failure("does not answer", "do not answer");
 }
 
-function hasEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
+function checkEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
   if (engineCondition(world.state, node.id) === undefined) return undefined;
   return failure("gets no answer from Docker", "get no answer from Docker");
 }
@@ -95,20 +95,22 @@ function hasEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFai
  * each node.
  */
 function checkVolumes(
-  { request, pins, deletions, locked }: SchedulingContext,
+  { request, pins, deletions, volumeLocks }: SchedulingContext,
   { node }: NodeUsage,
 ): FilterFailure | undefined {
-  const lockedVolume = locked.find(({ nodeIds }) => nodeIds.includes(node.id));
+  const lockedVolume = volumeLocks.find(({ nodeIds }) => nodeIds.includes(node.id));
   if (lockedVolume !== undefined)
     return failure(`waits for data of volume ${lockedVolume.volume}`, `wait for data of volume ${lockedVolume.volume}`);
-  const deletion = deletions.find(({ copies }) => copies.some(({ nodeId }) => nodeId === node.id));
+  const deletion = deletions.find(({ copies: pendingTargets }) =>
+    pendingTargets.some(({ nodeId }) => nodeId === node.id),
+  );
   if (deletion !== undefined)
     return failure(
       `has old data of volume ${deletion.id} to delete`,
       `have old data of volume ${deletion.id} to delete`,
     );
   if (request.mode.kind === "global" || request.mode.kind === "global-job") return undefined;
-  for (const { volume, nodeIds, old } of pins) {
+  for (const { volume, nodeIds, staleNodeIds: old } of pins) {
     if (nodeIds.length === 0 && old.includes(node.id))
       return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);
     if (nodeIds.length === 0 || nodeIds.includes(node.id)) continue;
@@ -118,12 +120,12 @@ function checkVolumes(
 }
 
 function checkConstraints({ request }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
-  const failed = request.template.placement.constraints.find(
+  const unmetConstraint = request.template.placement.constraints.find(
     (constraint) => !meetsConstraint(constraint, node, status),
   );
-  if (failed === undefined) return undefined;
-  const missingLabel = requiredLabel(failed);
-  return { ...describeUnmet(failed), ...(missingLabel && { missingLabel }) };
+  if (unmetConstraint === undefined) return undefined;
+  const missingLabel = requiredLabel(unmetConstraint);
+  return { ...describeUnmet(unmetConstraint), ...(missingLabel && { missingLabel }) };
 }
 
 function checkPlatform({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
@@ -137,19 +139,19 @@ function checkAgentVersion({ request, pins }: SchedulingContext, { status }: Nod
   const needsVolumeSeeding =
     protocol < FIRST_PROTOCOL_WITH_FOLDERS && pins.some(({ volume }) => volume.folder?.parts !== undefined);
   const unsupportedFeature = needsVolumeSeeding
-    ? "volumes that begin with files"
-    : unknownToAgent(protocol, request.template);
+    ? "volumes with initial files"
+    : findUnsupportedFeature(protocol, request.template);
   if (unsupportedFeature === undefined) return undefined;
-  const detail = `that does not know ${unsupportedFeature}: run davit upgrade`;
+  const detail = `that does not support ${unsupportedFeature}: run davit upgrade`;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
 }
 
 function checkAffinity({ world, cluster, rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
   if (rules.affinity.length === 0) return undefined;
-  const missing = unmetAffinity(rules, world, cluster, usage);
-  return missing === undefined
+  const unmetTerm = unmetAffinity(rules, world, cluster, usage);
+  return unmetTerm === undefined
     ? undefined
-    : failure(`has no task of ${missing.name}`, `have no task of ${missing.name}`);
+    : failure(`has no task of ${unmetTerm.name}`, `have no task of ${unmetTerm.name}`);
 }
 
 function checkAntiAffinity({ rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
@@ -176,19 +178,19 @@ function checkMaxPerNode(
 }
 
 function checkResources({ request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  const missing = describeMissingResources(usage, request.template.resources.reservations);
-  return missing === "" ? undefined : failure(`lacks ${missing}`, `lack ${missing}`);
+  const missingResources = describeMissingResources(usage, request.template.resources.reservations);
+  return missingResources === "" ? undefined : failure(`lacks ${missingResources}`, `lack ${missingResources}`);
 }
 
 function checkHostPorts({ world, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
   const specs = request.template.ports.filter(({ mode }) => mode === "host");
   if (specs.length === 0) return undefined;
   const ports = hostPortsFor(world.state, usage, specs, request.serviceId);
-  if (!("taken" in ports)) return undefined;
-  const { from, to } = ports.taken.published;
-  const { protocol } = ports.taken;
+  if (!("takenPort" in ports)) return undefined;
+  const { from, to } = ports.takenPort.published;
+  const { protocol } = ports.takenPort;
   const description = from === to ? `port ${from}/${protocol} taken` : `all ports ${from}–${to}/${protocol} taken`;
-  return failure(`has ${description} by ${ports.by}`, `have ${description} by ${ports.by}`);
+  return failure(`has ${description} by ${ports.owner}`, `have ${description} by ${ports.owner}`);
 }
 
 function checkFreeAddress({ world }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {

@@ -34,7 +34,7 @@ export type NodeUsage = {
   readonly byService: Map<ServiceId, number>;
   /** Number of non-terminating tasks by service. They count for affinity. */
   readonly activeByService: Map<ServiceId, number>;
-  /** Number of those tasks that have completed. They do not count for anti-affinity. */
+  /** Number of completed tasks by service. They do not count for anti-affinity. */
   readonly completedByService: Map<ServiceId, number>;
   /**
    * Maps a service name to the services on this node that have required anti-affinity to it, with their task counts.
@@ -52,13 +52,13 @@ export type NodeUsage = {
 };
 
 /**
- * A pinned volume, the nodes with its data, and the nodes with stale data (`old`). The plan's first placement of the
- * volume adds a node.
+ * A pinned volume, the nodes with its data, and the nodes with stale data. The plan's first placement of the volume
+ * adds a node.
  */
 export type PinnedVolume = {
   readonly volume: Volume;
   readonly nodeIds: readonly NodeId[];
-  readonly old: readonly NodeId[];
+  readonly staleNodeIds: readonly NodeId[];
 };
 
 /** Describes the requested resources that a node lacks. Returns an empty string if it has them all. */
@@ -90,15 +90,15 @@ export function pickGenericIds(
   { node, usedGenericIds }: NodeUsage,
   requested: ResourceAmounts,
 ): GenericResourceIds | undefined {
-  const picked: Record<string, readonly string[]> = {};
+  const pickedIds: Record<string, readonly string[]> = {};
   for (const [kind, amount] of Object.entries(requested.generic)) {
-    const all = node.generic?.[kind];
-    if (all === undefined || typeof all === "number" || amount === 0) continue;
-    const free = all.filter((id) => usedGenericIds.get(kind)?.has(id) !== true).slice(0, amount);
-    if (free.length < amount) return undefined;
-    picked[kind] = free;
+    const allIds = node.generic?.[kind];
+    if (allIds === undefined || typeof allIds === "number" || amount === 0) continue;
+    const freeIds = allIds.filter((id) => usedGenericIds.get(kind)?.has(id) !== true).slice(0, amount);
+    if (freeIds.length < amount) return undefined;
+    pickedIds[kind] = freeIds;
   }
-  return picked;
+  return pickedIds;
 }
 
 /** Returns a node's amount of a generic resource. A value set by a user overrides the one that the agent detected. */
@@ -152,8 +152,8 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
 }
 
 /**
- * Returns the oldest quarantined address as a last resort, if only lost nodes may still route to it. Otherwise one node
- * that is down for days would block placements on others. That node gets new routes as soon as it returns.
+ * Returns the oldest quarantined address as a last resort, if only lost nodes may still route to it. Otherwise a node
+ * that is down for days would block placements on other nodes. A lost node gets new routes as soon as it returns.
  */
 function oldestQuarantinedAddress(world: World, { quarantinedAddresses, addresses }: NodeUsage): string | undefined {
   const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);
@@ -169,18 +169,18 @@ export function hostPortsFor(
   usage: NodeUsage,
   specs: readonly PortSpec[],
   serviceId: ServiceId,
-): readonly HostPort[] | { readonly taken: PortSpec; readonly by: string } {
-  const chosen: HostPort[] = [];
+): readonly HostPort[] | { readonly takenPort: PortSpec; readonly owner: string } {
+  const chosenPorts: HostPort[] = [];
   for (const spec of specs) {
     if (spec.mode !== "host") continue;
-    const port = firstFreePort(spec, claimsOn(state, usage, serviceId, chosen));
-    if ("owners" in port) return { taken: spec, by: port.owners[0]?.by ?? "" };
-    chosen.push(port);
+    const port = firstFreePort(spec, claimsOn(state, usage, serviceId, chosenPorts));
+    if ("owners" in port) return { takenPort: spec, owner: port.owners[0]?.owner ?? "" };
+    chosenPorts.push(port);
   }
-  return chosen;
+  return chosenPorts;
 }
 
-type Claim = HostPortBinding & { readonly by: string };
+type Claim = HostPortBinding & { readonly owner: string };
 
 /**
  * Yields the claims on a node's ports that can block a task of the service, with the most useful reason first.
@@ -192,13 +192,13 @@ function* claimsOn(
   serviceId: ServiceId,
   taskPorts: readonly HostPort[],
 ): Iterable<Claim> {
-  // Every node routes connections to a published port to its service, even if another program listens there.
+  // A published port is claimed on every node, because each node forwards its connections to the service.
   for (const { name, ports = [] } of state.service.values())
-    for (const port of ports) yield { ...port, by: `${name}, on every node` };
+    for (const port of ports) yield { ...port, owner: `${name}, on every node` };
   for (const allocation of usage.ports)
-    yield { ...allocation.port, by: holderName(state, allocation.serviceId, serviceId) };
-  for (const port of taskPorts) yield { ...port, by: "the task itself" };
-  for (const port of listeningPorts(usage.status)) yield { ...port, by: "something outside davit" };
+    yield { ...allocation.port, owner: holderName(state, allocation.serviceId, serviceId) };
+  for (const port of taskPorts) yield { ...port, owner: "the task itself" };
+  for (const port of listeningPorts(usage.status)) yield { ...port, owner: "something outside davit" };
 }
 
 function holderName({ service }: State, holder: ServiceId, requester: ServiceId): string {

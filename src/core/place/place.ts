@@ -25,20 +25,23 @@ export type Allocation = {
 };
 export type Placement =
   | { readonly placed: Allocation }
-  /** The reason why no node is eligible. `isSoon` means that possibly eligible nodes are about to connect. */
+  /** The reason why no node is eligible. `isSoon` means that nodes that may be eligible are about to connect. */
   | { readonly reason: string; readonly isSoon?: true };
 
 /** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
   const context = schedulingContext(world, cluster, nowMs, request);
   if (shouldWaitForNodes(context)) return { reason: CONNECTING_REASON, isSoon: true };
-  const best = canReuseRanking(context) ? bestFromRanking(context) : undefined;
-  const placed = best === undefined ? undefined : allocationOn(best, context);
+  const bestNode = canReuseRanking(context) ? bestFromRanking(context) : undefined;
+  const placed = bestNode === undefined ? undefined : allocationOn(bestNode, context);
   return placed === undefined ? scanAllNodes(context) : { placed };
 }
 
-/** This reason names no nodes, so that the task's record does not change with each node that connects. */
-const CONNECTING_REASON = `more nodes may connect within ${LEASE_MS / 1_000} s, and the first one would get everything`;
+/**
+ * The wait reason while nodes are still connecting. It names no nodes, so that the task's record does not change with
+ * each node that connects.
+ */
+const CONNECTING_REASON = `more nodes may connect within ${LEASE_MS / 1_000} s, and otherwise the first node would get all tasks`;
 
 /**
  * Whether possibly eligible nodes are about to connect. Placement waits for them, or the first node to connect would
@@ -58,13 +61,13 @@ function scanAllNodes(context: SchedulingContext): Placement {
   if (typeof fixedNode === "string") return { reason: fixedNode };
   const failures: FilterFailure[] = [];
   const isBetter = nodeComparator(scoresOf(context));
-  let best: NodeUsage | undefined;
+  let bestNode: NodeUsage | undefined;
   for (const usage of fixedNode === undefined ? cluster.nodes : fixedNode.usages) {
     const failure = filterFailure(context, usage);
     if (failure !== undefined) failures.push(failure);
-    else if (best === undefined || isBetter(usage, best)) best = usage;
+    else if (bestNode === undefined || isBetter(usage, bestNode)) bestNode = usage;
   }
-  const placed = best === undefined ? undefined : allocationOn(best, context);
+  const placed = bestNode === undefined ? undefined : allocationOn(bestNode, context);
   if (placed !== undefined) return { placed };
   return { reason: unavailableVolumeReason(world, cluster, request) ?? summarise(failures, fixedNode?.name) };
 }
@@ -73,7 +76,7 @@ function allocationOn(usage: NodeUsage, { world, request }: SchedulingContext): 
   const address = nextAddress(world, usage);
   const hostPorts = hostPortsFor(world.state, usage, request.template.ports, request.serviceId);
   const ids = pickGenericIds(usage, request.template.resources.reservations);
-  if (address === undefined || ids === undefined || "taken" in hostPorts) return undefined;
+  if (address === undefined || ids === undefined || "takenPort" in hostPorts) return undefined;
   return { nodeId: usage.node.id, address, hostPorts, ...(Object.keys(ids).length === 0 ? {} : { generic: ids }) };
 }
 
@@ -115,8 +118,8 @@ export function findBetterNode(
   if (!("placed" in placement) || currentNode === undefined || placement.placed.nodeId === from) return undefined;
   const candidateNode = cluster.usageOf(placement.placed.nodeId);
   if (candidateNode === undefined) return undefined;
-  for (const { name, of } of scoresOf(schedulingContext(world, cluster, nowMs, request))) {
-    const [currentScore, candidateScore] = [of(currentNode), of(candidateNode)];
+  for (const { name, scoreOf } of scoresOf(schedulingContext(world, cluster, nowMs, request))) {
+    const [currentScore, candidateScore] = [scoreOf(currentNode), scoreOf(candidateNode)];
     if (currentScore === candidateScore) continue;
     const reason = `${name}: ${currentScore} beside it on ${currentNode.node.name}, ${candidateScore} on ${candidateNode.node.name}`;
     return candidateScore < currentScore ? { placed: placement.placed, reason } : undefined;
@@ -125,9 +128,9 @@ export function findBetterNode(
 }
 
 /**
- * Returns the node for a task that replaces one on `from`. The caller must exclude the old task from the cluster usage.
- * The new task stays on `from` unless another node is clearly better, because within one node the agent hands over
- * without the coordinator.
+ * Returns the node for a task that replaces a task on node `from`. The caller must exclude the old task from the
+ * cluster usage. The new task stays on `from` unless another node is clearly better, because on a single node the agent
+ * can switch tasks without the coordinator.
  */
 export function placeReplacement(
   world: World,
@@ -143,7 +146,9 @@ export function placeReplacement(
   const [currentNode, candidateNode] = [cluster.usageOf(from), cluster.usageOf(placement.placed.nodeId)];
   if (!("placed" in sameNodePlacement) || currentNode === undefined || candidateNode === undefined) return placement;
   const scores = scoresOf(schedulingContext(world, cluster, nowMs, request));
-  return scores.some(({ of, isVolatile }) => isVolatile !== true && of(currentNode) !== of(candidateNode))
+  return scores.some(
+    ({ scoreOf, isVolatile }) => isVolatile !== true && scoreOf(currentNode) !== scoreOf(candidateNode),
+  )
     ? placement
     : sameNodePlacement;
 }
@@ -193,7 +198,7 @@ export function explain(
     if (typeof fixedNode === "string") return { reason: fixedNode };
     if (fixedNode !== undefined && !fixedNode.usages.includes(usage))
       return { reason: `is not ${fixedNode.name.replace(/,$/, "")}` };
-    const { one: reason = "", missingLabel } = filterFailure(context, usage) ?? {};
+    const { singular: reason = "", missingLabel } = filterFailure(context, usage) ?? {};
     return { reason, ...(missingLabel && { missingLabel }) };
   };
   const results = [...cluster.nodes].map((usage) => ({ usage, ...reasonFor(usage) }));
@@ -207,7 +212,7 @@ export function explain(
     reason,
     ...(missingLabel && { missingLabel }),
     ...(reason === "" ? { rank: index + 1 } : {}),
-    scores: reason === "" ? scores.map(({ name, of }) => ({ name, value: of(usage) })) : [],
+    scores: reason === "" ? scores.map(({ name, scoreOf }) => ({ name, value: scoreOf(usage) })) : [],
   }));
 }
 
@@ -217,17 +222,17 @@ export function explain(
  */
 function summarise(failures: readonly FilterFailure[], fixedNodeName: string | undefined): string {
   const [first] = failures;
-  if (fixedNodeName !== undefined) return `${fixedNodeName} ${first?.one ?? "is gone"}`;
+  if (fixedNodeName !== undefined) return `${fixedNodeName} ${first?.singular ?? "is gone"}`;
   if (first === undefined) return "there are no nodes; add one with davit node add user@host";
   const counts = new Map<string, { readonly failure: FilterFailure; count: number }>();
   for (const nodeFailure of failures) {
-    const entry = counts.get(nodeFailure.one) ?? { failure: nodeFailure, count: 0 };
+    const entry = counts.get(nodeFailure.singular) ?? { failure: nodeFailure, count: 0 };
     entry.count += 1;
-    counts.set(nodeFailure.one, entry);
+    counts.set(nodeFailure.singular, entry);
   }
   return [...counts.values()]
-    .sort((a, b) => b.count - a.count || compare(a.failure.one, b.failure.one))
-    .map(({ failure, count }) => (count === 1 ? `1 node ${failure.one}` : `${count} nodes ${failure.several}`))
+    .sort((a, b) => b.count - a.count || compare(a.failure.singular, b.failure.singular))
+    .map(({ failure, count }) => (count === 1 ? `1 node ${failure.singular}` : `${count} nodes ${failure.plural}`))
     .join("; ");
 }
 
@@ -242,8 +247,8 @@ export function unavailableVolumeReason(
 ): string | undefined {
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const names = volumeNames(template, slot);
-  const locked = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
-  if (locked !== undefined) return locked.reason;
+  const lockedVolume = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
+  if (lockedVolume !== undefined) return lockedVolume.reason;
   for (const { volume, nodeIds } of cluster.pinsOf(names)) {
     if (nodeIds.length === 0) continue;
     const nodes = nodeIds.flatMap((id) => world.state.node.get(id) ?? []);
@@ -259,10 +264,10 @@ export function unavailableVolumeReason(
 
 /** Describes volume data on removed nodes. The task waits until the host rejoins or a user gives up the data. */
 function describeDataOnRemovedNodes({ state }: World, volume: string, ids: readonly NodeId[]): string {
-  const removed = ids.map((id) => state.removedNode.get(id));
-  const names = removed.map((node, index) => node?.name ?? ids[index]).join(", ");
+  const removedNodes = ids.map((id) => state.removedNode.get(id));
+  const names = removedNodes.map((node, index) => node?.name ?? ids[index]).join(", ");
   const command = `'davit volume forget ${volume}' starts with an empty one`;
-  return removed.every((node) => node?.isWithoutData === true)
+  return removedNodes.every((node) => node?.isWithoutData === true)
     ? `its data was on ${names}, which was removed, and the host joined again without it; ${command}`
     : `its data is on ${names}, which was removed; 'davit node add' brings the host back, ${command}`;
 }
@@ -291,23 +296,23 @@ function compare(a: string, b: string): number {
  */
 function bestFromRanking(context: SchedulingContext): NodeUsage | undefined {
   const { cluster, request } = context;
-  if (cluster.ranked === undefined || !isSameRequest(cluster.ranked.request, request)) {
-    cluster.ranked = rankNodes(context);
-    cluster.changed.clear();
+  if (cluster.cachedRanking === undefined || !isSameRequest(cluster.cachedRanking.request, request)) {
+    cluster.cachedRanking = rankNodes(context);
+    cluster.changedNodes.clear();
   }
-  updateRanking(cluster.ranked, context, cluster.changed);
-  cluster.changed.clear();
-  return cluster.ranked.nodes[0];
+  updateRanking(cluster.cachedRanking, context, cluster.changedNodes);
+  cluster.changedNodes.clear();
+  return cluster.cachedRanking.nodes[0];
 }
 
 /** Whether both requests have the same eligible nodes in the same order. */
-function isSameRequest(one: PlacementRequest, other: PlacementRequest): boolean {
+function isSameRequest(first: PlacementRequest, second: PlacementRequest): boolean {
   return (
-    one.serviceId === other.serviceId &&
-    one.version === other.version &&
-    one.templateKey === other.templateKey &&
-    one.template === other.template &&
-    one.mode === other.mode
+    first.serviceId === second.serviceId &&
+    first.version === second.version &&
+    first.templateKey === second.templateKey &&
+    first.template === second.template &&
+    first.mode === second.mode
   );
 }
 
@@ -318,12 +323,12 @@ function rankNodes(context: SchedulingContext): RankedNodes {
 }
 
 /** Moves changed nodes to their new rank, and removes those that are no longer eligible. */
-function updateRanking(ranked: RankedNodes, context: SchedulingContext, changed: Iterable<NodeUsage>): void {
-  const { nodes } = ranked;
-  for (const usage of changed) {
+function updateRanking(ranking: RankedNodes, context: SchedulingContext, changedNodes: Iterable<NodeUsage>): void {
+  const { nodes } = ranking;
+  for (const usage of changedNodes) {
     const index = nodes.indexOf(usage);
     if (index >= 0) nodes.splice(index, 1);
-    if (filterFailure(context, usage) === undefined) nodes.splice(insertionIndex(ranked, usage), 0, usage);
+    if (filterFailure(context, usage) === undefined) nodes.splice(insertionIndex(ranking, usage), 0, usage);
   }
 }
 

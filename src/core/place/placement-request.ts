@@ -9,7 +9,10 @@ import { type TemplateKey, templateKeyOf } from "./node-usage.ts";
 export type PlacementRequest = {
   readonly serviceId: ServiceId;
   readonly version: number;
-  /** Identifies tasks with the same template. Only these are spread, because a rollout replaces all others. */
+  /**
+   * Identifies tasks with the same template. Only those tasks count for spreading, because a rollout replaces all
+   * others.
+   */
   readonly templateKey: TemplateKey;
   readonly template: TaskTemplate;
   readonly mode: ServiceMode;

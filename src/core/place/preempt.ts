@@ -56,13 +56,13 @@ function isBetter(
 function candidateOn(context: SchedulingContext, usage: NodeUsage): PreemptionCandidate | undefined {
   const { world, cluster } = context;
   const nodeTasks = cluster.tasksOn(usage.node.id);
-  const terminating = nodeTasks.filter((task) => isTerminating(context, task));
+  const terminatingTasks = nodeTasks.filter((task) => isTerminating(context, task));
   const fitsWithout = (tasks: readonly Task[]): boolean => fits(context, cluster, usage, tasks);
-  if (terminating.length > 0 && fitsWithout(terminating))
+  if (terminatingTasks.length > 0 && fitsWithout(terminatingTasks))
     return { nodeId: usage.node.id, usage, victims: [], highestPriority: -1 };
-  const preemptible = nodeTasks.filter((task) => !terminating.includes(task) && isPreemptible(context, task));
-  if (preemptible.length === 0 || !fitsWithout([...terminating, ...preemptible])) return undefined;
-  const victims = minimizeVictims(world, preemptible, (chosen) => fitsWithout([...terminating, ...chosen]));
+  const preemptibleTasks = nodeTasks.filter((task) => !terminatingTasks.includes(task) && isPreemptible(context, task));
+  if (preemptibleTasks.length === 0 || !fitsWithout([...terminatingTasks, ...preemptibleTasks])) return undefined;
+  const victims = minimizeVictims(world, preemptibleTasks, (chosen) => fitsWithout([...terminatingTasks, ...chosen]));
   const highestPriority = Math.max(...victims.map((task) => priorityOf(world, task)));
   return { nodeId: usage.node.id, usage, victims, highestPriority };
 }

@@ -1,6 +1,6 @@
 // Ranks the eligible nodes for a task. Scores are compared in order, lower is better, and the node ID breaks ties. Each
-// placement strategy adds its own scores to the common ones. One score keeps a node free if a service with required
-// anti-affinity to this one can run nowhere else, so the order of placement does not matter. Pure.
+// placement strategy adds its own scores to the common ones. A further score avoids nodes that an anti-affine service
+// needs because it can run nowhere else. That makes the result independent of the order of placement. Pure.
 
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
@@ -16,10 +16,16 @@ import { placementRequest } from "./placement-request.ts";
  * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly, so no task
  * leaves its node because of it.
  */
-export type Score = { readonly name: string; readonly of: (usage: NodeUsage) => number; readonly isVolatile?: true };
+export type Score = {
+  readonly name: string;
+  readonly scoreOf: (usage: NodeUsage) => number;
+  readonly isVolatile?: true;
+};
 type Strategy = (context: SchedulingContext) => readonly Score[];
 
-/** To add a strategy, add its name to PLACEMENT_STRATEGIES and its scores here. */
+/**
+ * The scores of each placement strategy. To add a strategy, add its name to PLACEMENT_STRATEGIES and its scores here.
+ */
 const STRATEGIES: Readonly<Record<PlacementStrategy, Strategy>> = { spread, binpack };
 
 /** A node that was lost twice within this window ranks lower until it has been stable for the same time. */
@@ -32,25 +38,25 @@ const BUSY_THRESHOLD = 0.9;
 export function scoresOf(context: SchedulingContext): readonly Score[] {
   const { request, rules, cluster, nowMs } = context;
   const { placement } = request.template;
-  const failing = cluster.failingNodes(request.serviceId, request.version, nowMs);
+  const failingNodeIds = cluster.failingNodes(request.serviceId, request.version, nowMs);
   const failureScore: Score = {
     name: "failed there",
-    of: ({ node }) => (request.avoid.has(node.id) || failing.has(node.id) ? 1 : 0),
+    scoreOf: ({ node }) => (request.avoid.has(node.id) || failingNodeIds.has(node.id) ? 1 : 0),
   };
   const hasPreferences = [...rules.affinity, ...rules.antiAffinity].some(({ required }) => !required);
-  const constrained = constrainedServices(context);
+  const servicesNeedingNodes = constrainedServices(context);
   return [
     failureScore,
-    ...(constrained.length > 0
+    ...(servicesNeedingNodes.length > 0
       ? [
           {
             name: "services without another node",
-            of: (usage: NodeUsage): number => blockedServices(constrained, usage),
+            scoreOf: (usage: NodeUsage): number => blockedServices(servicesNeedingNodes, usage),
           },
         ]
       : []),
     ...(hasPreferences
-      ? [{ name: "wishes not met", of: (usage: NodeUsage): number => unmetPreferences(rules, usage) }]
+      ? [{ name: "preferences not met", scoreOf: (usage: NodeUsage): number => unmetPreferences(rules, usage) }]
       : []),
     ...spreadScores(context),
     ...STRATEGIES[placement.strategy ?? "spread"](context),
@@ -60,7 +66,7 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
 /** Returns a function that reports whether node `a` ranks before node `b` by these scores. */
 export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: NodeUsage) => boolean {
   return (a, b) => {
-    for (const { of } of scores) {
+    for (const { scoreOf: of } of scores) {
       const difference = of(a) - of(b);
       if (difference !== 0) return difference < 0;
     }
@@ -69,8 +75,8 @@ export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: Node
 }
 
 /** Returns a node's measured CPU or memory load as a fraction, whichever is larger. Returns 0 without metrics. */
-function busyFraction({ measured }: World, { node, status }: NodeUsage): number {
-  const metrics = measured.get(node.id);
+function busyFraction({ measured: metricsByNode }: World, { node, status }: NodeUsage): number {
+  const metrics = metricsByNode.get(node.id);
   if (metrics === undefined) return 0;
   const memory = metrics.memoryUsedBytes / (status?.resources.memoryBytes || Number.POSITIVE_INFINITY);
   return Math.max(metrics.cpuFraction, memory);
@@ -83,14 +89,14 @@ function busyFraction({ measured }: World, { node, status }: NodeUsage): number 
  */
 function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] {
   return [
-    { name: "tasks of the same version", of: ({ byTemplate }) => byTemplate.get(request.templateKey) ?? 0 },
-    { name: "tasks of the service", of: ({ byService }) => byService.get(request.serviceId) ?? 0 },
+    { name: "tasks of the same version", scoreOf: ({ byTemplate }) => byTemplate.get(request.templateKey) ?? 0 },
+    { name: "tasks of the service", scoreOf: ({ byService }) => byService.get(request.serviceId) ?? 0 },
     // Spreading the service matters more than avoiding flapping nodes: if all its tasks ran on the one stable node,
     // they could fail together.
     flappingScore(nowMs),
-    { name: "tenths reserved", of: (usage) => Math.floor(reservedFraction(usage) * 10) },
-    { name: "quarters busy", of: (usage) => Math.floor(busyFraction(world, usage) * 4), isVolatile: true },
-    { name: "tasks", of: ({ tasks }) => tasks, isVolatile: true },
+    { name: "tenths reserved", scoreOf: (usage) => Math.floor(reservedFraction(usage) * 10) },
+    { name: "quarters busy", scoreOf: (usage) => Math.floor(busyFraction(world, usage) * 4), isVolatile: true },
+    { name: "tasks", scoreOf: ({ tasks }) => tasks, isVolatile: true },
   ];
 }
 
@@ -100,10 +106,10 @@ function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
     flappingScore(nowMs),
     {
       name: "busy",
-      of: (usage) => (busyFraction(world, usage) >= BUSY_THRESHOLD ? 1 : 0),
+      scoreOf: (usage) => (busyFraction(world, usage) >= BUSY_THRESHOLD ? 1 : 0),
     },
-    { name: "hundredths not reserved", of: (usage) => 100 - Math.floor(reservedFraction(usage) * 100) },
-    { name: "fewer tasks", of: ({ tasks }) => -tasks },
+    { name: "hundredths not reserved", scoreOf: (usage) => 100 - Math.floor(reservedFraction(usage) * 100) },
+    { name: "fewer tasks", scoreOf: ({ tasks }) => -tasks },
   ];
 }
 
@@ -111,7 +117,7 @@ function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
 function flappingScore(nowMs: number): Score {
   return {
     name: "lost twice in ten minutes",
-    of: ({ status }) => {
+    scoreOf: ({ status }) => {
       const [previousLossMs, lastLossMs] = (status?.lostAtMs ?? []).slice(-2);
       if (previousLossMs === undefined || lastLossMs === undefined || lastLossMs - previousLossMs >= FLAPPING_WINDOW_MS)
         return 0;
@@ -138,7 +144,7 @@ function spreadScores({ cluster, request }: SchedulingContext): readonly Score[]
   }
   return spreadOver.map((attribute, level) => ({
     name: `tasks in the same ${attribute.replace(/^(node|engine)\.labels\./, "")}`,
-    of: (usage) => groups.get(usage)?.[level]?.count ?? 0,
+    scoreOf: (usage) => groups.get(usage)?.[level]?.count ?? 0,
   }));
 }
 
@@ -160,7 +166,7 @@ function groupsOf(
 }
 
 /** A service that still needs nodes, and the nodes that are feasible for it. */
-export type ConstrainedService = { readonly needed: number; readonly feasibleNodes: ReadonlySet<NodeUsage> };
+export type ConstrainedService = { readonly neededNodeCount: number; readonly feasibleNodes: ReadonlySet<NodeUsage> };
 
 /** Returns the services that still need nodes and have required anti-affinity with this one, in either direction. */
 export function constrainedServices({
@@ -177,8 +183,8 @@ export function constrainedServices({
     const service = world.state.service.get(id);
     const version = service && world.state.serviceVersion.get(versionKey(id, service.version));
     if (service === undefined || version === undefined) return [];
-    const needed = nodesNeeded(cluster, service, version);
-    if (needed <= 0) return [];
+    const neededNodeCount = nodesNeeded(cluster, service, version);
+    if (neededNodeCount <= 0) return [];
     const context = schedulingContext(
       world,
       cluster,
@@ -188,14 +194,15 @@ export function constrainedServices({
     const feasibleNodes = [...cluster.nodes].filter(
       (usage) => !hasTasksOf(service, usage) && isFeasibleIfEmpty(context, usage),
     );
-    return [{ needed, feasibleNodes: new Set(feasibleNodes) }];
+    return [{ neededNodeCount, feasibleNodes: new Set(feasibleNodes) }];
   });
 }
 
-/** Counts the services that would lose a node that they need if the task were placed on this node. */
-function blockedServices(constrained: readonly ConstrainedService[], usage: NodeUsage): number {
-  return constrained.filter(({ needed, feasibleNodes }) => feasibleNodes.has(usage) && feasibleNodes.size <= needed)
-    .length;
+/** Counts the services that would have too few nodes left if the task were placed on this node. */
+function blockedServices(servicesNeedingNodes: readonly ConstrainedService[], usage: NodeUsage): number {
+  return servicesNeedingNodes.filter(
+    ({ neededNodeCount: needed, feasibleNodes }) => feasibleNodes.has(usage) && feasibleNodes.size <= needed,
+  ).length;
 }
 
 /**

@@ -13,12 +13,14 @@ import { ClusterUsage } from "./cluster-usage.ts";
 import { findBetterNode } from "./place.ts";
 import { placementRequest } from "./placement-request.ts";
 
-/** The maximum number of passes over all tasks. One move can make room for a better one. */
+/**
+ * The maximum number of passes over all tasks. Several passes are needed, because one move can make room for another.
+ */
 const MAX_PASSES = 10;
 
 export type RebalancePlan = {
-  readonly moves: readonly { readonly task: Task; readonly nodeId: string; readonly why: string }[];
-  readonly stays: readonly { readonly service: Service; readonly reason: string }[];
+  readonly moves: readonly { readonly task: Task; readonly nodeId: string; readonly reason: string }[];
+  readonly skippedServices: readonly { readonly service: Service; readonly reason: string }[];
 };
 
 /**
@@ -27,31 +29,31 @@ export type RebalancePlan = {
  */
 export function planRebalance(currentWorld: World, nowMs: number, onlyServiceId?: ServiceId): RebalancePlan {
   const world = withoutTemporaryData(currentWorld);
-  const stays: { service: Service; reason: string }[] = [];
-  const movable: { service: Service; version: ServiceVersion }[] = [];
+  const skippedServices: { service: Service; reason: string }[] = [];
+  const movableServices: { service: Service; version: ServiceVersion }[] = [];
   for (const service of [...world.state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const version = world.state.serviceVersion.get(versionKey(service.id, service.version));
     if (version === undefined || service.mode.kind === "global" || isJobMode(service.mode)) continue;
     if (onlyServiceId !== undefined && service.id !== onlyServiceId) continue;
     const reason = skipReason(world, service, version);
-    if (reason === undefined) movable.push({ service, version });
-    else stays.push({ service, reason });
+    if (reason === undefined) movableServices.push({ service, version });
+    else skippedServices.push({ service, reason });
   }
   const state = copyState(world.state);
-  const simulated: World = { ...world, state };
+  const simulatedWorld: World = { ...world, state };
   for (let pass = 0; pass < MAX_PASSES; pass++) {
-    const movedByService = movable.map(({ service, version }) =>
-      simulatePass(simulated, state, nowMs, service, version),
+    const movedByService = movableServices.map(({ service, version }) =>
+      simulatePass(simulatedWorld, state, nowMs, service, version),
     );
     if (!movedByService.includes(true)) break;
   }
-  const moved = movable
+  const movedTasks = movableServices
     .flatMap(({ service }) => activeTasksOf(world, service.id))
     .filter((task) => {
       const finalNodeId = state.task.get(task.id)?.nodeId;
       return finalNodeId !== undefined && finalNodeId !== task.nodeId;
     });
-  return { moves: moved.map((task) => describeMove(world, nowMs, state, task)), stays };
+  return { moves: movedTasks.map((task) => describeMove(world, nowMs, state, task)), skippedServices };
 }
 
 /** Returns the world without temporary differences between nodes: metrics and recent losses. */
@@ -68,23 +70,23 @@ function skipReason(world: World, service: Service, version: ServiceVersion): st
   if (placement.with !== undefined) return `it follows ${placement.with}`;
   // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
-  const immovable = immovableReason(state, version.spec.template) ?? immovableFollowerReason(state, service);
-  if (immovable !== undefined) return immovable;
+  const immovableCause = immovableReason(state, version.spec.template) ?? immovableFollowerReason(state, service);
+  if (immovableCause !== undefined) return immovableCause;
   const rollout = state.rollout.get(service.id);
   const isSettled = rollout?.state === "completed" || rollout?.state === "rolled_back" || rollout?.state === "watching";
   if (!isSettled || rollout.toVersion !== service.version || rollout.force !== service.force)
     return "it is being updated";
-  const unhealthy = activeTasksOf(world, service.id).find((task) => !isHealthy(world, task));
-  return unhealthy === undefined ? undefined : "not all of its tasks are healthy";
+  const unhealthyTask = activeTasksOf(world, service.id).find((task) => !isHealthy(world, task));
+  return unhealthyTask === undefined ? undefined : "not all of its tasks are healthy";
 }
 
-/** Returns the reason why a service that is co-located with this one cannot move along, if there is one. */
+/** Returns a reason if a co-located service cannot move together with this service. */
 function immovableFollowerReason(state: State, { name }: Service): string | undefined {
   for (const { id, version } of state.service.values()) {
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
     if (spec?.template.placement.with !== name) continue;
-    const immovable = immovableReason(state, spec.template);
-    if (immovable !== undefined) return `${spec.name} follows it: ${immovable}`;
+    const immovableCause = immovableReason(state, spec.template);
+    if (immovableCause !== undefined) return `${spec.name} follows it: ${immovableCause}`;
   }
   return undefined;
 }
@@ -113,9 +115,9 @@ function simulatePass(
   for (const task of activeTasksOf(world, service.id).toSorted((a, b) => nodeTaskCount(b) - nodeTaskCount(a))) {
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
     const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-    const better = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
-    if (better === undefined) continue;
-    state.task.set(task.id, { ...task, ...better.placed });
+    const betterNode = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
+    if (betterNode === undefined) continue;
+    state.task.set(task.id, { ...task, ...betterNode.placed });
     hasMoved = true;
   }
   return hasMoved;
@@ -127,23 +129,23 @@ function describeMove(world: World, nowMs: number, state: MutableState, task: Ta
   const service = state.service.get(task.serviceId);
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   const nodeId = movedTask?.nodeId ?? "";
-  if (service === undefined || version === undefined) return { task, nodeId, why: "" };
+  if (service === undefined || version === undefined) return { task, nodeId, reason: "" };
   const cluster = new ClusterUsage(world.state, world.routesGeneration > 0);
   const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-  const better = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
-  return { task, nodeId, why: better?.reason ?? "makes room for others" };
+  const betterNode = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
+  return { task, nodeId, reason: betterNode?.reason ?? "makes room for others" };
 }
 
 /** Returns the reason why a task of this template cannot move without downtime, or undefined if it can. */
 function immovableReason(state: State, { container, onLeaseLost }: TaskTemplate): string | undefined {
   if (onLeaseLost === "stop") return "it must never run twice, so it would have to stop before another one starts";
-  const mounted = container.mounts.filter((mount) => mount.kind === "volume");
+  const volumeMounts = container.mounts.filter((mount) => mount.kind === "volume");
   for (const volume of state.volume.values()) {
-    if (!isPinnedVolume(volume) || !mounted.some((mount) => mount.volume === declaredName(volume))) continue;
+    if (!isPinnedVolume(volume) || !volumeMounts.some((mount) => mount.volume === declaredName(volume))) continue;
     if ((state.volumePin.get(volume.id)?.nodeIds.length ?? 0) > 0)
       return `its volume ${volume.name} is on one node's disk`;
   }
-  const writableMount = mounted.find((mount) => !mount.readOnly);
+  const writableMount = volumeMounts.find((mount) => !mount.readOnly);
   return writableMount === undefined
     ? undefined
     : `it writes to volume ${writableMount.volume}, so it would have to stop before another one starts`;
@@ -158,8 +160,8 @@ export type SingleNodeService = {
 /** Returns the services whose tasks all run on one node, sorted by name. Services with pending moves are included. */
 export function singleNodeServices(world: World, nowMs: number): readonly SingleNodeService[] {
   const { state } = world;
-  const active = state.task.values().filter((task) => task.desired === "running" && task.withdrawal === undefined);
-  const byService = Map.groupBy(active, ({ serviceId }) => serviceId);
+  const activeTasks = state.task.values().filter((task) => task.desired === "running" && task.withdrawal === undefined);
+  const byService = Map.groupBy(activeTasks, ({ serviceId }) => serviceId);
   const onOneNode = [...state.service.values()]
     .filter(({ id, mode, moves }) => {
       const tasks = byService.get(id) ?? [];
@@ -177,11 +179,12 @@ export function singleNodeServices(world: World, nowMs: number): readonly Single
 /** Whether a rebalance or a drain is in progress. No other moves start during that time. */
 export function areTasksMoving({ state }: World): boolean {
   if (state.service.values().some(({ moves }) => moves !== undefined)) return true;
-  const draining = new Set<NodeId | undefined>(
+  const drainingNodeIds = new Set<NodeId | undefined>(
     [...state.node.values()].filter(({ availability }) => availability === "drain").map(({ id }) => id),
   );
   return (
-    draining.size > 0 && state.task.values().some((task) => task.desired === "running" && draining.has(task.nodeId))
+    drainingNodeIds.size > 0 &&
+    state.task.values().some((task) => task.desired === "running" && drainingNodeIds.has(task.nodeId))
   );
 }
 

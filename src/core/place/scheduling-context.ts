@@ -24,7 +24,7 @@ export type SchedulingContext = {
   /** Pending deletions of stale data of volumes with the same names. They must finish first. */
   readonly deletions: readonly VolumeDeletion[];
   /** Volumes that are locked while a transfer puts their data in place. */
-  readonly locked: readonly LockedVolume[];
+  readonly volumeLocks: readonly LockedVolume[];
   readonly rules: AffinityRules;
 };
 
@@ -40,8 +40,8 @@ export function schedulingContext(
   const rules = resolveAffinity(world, cluster, name, template.placement);
   const volumes = volumeNames(template, request.slot);
   const [pins, deletions] = [cluster.pinsOf(volumes), cluster.deletionsOf(volumes)];
-  const locked = lockedVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
-  return { world, cluster, nowMs, request, pins, deletions, locked, rules };
+  const volumeLocks = lockedVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
+  return { world, cluster, nowMs, request, pins, deletions, volumeLocks, rules };
 }
 
 /** The affinity rules of a task, with service names resolved to IDs. The ID of a removed service is undefined. */
@@ -51,10 +51,10 @@ type AffinityRules = {
   readonly affinity: readonly AffinityTerm[];
   readonly antiAffinity: readonly AffinityTerm[];
   /**
-   * The services that require each other on one node, including this one. The first of them to be placed may run alone.
-   * Empty if this service is not part of such a cycle.
+   * The services that have required affinity to each other, including this service. The first of them to be placed may
+   * run alone. Empty if this service is not part of such a cycle.
    */
-  readonly mutual: readonly ServiceId[];
+  readonly mutualServiceIds: readonly ServiceId[];
 };
 export type AffinityTerm = { readonly name: string; readonly id: ServiceId | undefined; readonly required: boolean };
 
@@ -70,8 +70,8 @@ function resolveAffinity(
     id: cluster.serviceNamed(service),
     required,
   });
-  const mutual = affinity.some(({ required }) => required) ? mutualServices(world, cluster, name) : [];
-  return { name, affinity: affinity.map(resolveTerm), antiAffinity: antiAffinity.map(resolveTerm), mutual };
+  const mutualServiceIds = affinity.some(({ required }) => required) ? mutualServices(world, cluster, name) : [];
+  return { name, affinity: affinity.map(resolveTerm), antiAffinity: antiAffinity.map(resolveTerm), mutualServiceIds };
 }
 
 function mutualServices(world: World, cluster: ClusterUsage, name: string): readonly ServiceId[] {
@@ -106,7 +106,7 @@ export function hasTasksOf({ id }: Pick<AffinityTerm, "id">, usage: NodeUsage): 
  * task may be placed on any node, and the others follow it.
  */
 export function unmetAffinity(
-  { affinity, mutual }: AffinityRules,
+  { affinity, mutualServiceIds: mutual }: AffinityRules,
   world: World,
   cluster: ClusterUsage,
   usage: NodeUsage,
@@ -119,7 +119,10 @@ export function unmetAffinity(
   });
 }
 
-/** Whether other tasks can be placed next to a task of this service. They cannot on nodes that are lost, draining or without an engine. */
+/**
+ * Whether the service has a task on a node that can accept more tasks. Nodes that are lost, are draining or have no
+ * working engine cannot.
+ */
 function hasTaskOnUsableNode(world: World, cluster: ClusterUsage, id: ServiceId): boolean {
   return [...cluster.nodesWith(id)].some(
     ({ node }) =>
@@ -140,8 +143,10 @@ export function violatedAntiAffinity({ name, antiAffinity }: AffinityRules, usag
 
 /** Counts the preferred affinity and anti-affinity rules that a node does not meet. */
 export function unmetPreferences({ affinity, antiAffinity }: AffinityRules, usage: NodeUsage): number {
-  const missing = affinity.filter((term) => !term.required && !hasTasksOf(term, usage)).length;
-  return missing + antiAffinity.filter((term) => !term.required && hasUncompletedTasksOf(term, usage)).length;
+  const unmetAffinityCount = affinity.filter((term) => !term.required && !hasTasksOf(term, usage)).length;
+  return (
+    unmetAffinityCount + antiAffinity.filter((term) => !term.required && hasUncompletedTasksOf(term, usage)).length
+  );
 }
 
 /** Whether a node runs tasks of a service that have not completed yet. */
@@ -172,8 +177,8 @@ export function colocatedTask(world: World, cluster: ClusterUsage, partner: stri
     )
     .sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1));
   const [first] = candidates;
-  const staying = candidates.find((task) => !isOnEvacuatingNode(world, task));
-  return staying ?? first ?? `it must run next to ${partner}.${slot}, which has no node yet`;
+  const taskOnStableNode = candidates.find((task) => !isOnEvacuatingNode(world, task));
+  return taskOnStableNode ?? first ?? `it must run next to ${partner}.${slot}, which has no node yet`;
 }
 
 function isOnEvacuatingNode(world: World, task: Task): boolean {

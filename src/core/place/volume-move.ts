@@ -34,12 +34,12 @@ export function bestNodeFor(
 function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]): readonly Node[] {
   const state = copyState(world.state);
   for (const id of volumeIds) state.volumePin.delete(id);
-  const moving = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
-  const slot = moving.find(({ replica }) => replica !== undefined)?.replica?.slot ?? 1;
+  const movingVolumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
+  const slot = movingVolumes.find(({ replica }) => replica !== undefined)?.replica?.slot ?? 1;
   for (const service of [...state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const version = state.serviceVersion.get(versionKey(service.id, service.version));
     const names = version === undefined ? [] : volumeNames(version.spec.template, slot);
-    if (version === undefined || !moving.some(({ name }) => names.includes(name))) continue;
+    if (version === undefined || !movingVolumes.some(({ name }) => names.includes(name))) continue;
     const request = placementRequest(service, version, { force: service.force, slot }, new Set());
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
     return explain({ ...world, state }, cluster, nowMs, request).map(({ node }) => node);
@@ -59,11 +59,11 @@ export function targetNodeProblem(
 ): string | undefined {
   const state = copyState(world.state);
   for (const id of volumeIds) state.volumePin.set(id, { id, nodeIds: [to] });
-  for (const { id, volumeIds: moving } of world.state.volumeTransfer.values())
-    if (moving.some((volume) => volumeIds.includes(volume))) state.volumeTransfer.delete(id);
-  const moving = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
-  const names = new Set(moving.map(({ name }) => name));
-  const slots = new Set(moving.map(({ replica }) => replica?.slot ?? 1));
+  for (const { id, volumeIds: movingVolumes } of world.state.volumeTransfer.values())
+    if (movingVolumes.some((volume) => volumeIds.includes(volume))) state.volumeTransfer.delete(id);
+  const movingVolumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
+  const names = new Set(movingVolumes.map(({ name }) => name));
+  const slots = new Set(movingVolumes.map(({ replica }) => replica?.slot ?? 1));
   const cluster = new ClusterUsage(state, world.routesGeneration > 0);
   for (const service of [...state.service.values()].sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const version = state.serviceVersion.get(versionKey(service.id, service.version));

@@ -16,8 +16,8 @@ export type ClockReading = NonNullable<Cluster["clock"]>;
 
 /**
  * Returns the changes that compensate for a jump of the wall clock. The boot clock shows how much time really passed.
- * It restarts at a reboot, so the wall clock is trusted then, unless stored timestamps would lie in the future. In that
- * case the newest stored timestamp counts as now.
+ * After a reboot the boot clock restarts, so the wall clock is trusted instead. If stored timestamps then lie in the
+ * future, all are shifted so that the newest equals the current time.
  */
 export function clockChanges(state: State, { bootId, wallMs, bootMs }: ClockReading): readonly Change[] {
   const [cluster] = state.cluster.values();
@@ -53,21 +53,21 @@ type TimeMapper = (atMs: number) => number;
 /** Returns a change for every record with timers, with each timestamp passed through `mapTime`. */
 function mapTimestamps(state: State, mapTime: TimeMapper): readonly Change[] {
   return [
-    ...[...state.rollout.values()].map((rollout): Change => put("rollout", mapRolloutTimes(rollout, mapTime))),
-    ...[...state.task.values()].map((task): Change => put("task", mapTaskTimes(task, mapTime))),
+    ...[...state.rollout.values()].map((rollout): Change => putChange("rollout", mapRolloutTimes(rollout, mapTime))),
+    ...[...state.task.values()].map((task): Change => putChange("task", mapTaskTimes(task, mapTime))),
     ...[...state.nodeStatus.values()]
       .filter(({ lostAtMs, conditions }) => lostAtMs.length > 0 || conditions !== undefined)
-      .map((status): Change => put("nodeStatus", mapNodeStatusTimes(status, mapTime))),
+      .map((status): Change => putChange("nodeStatus", mapNodeStatusTimes(status, mapTime))),
     ...[...state.run.values()]
       .filter(({ endedAtMs }) => endedAtMs === undefined)
-      .map((run): Change => put("run", mapRunTimes(run, mapTime))),
+      .map((run): Change => putChange("run", mapRunTimes(run, mapTime))),
     ...[...state.volumeCopy.values()].map((replica): Change =>
-      put("volumeCopy", mapVolumeReplicaTimes(replica, mapTime)),
+      putChange("volumeCopy", mapVolumeReplicaTimes(replica, mapTime)),
     ),
   ];
 }
 
-function put<Kind extends "rollout" | "task" | "nodeStatus" | "run" | "volumeCopy">(
+function putChange<Kind extends "rollout" | "task" | "nodeStatus" | "run" | "volumeCopy">(
   kind: Kind,
   record: Extract<Change, { op: "put"; kind: Kind }>["record"],
 ): Change {
@@ -102,7 +102,7 @@ function mapNodeStatusTimes(status: NodeStatus, mapTime: TimeMapper): NodeStatus
     lostAtMs: status.lostAtMs.map((atMs) => mapTime(atMs)),
     ...(conditions === undefined
       ? {}
-      : { conditions: mapConditions(conditions, (one) => mapTimeFields(one, ["sinceMs"], mapTime)) }),
+      : { conditions: mapConditions(conditions, (condition) => mapTimeFields(condition, ["sinceMs"], mapTime)) }),
   };
 }
 

@@ -50,15 +50,18 @@ export type UpToDateUntil = {
   readonly nodes: ReadonlySet<NodeId>;
 };
 
-/** Stranded tasks wait this long for the engine, which is enough for a restart of Docker. With the time to notice a hang it stays below 20 s. */
+/**
+ * How long tasks wait for an unresponsive engine before they are replaced. This is enough for Docker to restart.
+ * Together with the time to detect a hang, the total stays below 20 s.
+ */
 export const ENGINE_RESTART_MS = 10_000;
 
 /** A map of node presence that records which nodes were looked up. */
 class TrackedPresence extends Map<NodeId, Presence> {
-  accessed = new Set<NodeId>();
+  accessedNodeIds = new Set<NodeId>();
 
   override get(id: NodeId): Presence | undefined {
-    this.accessed.add(id);
+    this.accessedNodeIds.add(id);
     return super.get(id);
   }
 }
@@ -101,13 +104,13 @@ export class ClusterView {
     this.#wakeAtMs = undefined;
     this.#isClusterWide = false;
     this.#needsRecheck = false;
-    this.#presence.accessed = new Set();
+    this.#presence.accessedNodeIds = new Set();
     planService();
     const wakeAtMs = this.#wakeAtMs;
     if (earlierWakeAtMs !== undefined) this.#wakeAtMs = Math.min(earlierWakeAtMs, wakeAtMs ?? earlierWakeAtMs);
     return this.#needsRecheck
       ? undefined
-      : { wakeAtMs, dependsOnlyOnItself: !this.#isClusterWide, nodes: this.#presence.accessed };
+      : { wakeAtMs, dependsOnlyOnItself: !this.#isClusterWide, nodes: this.#presence.accessedNodeIds };
   }
 
   /** The time at which the planner must run again if nothing else changes. */
@@ -161,8 +164,8 @@ export class ClusterView {
   }
 
   /**
-   * Whether a container of the task may still be running. A task that must never run twice has stopped only when its
-   * node reports that, or when the stop is committed and the node has been silent for longer than the task may keep
+   * Whether a container of the task may still be running. A task with a task lease counts as stopped in two cases: its
+   * node reports the stop, or the stop is committed and the node has been silent for longer than the task may keep
    * running.
    */
   mayStillRun(task: Task): boolean {
@@ -192,14 +195,17 @@ export class ClusterView {
     return engineCondition(this.#world.state, id) === undefined;
   }
 
-  /** Whether a node's engine has been down for `ms`, and for longer than a restart takes. If not, the planner runs again then. */
+  /**
+   * Whether a node's engine has been down for at least `ms`, and at least ENGINE_RESTART_MS. If that time is not up
+   * yet, schedules the planner to run again when it is.
+   */
   isEngineDownFor(id: NodeId | undefined, ms = 0): boolean {
     const condition = engineCondition(this.#world.state, id);
     return condition !== undefined && this.isDue((condition.sinceMs ?? 0) + Math.max(ms, ENGINE_RESTART_MS));
   }
 
-  /** Why a task counts as being on a lost node. */
-  whyLost({ record, isStranded }: EvaluatedTask): string {
+  /** Returns the message that explains why a task is treated as lost. */
+  lostReason({ record, isStranded }: EvaluatedTask): string {
     const name = this.nodeName(record.nodeId);
     return isStranded ? `Docker does not answer on ${name}` : `${name} is lost`;
   }
@@ -360,8 +366,8 @@ export class ClusterView {
   }
 
   /**
-   * Returns the wait reason for a task that waits for another task of its slot. If the task would not fit even without
-   * the other one, that is the reason. Otherwise the reason is that the other task stops first.
+   * Returns the wait reason for a task that is blocked by `other`, a task in the same slot. If the task would not fit
+   * even without `other`, the placement failure is the reason. Otherwise the reason is that `other` must stop first.
    */
   waitForOther(service: Service, task: Task, other: Task): Wait {
     const version = this.requireVersion(service.id, task.specVersion);

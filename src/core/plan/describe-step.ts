@@ -51,17 +51,17 @@ export function describeStep(step: Step, state: State): string {
     case "clear":
       return `clear the records of removed service ${step.serviceId}`;
     case "job":
-      return `the job ${state.service.get(step.job.id)?.name ?? step.job.id} is looked after`;
+      return `save the state of job ${state.service.get(step.job.id)?.name ?? step.job.id}`;
     case "run":
       return `run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}: ${step.run.state}${step.reason === "" ? "" : `: ${step.reason}`}`;
     case "forgetRun":
-      return `forget run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
+      return `delete run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
     case "release":
       return `routes ${step.generation} no longer contain ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
     case "free":
       return `${pluralize(step.addresses.length, "address")} can be reused: no node routes to it any more`;
     case "dropConfigs":
-      return `drop ${step.ids.length === 1 ? "a config" : `${step.ids.length} configs`} that no kept version mounts`;
+      return `drop ${step.ids.length === 1 ? "a config" : `${step.ids.length} configs`} that no stored version mounts`;
     case "dropSecrets":
       return `drop ${step.ids.length === 1 ? "an old value of a secret" : `${step.ids.length} old values of secrets`}`;
     default:

@@ -12,12 +12,14 @@ const REPLACEMENT_STABLE_MS = 60_000;
 /** Stops a task on a lost node once its replacement, of the same or a newer version, has been healthy for a minute. */
 export function stopLostDuplicates(
   builder: PlanBuilder,
-  lost: readonly EvaluatedTask[],
-  reachable: readonly EvaluatedTask[],
+  lostTasks: readonly EvaluatedTask[],
+  reachableTasks: readonly EvaluatedTask[],
 ): void {
   const { view } = builder;
-  for (const task of lost) {
-    const successor = reachable.find((other) => (other.isCurrent || !task.isCurrent) && isStablyHealthy(view, other));
+  for (const task of lostTasks) {
+    const successor = reachableTasks.find(
+      (other) => (other.isCurrent || !task.isCurrent) && isStablyHealthy(view, other),
+    );
     if (successor !== undefined)
       builder.stopGracefully(
         task,
@@ -37,38 +39,41 @@ function isStablyHealthy(view: ClusterView, { record, status, isHealthy }: Evalu
 }
 
 /**
- * Stops the surplus tasks of a slot. A working task of the current version wins. A task that must move stops when its
- * replacement works. Among equal tasks the original is kept. `versionForMove` returns the version for the replacement
- * of a task that must move; while a rollout is paused, that is an older version.
+ * Stops the surplus tasks of a slot. A working task of the current version wins. If a task must move, it is stopped
+ * once its replacement works. Among equal tasks the original is kept. `versionForMove` returns the version for the
+ * replacement of a moving task. While a rollout is paused, that is an older version.
  */
 export function resolveDuplicates(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
-  reachable: readonly EvaluatedTask[],
+  reachableTasks: readonly EvaluatedTask[],
   versionForMove: (task: EvaluatedTask) => number,
 ): void {
   const { view } = builder;
-  const current = reachable.filter(({ isCurrent }) => isCurrent);
-  const working = current.filter(isWorking);
-  const winner = working.find((task) => reasonToMove(view, task) === undefined) ?? working[0];
+  const currentTasks = reachableTasks.filter(({ isCurrent }) => isCurrent);
+  const workingTasks = currentTasks.filter(isWorking);
+  const winner = workingTasks.find((task) => reasonToMove(view, task) === undefined) ?? workingTasks[0];
   const olderVersion = winner === undefined ? undefined : olderVersionForMove(view, snapshot, winner, versionForMove);
   // Tasks of older versions must be stopped here, or they could wait for each other forever.
   const isSuperseded = (task: EvaluatedTask): boolean =>
-    winner !== undefined && !current.includes(task) && task.record.specVersion !== olderVersion;
-  for (const task of reachable)
+    winner !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;
+  for (const task of reachableTasks)
     if (isSuperseded(task)) builder.stopGracefully(task, `updated to version ${winner?.record.specVersion}`);
-  const remaining = reachable.filter((task) => !isSuperseded(task));
-  const moving = replacementPairs(remaining).find(({ original }) => reasonToMove(view, original) !== undefined);
-  if (moving !== undefined) {
-    resolveForcedMove(builder, snapshot, moving);
+  const remainingTasks = reachableTasks.filter((task) => !isSuperseded(task));
+  const movingPair = replacementPairs(remainingTasks).find(
+    ({ original }) => reasonToMove(view, original) !== undefined,
+  );
+  if (movingPair !== undefined) {
+    resolveForcedMove(builder, snapshot, movingPair);
     return;
   }
-  const healthyOlderTask = remaining.find((task) => task.record.specVersion === olderVersion && task.isHealthy);
+  const healthyOlderTask = remainingTasks.find((task) => task.record.specVersion === olderVersion && task.isHealthy);
   if (healthyOlderTask !== undefined && winner !== undefined) {
     builder.stopGracefully(winner, reasonToMove(view, winner) ?? "the previous task works");
     return;
   }
-  const equalTasks = current.length > 1 ? current : remaining.filter((task) => !current.includes(task));
+  const equalTasks =
+    currentTasks.length > 1 ? currentTasks : remainingTasks.filter((task) => !currentTasks.includes(task));
   const [pair] = replacementPairs(equalTasks);
   if (pair !== undefined) {
     if (isRequestedMove(snapshot, pair)) resolveRequestedMove(builder, pair);
@@ -77,7 +82,8 @@ export function resolveDuplicates(
 }
 
 /**
- * Returns the version for a moving task's replacement if it has another template than the service's current version.
+ * Returns the version for a moving task's replacement, but only if its template differs from that of the service's
+ * current version.
  */
 function olderVersionForMove(
   view: ClusterView,
@@ -114,8 +120,8 @@ function resolveForcedMove(
 ): void {
   const { view } = builder;
   const mayWait = drainUntilMs(view, original) !== undefined || original.isOnLeavingNode;
-  const { nodeId, waiting } = replacement.record;
-  const isWaiting = nodeId === undefined && waiting !== undefined && !builder.isPlacedNow(replacement);
+  const { nodeId, waiting: waitReason } = replacement.record;
+  const isWaiting = nodeId === undefined && waitReason !== undefined && !builder.isPlacedNow(replacement);
   const isUnplaceable = isWaiting && !view.isAnyNodeSilent();
   const reason = reasonToMove(view, original) ?? "its replacement is healthy";
   if (isPrepared(replacement)) return builder.handOver(snapshot, original, reason);
@@ -151,7 +157,7 @@ function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }:
 }
 
 function keepOldestHealthy(builder: PlanBuilder, equalTasks: readonly EvaluatedTask[]): void {
-  const kept = equalTasks.find(({ isHealthy }) => isHealthy);
-  if (kept === undefined) return;
-  for (const task of equalTasks) if (task !== kept) builder.stopGracefully(task, "one task too many in its slot");
+  const keptTask = equalTasks.find(({ isHealthy }) => isHealthy);
+  if (keptTask === undefined) return;
+  for (const task of equalTasks) if (task !== keptTask) builder.stopGracefully(task, "one task too many in its slot");
 }

@@ -23,15 +23,15 @@ export type ServiceExplanation = {
 export function explainService(world: World, nowMs: number, service: Service): ServiceExplanation {
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id && task.desired === "running");
-  const waiting = tasks.filter((task) => task.waiting !== undefined && task.withdrawal === undefined);
-  const checkedTask = waiting.filter((task) => task.nodeId === undefined).sort(bySlot)[0];
-  const counts = Map.groupBy(tasks, (task) => task.nodeId);
+  const waitingTasks = tasks.filter((task) => task.waiting !== undefined && task.withdrawal === undefined);
+  const checkedTask = waitingTasks.filter((task) => task.nodeId === undefined).sort(bySlot)[0];
+  const tasksByNode = Map.groupBy(tasks, (task) => task.nodeId);
   return {
     checkedTask,
-    waiting: groupByReason(world, waiting),
+    waiting: groupByReason(world, waitingTasks),
     nodes: explainNodes(world, nowMs, service, checkedTask).map((explanation) => ({
       ...explanation,
-      tasks: counts.get(explanation.node.id)?.length ?? 0,
+      tasks: tasksByNode.get(explanation.node.id)?.length ?? 0,
     })),
   };
 }
@@ -40,8 +40,8 @@ function bySlot(a: Task, b: Task): number {
   return a.slot - b.slot || a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1);
 }
 
-function groupByReason({ state }: World, waiting: readonly Task[]): ServiceExplanation["waiting"] {
-  const byReason = Map.groupBy(waiting.toSorted(bySlot), (task) => task.waiting ?? "");
+function groupByReason({ state }: World, waitingTasks: readonly Task[]): ServiceExplanation["waiting"] {
+  const byReason = Map.groupBy(waitingTasks.toSorted(bySlot), (task) => task.waiting ?? "");
   return [...byReason]
     .map(([reason, tasks]) => ({ reason, tasks: tasks.map((task) => taskName(task, state)) }))
     .sort((a, b) => b.tasks.length - a.tasks.length || (a.reason < b.reason ? -1 : 1));

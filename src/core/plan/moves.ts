@@ -23,10 +23,10 @@ export class MoveBudget {
 
   constructor(view: ClusterView, { version }: ServiceSnapshot, slots: readonly Slot[]) {
     const parallelism = parallelismOf(version.spec.update, slots.length);
-    const moving = slots.filter((slot) => isInTransition(view, slot)).length;
+    const movingCount = slots.filter((slot) => isInTransition(view, slot)).length;
     this.#limit = parallelism;
-    this.#remaining = parallelism === 0 ? Number.POSITIVE_INFINITY : parallelism - moving;
-    this.#hasMoveInProgress = moving > 0;
+    this.#remaining = parallelism === 0 ? Number.POSITIVE_INFINITY : parallelism - movingCount;
+    this.#hasMoveInProgress = movingCount > 0;
   }
 
   /**
@@ -41,7 +41,7 @@ export class MoveBudget {
     return true;
   }
 
-  /** Whether a requested move may start now. */
+  /** Whether a requested move may start now. An automatic move (`alone`) also waits until no other task is changing. */
   allows({ alone }: Move): boolean {
     return this.#remaining > 0 && !(alone === true && this.#hasMoveInProgress);
   }
@@ -57,27 +57,31 @@ export class MoveBudget {
  * only prepared and tasks on lost nodes do not count.
  */
 function isInTransition(view: ClusterView, { active, terminating }: Slot): boolean {
-  const reachable = active.filter((task) => !task.isOnLostNode);
+  const reachableTasks = active.filter((task) => !task.isOnLostNode);
   const isStopping = terminating.some((task) => !task.isOnLostNode);
-  const [first] = reachable;
+  const [first] = reachableTasks;
   if (first === undefined) return isStopping && active.length === 0;
   const isWaiting = ({ record }: EvaluatedTask): boolean => record.nodeId === undefined || isOnlyPrepared(record);
   const isStarting = (task: EvaluatedTask): boolean => !isWaiting(task) && !isWorking(task) && !task.hasFailed;
-  if (reachable.length === 1) return isStarting(first) || (isWaiting(first) && isStopping);
-  const isTakenOver = reachable.some(
-    (task) => isWorking(task) && isSuccessor(task, reachable) && reasonToMove(view, task) === undefined,
+  if (reachableTasks.length === 1) return isStarting(first) || (isWaiting(first) && isStopping);
+  const isTakenOver = reachableTasks.some(
+    (task) => isWorking(task) && isSuccessor(task, reachableTasks) && reasonToMove(view, task) === undefined,
   );
-  return !isTakenOver && reachable.some((task) => isStarting(task) || isPreparedMove(view, task, reachable));
+  return !isTakenOver && reachableTasks.some((task) => isStarting(task) || isPreparedMove(view, task, reachableTasks));
 }
 
 /** Whether the task is only prepared, and replaces a task that must leave its node. */
-function isPreparedMove(view: ClusterView, { record }: EvaluatedTask, reachable: readonly EvaluatedTask[]): boolean {
+function isPreparedMove(
+  view: ClusterView,
+  { record }: EvaluatedTask,
+  reachableTasks: readonly EvaluatedTask[],
+): boolean {
   if (!isOnlyPrepared(record)) return false;
-  return reachable.some((other) => other.record.id === record.replaces && reasonToMove(view, other) !== undefined);
+  return reachableTasks.some((other) => other.record.id === record.replaces && reasonToMove(view, other) !== undefined);
 }
 
-function isSuccessor({ record }: EvaluatedTask, reachable: readonly EvaluatedTask[]): boolean {
-  return reachable.some((other) => other.record.id === record.replaces);
+function isSuccessor({ record }: EvaluatedTask, reachableTasks: readonly EvaluatedTask[]): boolean {
+  return reachableTasks.some((other) => other.record.id === record.replaces);
 }
 
 /** Whether the drain deadline of the task's node has passed. All remaining tasks on the node are then stopped. */
@@ -111,20 +115,20 @@ function isCreatedForMove({ taskId, nodeId }: Move, task: Task): boolean {
  */
 export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnapshot): boolean {
   const moves = service.moves ?? [];
-  const kept = moves.filter((move) => {
+  const remainingMoves = moves.filter((move) => {
     const task = tasks.find(({ record }) => record.id === move.taskId);
     if (task === undefined || !task.isActive || task.isOnLostNode || !task.isCurrent || task.hasFailed) return false;
     const successor = tasks.find(({ record }) => isCreatedForMove(move, record));
     return successor === undefined || (successor.isActive && !successor.isOnLostNode);
   });
-  if (kept.length === moves.length) return false;
-  builder.steps.push({ kind: "moved", service, moves: kept, reason: "done or obsolete" });
+  if (remainingMoves.length === moves.length) return false;
+  builder.steps.push({ kind: "moved", service, moves: remainingMoves, reason: "done or obsolete" });
   return true;
 }
 
 /**
- * Drops all pending moves if none of them can start and none is in progress. As long as one move can start, it may make
- * room for the others.
+ * Drops all pending moves if none of them can start and none is in progress. If any move can start, all are kept,
+ * because it may make room for the others.
  */
 export function dropStuckMoves(builder: PlanBuilder, world: World): void {
   const { state } = world;
@@ -175,8 +179,10 @@ export function reasonToMove(
   if (isOnLeavingNode && typeof partnerTask !== "object") return `${node.name} shuts down`;
   const status = view.nodeStatus(node.id);
   if (status === undefined) return undefined;
-  const failed = template.placement.constraints.find((constraint) => !meetsConstraint(constraint, node, status));
-  if (failed !== undefined) return `${node.name} does not meet ${renderConstraint(failed)} any more`;
+  const unmetConstraint = template.placement.constraints.find(
+    (constraint) => !meetsConstraint(constraint, node, status),
+  );
+  if (unmetConstraint !== undefined) return `${node.name} does not meet ${renderConstraint(unmetConstraint)} any more`;
   return runsPlatform(template.placement.platforms, status) ? undefined : `${node.name} cannot run its platform`;
 }
 
@@ -193,7 +199,7 @@ export type LeavingTasks = {
  */
 export function leavingTasks(state: State, nodeId: NodeId): LeavingTasks {
   const tasks = [...state.task.values()];
-  const replaced = new Set(
+  const replacedTaskIds = new Set(
     tasks
       .filter((task) => task.desired === "running" && task.nodeId !== undefined && task.nodeId !== nodeId)
       .filter((task) => !hasFailed(state.taskStatus.get(task.id)))
@@ -201,6 +207,6 @@ export function leavingTasks(state: State, nodeId: NodeId): LeavingTasks {
   );
   const nodeTasks = tasks.filter((task) => task.nodeId === nodeId && !hasReleasedResources(state, task));
   const isMoving = (task: Task): boolean =>
-    task.desired !== "running" || task.withdrawal !== undefined || replaced.has(task.id);
+    task.desired !== "running" || task.withdrawal !== undefined || replacedTaskIds.has(task.id);
   return { moving: nodeTasks.filter(isMoving), staying: nodeTasks.filter((task) => !isMoving(task)) };
 }

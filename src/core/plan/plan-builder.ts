@@ -38,7 +38,7 @@ export class PlanBuilder {
   readonly view: ClusterView;
   readonly steps: Step[] = [];
   readonly #newId: IdSource;
-  readonly #placed = new Set<TaskId>();
+  readonly #placedTaskIds = new Set<TaskId>();
 
   constructor(view: ClusterView, newId: IdSource) {
     this.view = view;
@@ -96,9 +96,9 @@ export class PlanBuilder {
 
   /** Creates the replacement of a task that must stop first. The replacement's node prepares it in the meantime. */
   prepare(snapshot: ServiceSnapshot, input: NewTask, placed: Allocation, predecessor: Task): void {
-    const waiting = waitFields(this.view.waitForStop(predecessor));
+    const waitInfo = waitFields(this.view.waitForStop(predecessor));
     const base = this.#newTask(snapshot, input);
-    const task: Task = { ...base, ...placed, assignedAtMs: this.view.nowMs, onlyPrepare: true, ...waiting };
+    const task: Task = { ...base, ...placed, assignedAtMs: this.view.nowMs, onlyPrepare: true, ...waitInfo };
     this.#add(task, input.reason);
     this.#allocate(snapshot.service, task, placed.nodeId);
   }
@@ -117,7 +117,7 @@ export class PlanBuilder {
 
   /** Whether this plan has placed a waiting task. The task's record shows that only in the next plan. */
   isPlacedNow({ record }: EvaluatedTask): boolean {
-    return this.#placed.has(record.id);
+    return this.#placedTaskIds.has(record.id);
   }
 
   /** Places a waiting task, or updates its wait reason. */
@@ -126,7 +126,7 @@ export class PlanBuilder {
     const placement = this.#place(service, record, this.view.requireVersion(service.id, record.specVersion), avoid);
     if ("placed" in placement) {
       const { placed } = placement;
-      this.#placed.add(record.id);
+      this.#placedTaskIds.add(record.id);
       this.steps.push({ kind: "place", taskId: record.id, ...placed, atMs: this.view.nowMs });
       this.#allocate(service, { ...record, ...placed }, placed.nodeId);
     } else {
@@ -159,9 +159,9 @@ export class PlanBuilder {
   }
 
   /**
-   * Stops a task whose replacement waits for the stop. If no other task is serving, this one stays in the routes until
-   * it has stopped, and its connections are not drained: one client with an open connection would leave all others
-   * without the service. A drain time in the Compose file takes precedence.
+   * Stops a task whose replacement is waiting for it to stop. If no other task is serving, this task stays in the
+   * routes until it has stopped. Its connections are then not drained, because a single open connection would delay the
+   * replacement for all clients. A drain time in the Compose file takes precedence.
    */
   handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;
@@ -202,7 +202,7 @@ export class PlanBuilder {
     const timeoutNote =
       laggingNodes.length === 0
         ? ""
-        : `; ${laggingNodes.join(", ")} did not leave it out of the routes in ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`;
+        : `; ${laggingNodes.join(", ")} did not remove it from the routes within ${DEREGISTRATION_TIMEOUT_MS / 1_000} s`;
     this.#stop(task, `${desiredReason}${timeoutNote}`);
   }
 
@@ -212,8 +212,8 @@ export class PlanBuilder {
     version: ServiceVersion,
     avoid: ReadonlySet<NodeId> = new Set(),
   ): Placement | Wait {
-    const conflicting = this.#findConflictingTask(task, version);
-    if (conflicting !== undefined) return this.view.waitForOther(service, task, conflicting);
+    const conflictingTask = this.#findConflictingTask(task, version);
+    if (conflictingTask !== undefined) return this.view.waitForOther(service, task, conflictingTask);
     const request = placementRequest(service, version, task, avoid);
     const placement = this.view.place(request);
     if ("placed" in placement || placement.isSoon === true) return placement;
@@ -221,8 +221,8 @@ export class PlanBuilder {
     if (preemption === undefined) return placement;
     const { priority } = version.spec.template.placement;
     for (const victim of this.view.evaluate(preemption.victims))
-      this.stopGracefully(victim, `gives way to ${this.view.taskName(task)} of priority ${priority}`);
-    return { reason: `room is made on ${this.view.nodeName(preemption.nodeId)}: tasks there end first` };
+      this.stopGracefully(victim, `preempted by ${this.view.taskName(task)} of priority ${priority}`);
+    return { reason: `waits for preempted tasks on ${this.view.nodeName(preemption.nodeId)} to stop` };
   }
 
   /**

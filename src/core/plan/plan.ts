@@ -52,8 +52,8 @@ export type UpToDateService = UpToDateUntil & { readonly id: ServiceId };
 
 export type PlanScope = {
   /**
-   * Planning stops after the service that reaches this number of steps. The steps of one service are never split, so
-   * that each plan is self-contained.
+   * The maximum number of steps. Planning stops after the service that reaches it. The steps of one service are never
+   * split, so that each plan is self-contained.
    */
   readonly limit?: number;
   /** Identifies services that are still up to date since an earlier plan. They are skipped. */
@@ -100,13 +100,13 @@ export function plan(
 /** Groups the tasks of services that are not skipped by service, oldest first. */
 function groupTasks(world: World, isSkipped: (id: string) => boolean): ReadonlyMap<string, Task[]> {
   const groups = new Map<string, Task[]>();
-  const skipped = new Set<string>();
+  const skippedIds = new Set<string>();
   for (const task of world.state.task.values()) {
     const { serviceId } = task;
     const group = groups.get(serviceId);
     if (group !== undefined) group.push(task);
-    else if (skipped.has(serviceId)) continue;
-    else if (isSkipped(serviceId)) skipped.add(serviceId);
+    else if (skippedIds.has(serviceId)) continue;
+    else if (isSkipped(serviceId)) skippedIds.add(serviceId);
     else groups.set(serviceId, [task]);
   }
   for (const group of groups.values()) group.sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1));
@@ -121,7 +121,7 @@ function serviceIds(
   tasksByService: ReadonlyMap<string, unknown>,
   isSkipped: (id: string) => boolean,
 ): readonly string[] {
-  const existing = [...world.state.service.values()]
+  const existingIds = [...world.state.service.values()]
     .filter(({ id }) => !isSkipped(id))
     .map((service) => ({ service, priority: priorityOf(world, service) }))
     .sort((a, b) => b.priority - a.priority || (a.service.name < b.service.name ? -1 : 1))
@@ -129,7 +129,7 @@ function serviceIds(
   const idsWithRecords = new Set<string>(tasksByService.keys());
   for (const version of world.state.serviceVersion.values()) idsWithRecords.add(version.serviceId);
   for (const run of world.state.run.values()) idsWithRecords.add(run.serviceId);
-  return [...existing, ...[...idsWithRecords].filter((id) => !world.state.service.has(id)).sort()];
+  return [...existingIds, ...[...idsWithRecords].filter((id) => !world.state.service.has(id)).sort()];
 }
 
 function priorityOf({ state }: World, { id, version }: Service): number {
@@ -148,8 +148,8 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
     return;
   }
   const slotSets = slotsOf(builder.view, snapshot);
-  const countedSlots = slotSets.current.filter((slot) => countsForRollout(builder.view, slot));
-  const taskSets = taskSetsOf(snapshot, slotSets.old, countedSlots);
+  const countedSlots = slotSets.currentSlots.filter((slot) => countsForRollout(builder.view, slot));
+  const taskSets = taskSetsOf(snapshot, slotSets.oldSlots, countedSlots);
   fillSlots(builder, snapshot, slotSets.slots, taskSets);
   for (const slot of slotSets.slots) pruneHistory(builder, slot.ended);
   stopSurplusTasks(builder, snapshot, slotSets);
@@ -183,9 +183,9 @@ function planTakeover(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: 
 type SlotSets = {
   readonly slots: readonly Slot[];
   /** Slots of the current version. */
-  readonly current: readonly Slot[];
-  /** Slots of the previous version. They differ only while two versions run side by side. */
-  readonly old: readonly Slot[];
+  readonly currentSlots: readonly Slot[];
+  /** Slots of the previous version. They differ from the current slots only while two versions run side by side. */
+  readonly oldSlots: readonly Slot[];
 };
 
 function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): SlotSets {
@@ -194,7 +194,7 @@ function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): SlotSets {
   if (replicas !== undefined) {
     const bySlot = Map.groupBy(tasks, ({ record }) => record.slot);
     const slots = Array.from({ length: replicas }, (_, index) => slotOf(index + 1, bySlot.get(index + 1) ?? []));
-    return { slots, current: slots, old: slots };
+    return { slots, currentSlots: slots, oldSlots: slots };
   }
   const byNode = Map.groupBy(tasks, ({ record }) => record.onlyNode ?? record.nodeId);
   const currentNodes = new Set(view.eligibleNodes(version, tasks));
@@ -202,7 +202,7 @@ function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): SlotSets {
   const oldNodes = previousVersion === undefined ? currentNodes : new Set(view.eligibleNodes(previousVersion, tasks));
   const slots = [...currentNodes.union(oldNodes)].sort().map((id) => slotOf(0, byNode.get(id) ?? [], id));
   const isIn = (ids: ReadonlySet<NodeId>) => (slot: Slot) => slot.onlyNode !== undefined && ids.has(slot.onlyNode);
-  return { slots, current: slots.filter(isIn(currentNodes)), old: slots.filter(isIn(oldNodes)) };
+  return { slots, currentSlots: slots.filter(isIn(currentNodes)), oldSlots: slots.filter(isIn(oldNodes)) };
 }
 
 /** Returns the previous version while its tasks run alongside the new ones. */
@@ -211,30 +211,37 @@ function previousVersionStillRunning({ rollout, versionOf }: ServiceSnapshot): S
 }
 
 /** Stops tasks in slots beyond the number of replicas, and on nodes that are no longer eligible for their version. */
-function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { current, old }: SlotSets): void {
+function stopSurplusTasks(
+  builder: PlanBuilder,
+  snapshot: ServiceSnapshot,
+  { currentSlots: current, oldSlots: old }: SlotSets,
+): void {
   const { service, tasks } = snapshot;
   const keysOf = (slots: readonly Slot[]) => new Set<string | number>(slots.map((slot) => slot.onlyNode ?? slot.slot));
   const [currentKeys, oldKeys] = [keysOf(current), keysOf(old)];
   const keyOf = ({ record }: EvaluatedTask): string | number | undefined =>
     service.mode.kind === "global" ? (record.onlyNode ?? record.nodeId) : record.slot;
-  const surplus = tasks.filter((task) => !(task.isCurrent ? currentKeys : oldKeys).has(keyOf(task) ?? -1));
-  for (const task of surplus)
+  const surplusTasks = tasks.filter((task) => !(task.isCurrent ? currentKeys : oldKeys).has(keyOf(task) ?? -1));
+  for (const task of surplusTasks)
     if (task.isActive) builder.stopGracefully(task, surplusReason(builder.view, service, task));
   pruneHistory(
     builder,
-    surplus.filter(({ hasEnded }) => hasEnded),
+    surplusTasks.filter(({ hasEnded }) => hasEnded),
     historyLimitWhileAsleep(snapshot),
   );
 }
 
 /**
- * Returns how many ended tasks to keep for a function that is scaled to zero. Keeping them leaves their logs readable
- * and the bundle on their nodes for the next request.
+ * Returns how many ended tasks to keep for a function that is scaled down while idle (`asleep` is its reduced number of
+ * replicas). Keeping the tasks keeps their logs readable, and keeps the bundle on their nodes for the next request.
  */
-function historyLimitWhileAsleep({ service: { asleep, mode, version }, versionOf }: ServiceSnapshot): number {
-  if (asleep === undefined || mode.kind !== "replicated") return 0;
+function historyLimitWhileAsleep({
+  service: { asleep: idleReplicas, mode, version },
+  versionOf,
+}: ServiceSnapshot): number {
+  if (idleReplicas === undefined || mode.kind !== "replicated") return 0;
   const container = versionOf(version)?.spec.template.container;
-  return container !== undefined && isFunction(container) ? mode.replicas - asleep : 0;
+  return container !== undefined && isFunction(container) ? mode.replicas - idleReplicas : 0;
 }
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {

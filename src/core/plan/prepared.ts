@@ -19,16 +19,19 @@ export function isPrepared({ record, status }: EvaluatedTask): boolean {
 }
 
 /**
- * Whether the new task can be prepared while the old one runs. A task that must never run twice is not even placed next
- * to another one, and older agents start every task that they receive.
+ * Whether the new task can be prepared while the old task runs. This is impossible for tasks with a task lease, which
+ * are never placed while the old task exists. It is also impossible on older agents, which start every task that they
+ * receive.
  */
 export function mayBePrepared(
   view: ClusterView,
   template: TaskTemplate | undefined,
   { nodeId }: Allocation,
-  old: EvaluatedTask,
+  oldTask: EvaluatedTask,
 ): boolean {
-  return template?.onLeaseLost === "keep" && mustStop(old) && !hasTerminated(old.status) && view.canPrepare(nodeId);
+  return (
+    template?.onLeaseLost === "keep" && mustStop(oldTask) && !hasTerminated(oldTask.status) && view.canPrepare(nodeId)
+  );
 }
 
 /** Whether the task may be running, so that its replacement must wait for it to stop. */
@@ -51,40 +54,40 @@ function obsoleteReason({ view }: PlanBuilder, { rollout }: ServiceSnapshot, tas
   const { specVersion, nodeId } = task.record;
   if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;
   if (rollout !== undefined && isPausedByFailure(rollout)) return `the update to version ${specVersion} failed`;
-  if (task.isStranded) return view.whyLost(task);
+  if (task.isStranded) return view.lostReason(task);
   if (task.isOnLostNode) return `${view.nodeName(nodeId)} was lost before it started there`;
   return reasonToMove(view, task);
 }
 
 /**
- * Starts a prepared task as soon as no other task of its slot has to stop first. `lost` holds the tasks on lost nodes
- * that it must still wait for.
+ * Starts a prepared task as soon as no other task of its slot has to stop first. `lostTasks` are the tasks on lost
+ * nodes that it must still wait for.
  */
 export function startWhenUnblocked(
   builder: PlanBuilder,
   { active, terminating }: Slot,
   task: EvaluatedTask,
-  lost: readonly EvaluatedTask[],
+  lostTasks: readonly EvaluatedTask[],
 ): void {
   const { record, template } = task;
   const isRunning = (other: EvaluatedTask): boolean =>
     other !== task &&
     other.record.nodeId !== undefined &&
     !isOnlyPrepared(other.record) &&
-    (!other.isOnLostNode || lost.includes(other));
+    (!other.isOnLostNode || lostTasks.includes(other));
   const isExclusive = template !== undefined && needsStopFirst(template);
   // A task on the same node may still hold its ports and devices.
   const mustStopFirst = (other: EvaluatedTask): boolean =>
     isExclusive || other.record.id === record.replaces || other.record.nodeId === record.nodeId;
-  const stopping = terminating.filter(mustStopFirst);
-  const running = active.find(isRunning);
-  const predecessor = running ?? stopping[0];
+  const stoppingTasks = terminating.filter(mustStopFirst);
+  const runningTask = active.find(isRunning);
+  const predecessor = runningTask ?? stoppingTasks[0];
   if (predecessor === undefined) {
     builder.steps.push({ kind: "start", taskId: record.id });
     return;
   }
   builder.wait(task, builder.view.waitForStop(predecessor.record));
-  if (running === undefined) delegateStartToAgent(builder, task, stopping);
+  if (runningTask === undefined) delegateStartToAgent(builder, task, stoppingTasks);
 }
 
 /**
@@ -97,8 +100,8 @@ function delegateStartToAgent(
   predecessors: readonly EvaluatedTask[],
 ): void {
   const { startsAfter = [] } = record;
-  const after = predecessors.map((other) => other.record.id);
+  const predecessorIds = predecessors.map((other) => other.record.id);
   const areOnSameNode = predecessors.every((other) => other.record.nodeId === record.nodeId);
-  if (areOnSameNode && after.some((id) => !startsAfter.includes(id)))
-    builder.steps.push({ kind: "start", taskId: record.id, after });
+  if (areOnSameNode && predecessorIds.some((id) => !startsAfter.includes(id)))
+    builder.steps.push({ kind: "start", taskId: record.id, after: predecessorIds });
 }

@@ -14,19 +14,20 @@ import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
 
 /**
- * Removes the oldest ended tasks of one slot until `keep` remain. Also removes tasks whose containers block the
+ * Removes the oldest ended tasks of one slot until `historyLimit` remain. Also removes tasks whose containers block the
  * deletion of volume data.
  */
 export function pruneHistory(
   builder: PlanBuilder,
-  ended: readonly EvaluatedTask[],
-  keep: number = TASK_HISTORY_LIMIT,
+  endedTasks: readonly EvaluatedTask[],
+  historyLimit: number = TASK_HISTORY_LIMIT,
 ): void {
-  const oldestFirst = ended.toSorted(
+  const oldestFirst = endedTasks.toSorted(
     ({ record: a }, { record: b }) => (a.endedAtMs ?? 0) - (b.endedAtMs ?? 0) || (a.id < b.id ? -1 : 1),
   );
   for (const [index, task] of oldestFirst.entries())
-    if (index < ended.length - keep || builder.view.usesVolumePendingDeletion(task.record)) pruneTask(builder, task);
+    if (index < endedTasks.length - historyLimit || builder.view.usesVolumePendingDeletion(task.record))
+      pruneTask(builder, task);
 }
 
 /** Removes an ended task. If it has a container, its agent removes that first. */
@@ -69,18 +70,18 @@ export function planRemovedService(
 /** Deletes config contents that no stored version mounts and no volume uses as its initial files. */
 export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (state.configFile.size === 0) return;
-  const mounted = mountedConfigs([...state.serviceVersion.values()].map((version) => version.spec.template));
+  const mountedIds = mountedConfigs([...state.serviceVersion.values()].map((version) => version.spec.template));
   const initialVolumeFiles = new Set([...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []));
-  const ids = [...state.configFile.keys()].filter((id) => !mounted.has(id) && !initialVolumeFiles.has(id)).sort();
+  const ids = [...state.configFile.keys()].filter((id) => !mountedIds.has(id) && !initialVolumeFiles.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "dropConfigs", ids });
 }
 
 /** Deletes secret values that are neither the current value of a secret nor used by a stored service version. */
 export function pruneSecrets(builder: PlanBuilder, state: State): void {
   if (state.secretValue.size === 0) return;
-  const used = secretValuesOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
-  const current = new Set([...state.secret.values()].map(({ value }) => value));
-  const ids = [...state.secretValue.keys()].filter((id) => !used.has(id) && !current.has(id)).sort();
+  const usedIds = secretValuesOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
+  const currentIds = new Set([...state.secret.values()].map(({ value }) => value));
+  const ids = [...state.secretValue.keys()].filter((id) => !usedIds.has(id) && !currentIds.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "dropSecrets", ids });
 }
 
@@ -93,21 +94,24 @@ export function releaseAddresses(builder: PlanBuilder, world: World): void {
   if (routesGeneration === 0) return;
   // Tasks that this plan stops are still in the routes of the committed state.
   const generation = routesGeneration + 1;
-  const released: Task[] = [];
+  const releasedTasks: Task[] = [];
   for (const task of state.task.values())
-    if (task.address !== undefined && task.released !== true && hasReleasedResources(state, task)) released.push(task);
-  const quarantined = [...state.freedAddress.values()];
-  const pendingAddresses = quarantined.filter((address) => address.generation === undefined).map(({ id }) => id);
-  if (released.length + pendingAddresses.length > 0)
+    if (task.address !== undefined && task.released !== true && hasReleasedResources(state, task))
+      releasedTasks.push(task);
+  const quarantinedAddresses = [...state.freedAddress.values()];
+  const pendingAddresses = quarantinedAddresses
+    .filter((address) => address.generation === undefined)
+    .map(({ id }) => id);
+  if (releasedTasks.length + pendingAddresses.length > 0)
     builder.steps.push({
       kind: "release",
-      taskIds: released.map(({ id }) => id).sort(),
+      taskIds: releasedTasks.map(({ id }) => id).sort(),
       pendingAddresses: pendingAddresses.sort(),
       generation,
     });
   const appliedGeneration = oldestAppliedGeneration(world);
-  const reusable = quarantined
+  const reusableAddresses = quarantinedAddresses
     .filter((address) => (address.generation ?? Infinity) <= appliedGeneration)
     .map(({ id }) => id);
-  if (reusable.length > 0) builder.steps.push({ kind: "free", addresses: reusable.sort() });
+  if (reusableAddresses.length > 0) builder.steps.push({ kind: "free", addresses: reusableAddresses.sort() });
 }

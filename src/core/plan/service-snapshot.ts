@@ -41,9 +41,9 @@ export type EvaluatedTask = {
   readonly hasFailed: boolean;
   /** The task's restart policy allows no further attempt. */
   readonly hasExhaustedRetries: boolean;
-  /** Its node is lost, or it is stranded. */
+  /** The task's node is lost, or the task is stranded (see `isStranded`). */
   readonly isOnLostNode: boolean;
-  /** It does not work, and the container engine of its node does not answer. */
+  /** The task is down and cannot be restarted, because its node's container engine is not responding. */
   readonly isStranded: boolean;
   /** The task's node was removed or confirmed dead. */
   readonly isOnDeadNode: boolean;
@@ -71,7 +71,9 @@ export type ServiceSnapshot = {
   readonly taskSet?: { readonly isNew: boolean; readonly weight: number };
 };
 
-/** The position that one task fills: a number for a replicated service, a node for a global service. */
+/**
+ * A position for one task. It is identified by a number for a replicated service, and by a node for a global service.
+ */
 export type Slot = {
   readonly slot: number;
   readonly onlyNode?: NodeId;

@@ -1,5 +1,5 @@
 // Keeps one healthy task in each slot: fills empty slots, replaces tasks on lost nodes, and moves tasks that must leave
-// their node. Rollouts are planned elsewhere, once the slots need none of this. Pure.
+// their node. Rollouts are planned separately, after this work is done. Pure.
 
 import { backoffMs } from "../facts/restarts.ts";
 import {
@@ -27,22 +27,26 @@ const REFILL_DELAY_MS = 1_000;
 
 /** Plans the next steps of one slot. */
 export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, budget: MoveBudget): void {
-  const notOnDeadNode = slot.active.filter((task) => !stopIfNodeDead(builder, task) && !endIfDrained(builder, task));
-  const leaseExpired = notOnDeadNode.filter((task) => stopIfLeaseExpired(builder, snapshot, task));
-  const remaining = notOnDeadNode.filter((task) => !leaseExpired.includes(task));
-  const lost = remaining.filter((task) => task.isOnLostNode && !task.isCompleted);
-  const reachable = remaining.filter((task) => !lost.includes(task));
-  const replaceable = lost.filter((task) => !waitsForLostNode(builder, snapshot, task));
-  if (replaceable.length < lost.length && reachable.length === 0) return;
+  const notOnDeadNode = slot.active.filter(
+    (task) => !stopIfNodeDead(builder, task) && !stopIfStrandedAndDraining(builder, task),
+  );
+  const tasksWithExpiredLease = notOnDeadNode.filter((task) => stopIfLeaseExpired(builder, snapshot, task));
+  const remainingTasks = notOnDeadNode.filter((task) => !tasksWithExpiredLease.includes(task));
+  const lostTasks = remainingTasks.filter((task) => task.isOnLostNode && !task.isCompleted);
+  const reachableTasks = remainingTasks.filter((task) => !lostTasks.includes(task));
+  const replaceableTasks = lostTasks.filter((task) => !waitsForLostNode(builder, snapshot, task));
+  if (replaceableTasks.length < lostTasks.length && reachableTasks.length === 0) return;
 
-  if (reachable.length === 0) {
-    // the next plan fills the slot, and sees which task it replaces
+  if (reachableTasks.length === 0) {
+    // A stranded task was just stopped. Leave the slot to the next plan, which can then record that task as the
+    // predecessor.
     if (slot.active.some((task) => task.isStranded && !notOnDeadNode.includes(task))) return;
-    const predecessor = replaceable.at(-1) ?? leaseExpired.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
+    const predecessor =
+      replaceableTasks.at(-1) ?? tasksWithExpiredLease.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
     if (predecessor === undefined || !builder.view.failoverSuspended) refill(builder, snapshot, slot, predecessor);
     return;
   }
-  for (const task of reachable) {
+  for (const task of reachableTasks) {
     if (task.record.nodeId === undefined) placeOrWait(builder, snapshot, slot, task);
     else if (task.hasExhaustedRetries) builder.stopGracefully(task, "it has no attempts left");
     else if (task.record.onlyPrepare === true)
@@ -50,17 +54,20 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
         builder,
         slot,
         task,
-        builder.view.failoverSuspended ? lost : lost.filter((lostTask) => !replaceable.includes(lostTask)),
+        builder.view.failoverSuspended
+          ? lostTasks
+          : lostTasks.filter((lostTask) => !replaceableTasks.includes(lostTask)),
       );
   }
-  stopLostDuplicates(builder, replaceable, reachable);
-  const [onlyTask] = reachable;
+  stopLostDuplicates(builder, replaceableTasks, reachableTasks);
+  const [onlyTask] = reachableTasks;
   const waitReason =
-    reachable.length === 1 && onlyTask !== undefined ? planMove(builder, snapshot, slot, onlyTask, budget) : "";
-  for (const task of reachable)
+    reachableTasks.length === 1 && onlyTask !== undefined ? planMove(builder, snapshot, slot, onlyTask, budget) : "";
+  for (const task of reachableTasks)
     if (task.record.nodeId !== undefined && task.record.onlyPrepare !== true)
       builder.wait(task, { reason: waitReason });
-  if (reachable.length > 1) resolveDuplicates(builder, snapshot, reachable, (task) => versionFor(snapshot, task));
+  if (reachableTasks.length > 1)
+    resolveDuplicates(builder, snapshot, reachableTasks, (task) => versionFor(snapshot, task));
 }
 
 /** Stops a task whose node was removed or confirmed dead. Returns true if it did. */
@@ -71,8 +78,11 @@ function stopIfNodeDead(builder: PlanBuilder, task: EvaluatedTask): boolean {
   return true;
 }
 
-/** Ends a stranded task on a draining node. It serves nobody, so the drain need not wait for its replacement or for the engine. */
-function endIfDrained(builder: PlanBuilder, task: EvaluatedTask): boolean {
+/**
+ * Stops a stranded task (its engine is down) on a draining node. The task serves no requests, so the drain need not
+ * wait for a replacement or for the engine. Returns true if it stopped the task.
+ */
+function stopIfStrandedAndDraining(builder: PlanBuilder, task: EvaluatedTask): boolean {
   const node = task.isStranded ? builder.view.node(task.record.nodeId) : undefined;
   if (node?.availability !== "drain") return false;
   builder.stopGracefully(task, `${node.name} is draining`);
@@ -109,7 +119,7 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
   const reason =
     builder.view.unavailableDataReason({ template, mode: service.mode, slot: record.slot }) ??
     (task.isStranded
-      ? waitForEngine(builder.view, version.spec.replaceAfterMs, task)
+      ? engineWaitReason(builder.view, version.spec.replaceAfterMs, task)
       : failoverDelayReason(builder.view, version.spec.replaceAfterMs, record.nodeId));
   if (reason === undefined && task.isStranded) builder.wait(task, { reason: "" });
   if (reason === undefined) return false;
@@ -124,11 +134,18 @@ function failoverDelayReason(view: ClusterView, replaceAfterMs?: number, nodeId?
   return describeFailoverDelay(view, nodeId, replaceAfterMs);
 }
 
-/** Why a stranded task is not replaced yet: the engine may only be restarting, or its service has a failover delay. */
-function waitForEngine(view: ClusterView, replaceAfterMs: number | undefined, task: EvaluatedTask): string | undefined {
+/**
+ * Returns the reason why a stranded task is not replaced yet: the engine may only be restarting, or the service has a
+ * failover delay.
+ */
+function engineWaitReason(
+  view: ClusterView,
+  replaceAfterMs: number | undefined,
+  task: EvaluatedTask,
+): string | undefined {
   if (view.isEngineDownFor(task.record.nodeId, replaceAfterMs)) return undefined;
   const span = formatSpan(Math.max(replaceAfterMs ?? 0, ENGINE_RESTART_MS));
-  return `${view.whyLost(task)}; the task is replaced if that lasts for ${span}`;
+  return `${view.lostReason(task)}; the task is replaced if that lasts for ${span}`;
 }
 
 function describeFailoverDelay(view: ClusterView, nodeId: NodeId, afterMs: number): string {
@@ -141,22 +158,22 @@ function refill(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   { slot, onlyNode, terminating, ended }: Slot,
-  lost: EvaluatedTask | undefined,
+  lostTask: EvaluatedTask | undefined,
 ): void {
   const { view } = builder;
-  const last = ended.at(-1);
-  const predecessor = lost ?? last;
+  const lastEndedTask = ended.at(-1);
+  const predecessor = lostTask ?? lastEndedTask;
   const version = versionFor(snapshot, predecessor);
   const failures = recentFailures(ended, version);
-  if (lost === undefined && last !== undefined && failures.length > 0) {
-    const { endedAtMs, createdAtMs } = last.record;
-    const initialDelayMs = Math.max(last.template?.restart.delayMs ?? 0, REFILL_DELAY_MS);
+  if (lostTask === undefined && lastEndedTask !== undefined && failures.length > 0) {
+    const { endedAtMs, createdAtMs } = lastEndedTask.record;
+    const initialDelayMs = Math.max(lastEndedTask.template?.restart.delayMs ?? 0, REFILL_DELAY_MS);
     if (!view.isDue((endedAtMs ?? createdAtMs) + backoffMs(initialDelayMs, failures.length))) return;
   }
   builder.create(snapshot, {
     slot,
     version,
-    reason: refillReason(view, snapshot, lost, last),
+    reason: refillReason(view, snapshot, lostTask, lastEndedTask),
     avoid: nodesOf(failures),
     replaces: predecessor?.record.id,
     onlyNode,
@@ -169,12 +186,14 @@ function refill(
 function refillReason(
   view: ClusterView,
   { taskSet }: ServiceSnapshot,
-  lost: EvaluatedTask | undefined,
-  last: EvaluatedTask | undefined,
+  lostTask: EvaluatedTask | undefined,
+  lastEndedTask: EvaluatedTask | undefined,
 ): string {
-  if (lost !== undefined) return `replaces ${view.taskName(lost.record)}: ${view.whyLost(lost)}`;
-  if (last === undefined && taskSet?.isNew === true) return "on trial next to the old task";
-  return last === undefined ? "its slot is empty" : `replaces the previous task: ${last.record.desiredReason}`;
+  if (lostTask !== undefined) return `replaces ${view.taskName(lostTask.record)}: ${view.lostReason(lostTask)}`;
+  if (lastEndedTask === undefined && taskSet?.isNew === true) return "on trial next to the old task";
+  return lastEndedTask === undefined
+    ? "its slot is empty"
+    : `replaces the previous task: ${lastEndedTask.record.desiredReason}`;
 }
 
 /**
@@ -235,13 +254,13 @@ function nodesOf(tasks: readonly EvaluatedTask[]): ReadonlySet<NodeId> {
 function placeOrWait(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, task: EvaluatedTask): void {
   const { view } = builder;
   const { record, template } = task;
-  const predecessor = slot.terminating.find((other) => other.record.id === record.replaces);
+  const predecessor = slot.terminating.find((blockingTask) => blockingTask.record.id === record.replaces);
   const predecessorWait =
     predecessor === undefined ? reasonToWait(view, slot.terminating, template) : view.waitForStop(predecessor.record);
   const waitReason = predecessorWait ?? (task.isCurrent ? view.waitForDependency(snapshot) : undefined);
   if (waitReason !== undefined) return builder.wait(task, waitReason);
-  const other = findConflictingWriter(slot, task) ?? findOutdatedBlocker(view, snapshot, slot, task);
-  if (other !== undefined) builder.wait(task, view.waitForOther(snapshot.service, record, other.record));
+  const blockingTask = findConflictingWriter(slot, task) ?? findOutdatedBlocker(view, snapshot, slot, task);
+  if (blockingTask !== undefined) builder.wait(task, view.waitForOther(snapshot.service, record, blockingTask.record));
   else builder.placeWaiting(snapshot, task, nodesOf(recentFailures(slot.ended, record.specVersion)));
 }
 
@@ -312,7 +331,7 @@ function planMove(
     return "";
   }
   if (isStopFirst(snapshot, version) && drainUntilMs(view, task) !== undefined && !wouldFit())
-    return `${reason}; no other node takes it, and it stays until the deadline`;
+    return `${reason}; no other node is eligible, and it stays until the deadline`;
   if (!budget.tryConsume(task)) return `${reason}; it ${budget.reason}`;
   replace(builder, snapshot, slot, task, version, reason);
   return "";
@@ -351,9 +370,10 @@ function replace(
  * Whether tasks of this version may be prepared. Prepared tasks of an outdated or failed version would be stopped
  * before they start.
  */
-function mayPrepareVersion({ rollout, version: wanted, versionOf }: ServiceSnapshot, version: number): boolean {
+function mayPrepareVersion({ rollout, version: currentVersion, versionOf }: ServiceSnapshot, version: number): boolean {
   return (
-    versionOf(version)?.templateHash === wanted.templateHash && !(rollout !== undefined && isPausedByFailure(rollout))
+    versionOf(version)?.templateHash === currentVersion.templateHash &&
+    !(rollout !== undefined && isPausedByFailure(rollout))
   );
 }
 

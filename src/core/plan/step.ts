@@ -178,9 +178,11 @@ function createTaskChanges({ task, volumes = [] }: Extract<Step, { kind: "create
 type TaskEditStep = Extract<Step, { kind: "place" | "start" | "wait" | "withdraw" | "stop" | "resize" }>;
 type ReleaseStep = Extract<Step, { kind: "release" }>;
 
-/** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
+/**
+ * Returns the service record after a rollback. Requests to pause or promote the failed update (`asked`) are dropped.
+ */
 function rolledBackService({ service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>): Service {
-  const { asked: _asked, ...rest } = service;
+  const { asked: _rolloutRequests, ...rest } = service;
   return {
     ...rest,
     index: service.index + 1,

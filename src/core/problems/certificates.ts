@@ -15,6 +15,7 @@ export function certificateProblems(certificate: CertificateWithExpiry, nowMs: n
   return details === undefined ? [] : [problemOf(subjectOf("certificate", { id: name, name }), details)];
 }
 
+/** The view's `trouble` field is the error of the last attempt to issue the certificate. */
 function issuanceProblem({ name, state, trouble: issuanceError }: CertificateView): ProblemDetails | undefined {
   if (issuanceError === undefined) return undefined;
   return {
@@ -22,7 +23,7 @@ function issuanceProblem({ name, state, trouble: issuanceError }: CertificateVie
     severity: state === "valid" ? "warning" : "error",
     summary: "gets no new certificate",
     reason: issuanceError,
-    remedy: `Check that the host name leads to the nodes and that port 80 is open. Then run davit certificate renew ${name}.`,
+    remedy: `Check that the host name resolves to the nodes and that port 80 is open. Then run davit certificate renew ${name}.`,
   };
 }
 

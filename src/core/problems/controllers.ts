@@ -4,7 +4,10 @@ import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { problemOf, subjectOf } from "./problem.ts";
 
-/** Controllers retry automatically, so one or two failures are not reported. */
+/**
+ * The number of consecutive failures before a controller is reported. Controllers retry automatically, so one or two
+ * failures are no problem.
+ */
 const MIN_FAILURES = 3;
 
 export function controllerProblems({ name, lastRun, failures }: ControllerStatus): readonly ClusterProblem[] {

@@ -40,17 +40,17 @@ function downProblem(
   isFailoverSuspended: boolean,
 ): ProblemDetails | undefined {
   if (presence === "ready" || presence === "joining") return undefined;
-  const common = {
+  const commonFields = {
     severity: presence === "silent" ? "warning" : "error",
     summary: `is ${presence}`,
     reason: message,
   } as const;
-  if (needsUpgrade === true) return { kind: "node_needs_upgrade", ...common, remedy: "Run davit upgrade." };
+  if (needsUpgrade === true) return { kind: "node_needs_upgrade", ...commonFields, remedy: "Run davit upgrade." };
   const remedy =
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
       : `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it is gone for good, run davit node confirm-dead ${name}.`;
-  if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...common, remedy, presence };
+  if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
     "too many nodes are silent, so its tasks are not replaced. They may be down although they show as healthy";
   return {
@@ -63,8 +63,9 @@ function downProblem(
   };
 }
 
-function engineProblem({ engineTrouble, message }: NodeView): ProblemDetails | undefined {
-  if (engineTrouble === undefined) return undefined;
+/** `engineTrouble` is the error message while the node's container engine is not responding. */
+function engineProblem({ engineTrouble: engineError, message }: NodeView): ProblemDetails | undefined {
+  if (engineError === undefined) return undefined;
   return {
     kind: "node_engine_down",
     severity: "error",
@@ -85,8 +86,8 @@ function degradedProblem({ name, presence, message }: NodeView): ProblemDetails 
   };
 }
 
-function diskProblem({ measured }: NodeView): ProblemDetails | undefined {
-  if (measured === undefined || measured.diskFreeBytes >= measured.diskTotalBytes * LOW_DISK_FRACTION) return undefined;
+function diskProblem({ measured: metrics }: NodeView): ProblemDetails | undefined {
+  if (metrics === undefined || metrics.diskFreeBytes >= metrics.diskTotalBytes * LOW_DISK_FRACTION) return undefined;
   return {
     kind: "node_disk_low",
     severity: "warning",

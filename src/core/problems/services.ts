@@ -89,11 +89,11 @@ export function jobProblems(
   runs: readonly JobRun[],
   dataHintOf: (taskId: string) => string | undefined,
 ): readonly ClusterProblem[] {
-  const { name, active } = job;
+  const { name, active: activeRuns } = job;
   // A run whose task cannot start may wait forever without failing.
-  const blocked = active.length === 0 ? undefined : tasks.find(isBlocked);
-  if (blocked !== undefined) {
-    const { id: taskId, state, reason } = blocked;
+  const blockedTask = activeRuns.length === 0 ? undefined : tasks.find(isBlocked);
+  if (blockedTask !== undefined) {
+    const { id: taskId, state, reason } = blockedTask;
     return [
       problemOf(subjectOf("job", job), {
         kind: "job_blocked",

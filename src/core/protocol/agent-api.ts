@@ -39,7 +39,9 @@ export type ExecQuery = {
 export type HostCommandHeader = { readonly argv: readonly string[]; readonly timeoutMs: number };
 export type HostCommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 
-/** The payload of the exit frame of `hostStream`, as JSON. `said` is the end of the program's standard error. */
+/**
+ * The payload of the exit frame of `hostStream`, as JSON. `said` holds the last part of the program's standard error.
+ */
 export type HostStreamExit = { readonly exitCode: number; readonly said: string };
 
 type ByteStream = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
@@ -52,7 +54,7 @@ type Messages = {
   };
   accessLog: { request: { query: LogQuery & { readonly service: string } }; lines: AgentLogLine };
   exec: { request: { taskId: string; query: ExecQuery }; frames: true };
-  /** The state is only for humans to read, so it has no fixed fields. */
+  /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
   ingressFigures: { request: object; json: NodeTrafficStats };

@@ -11,14 +11,20 @@ import { FIRST_PROTOCOL_WITH_STORED_IMAGES } from "./image-calls.ts";
 /** A feature's name for users, and the lowest PROTOCOL_VERSION whose agents support it. */
 type FeatureRequirement = { readonly protocol: number; readonly feature: string };
 
-/** Folders that are uploaded with a stack, and volumes that are initialised from one. */
+/**
+ * The first protocol version that supports folders uploaded with a stack, and volumes that are initialised from a
+ * folder.
+ */
 export const FIRST_PROTOCOL_WITH_FOLDERS = 2;
 
 const FIRST_PROTOCOL_WITH_SECRETS = 2;
 
 export const FIRST_PROTOCOL_WITH_FUNCTIONS = 4;
 
-/** Tasks that are prepared but not started yet. An older agent would start them next to the tasks that they replace. */
+/**
+ * The first protocol version that supports tasks that are prepared but not started yet. An older agent would start them
+ * next to the tasks that they replace.
+ */
 export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
 
 /** One detector for each template feature that not every agent supports. */
@@ -58,7 +64,7 @@ export function firstProtocolWithProbe(kind: string): number | undefined {
  * Returns the name of a feature in the template that agents of this protocol version do not support, or undefined if
  * they support all.
  */
-export function unknownToAgent(protocol: number, template: TaskTemplate): string | undefined {
+export function findUnsupportedFeature(protocol: number, template: TaskTemplate): string | undefined {
   for (const detect of FEATURE_DETECTORS) {
     const requirement = detect(template);
     if (requirement !== undefined && requirement.protocol > protocol) return requirement.feature;

@@ -25,10 +25,10 @@ export function encodeSection(section: RoutesSection): Uint8Array {
   return encodeCached(encodedSections, section, (uncached) => encoder.encode(JSON.stringify(uncached)));
 }
 
-function encodeCached<Thing extends object>(
-  cache: WeakMap<Thing, Uint8Array>,
-  value: Thing,
-  encode: (value: Thing) => Uint8Array,
+function encodeCached<Value extends object>(
+  cache: WeakMap<Value, Uint8Array>,
+  value: Value,
+  encode: (value: Value) => Uint8Array,
 ): Uint8Array {
   const cached = cache.get(value);
   if (cached !== undefined) return cached;
@@ -38,9 +38,9 @@ function encodeCached<Thing extends object>(
 }
 
 /** Produces the same JSON as for any other frame, but reuses the cached encodings of its sections. */
-function encodeRoutes({ delta: { put, ...delta }, ...frame }: RoutesFrame): Uint8Array {
+function encodeRoutes({ delta: { put: sections, ...delta }, ...frame }: RoutesFrame): Uint8Array {
   const parts: Uint8Array[] = [];
-  for (const [key, section] of Object.entries(put)) {
+  for (const [key, section] of Object.entries(sections)) {
     parts.push(encoder.encode(`${parts.length === 0 ? "" : ","}${JSON.stringify(key)}:`), encodeSection(section));
   }
   const [frameStart, deltaEnd] = [JSON.stringify(frame).slice(0, -1), JSON.stringify(delta).slice(1)];

@@ -5,7 +5,7 @@ import { DavitError } from "../model/errors.ts";
 
 export const EXEC_FRAME = { stdin: 0, stdout: 1, stderr: 2, resize: 3, exit: 4, error: 5 } as const;
 const HEADER_BYTES = 5;
-/** Output arrives in chunks of at most 64 KiB, so a frame above this limit is invalid. */
+/** The maximum payload size. Output arrives in chunks of at most 64 KiB, so a larger frame is invalid. */
 const MAX_PAYLOAD_BYTES = 1024 * 1024;
 
 export type ExecFrame = { readonly type: number; readonly payload: Uint8Array };

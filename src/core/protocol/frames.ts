@@ -12,7 +12,7 @@ import type { NodeMetrics } from "../model/world.ts";
 
 /**
  * The protocol version of this build. It increases with each feature that older agents would misread (see
- * `unsupportedFeature`). An agent reports its own version in `NodeStatus.protocol`.
+ * agent-features.ts). An agent reports its own version in `NodeStatus.protocol`.
  */
 export const PROTOCOL_VERSION = 4;
 /**
@@ -31,7 +31,10 @@ export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
  * each part.
  */
 export const ASSIGNMENTS_PART_BYTES = 1024 * 1024;
-/** Further assignments wait while more than this many bytes are unconfirmed. Half of MAX_QUEUED_BYTES. */
+/**
+ * The limit for assignment bytes that are sent but not yet confirmed. Above it, further assignments wait. Half of
+ * MAX_QUEUED_BYTES.
+ */
 export const MAX_UNCONFIRMED_ASSIGNMENT_BYTES = 32 * 1024;
 /**
  * The number of Base64 characters in one part of a config, a multiple of four. Half of MAX_QUEUED_BYTES, so that
@@ -63,14 +66,14 @@ export type Challenge = {
   readonly nodeId: string;
   readonly nonce: string;
   readonly knownKeys?: readonly string[];
-  /** Set if the agent supports `askHeld`. Older agents omit it. */
+  /** Set if the agent can report its stored state (see StoredStateRequest). Older agents omit it. */
   readonly tellsHeld?: true;
 };
 
 /**
- * Requests the node's stored state without changing it. A coordinator that is being restored from a backup sends this
- * instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and the claim challenge. `offset` is the
- * start of the next part.
+ * Requests the node's stored state (called "held" on the wire) without changing it. A coordinator that is being
+ * restored from a backup sends this instead of `open`. `token` is a JWT with aud = node ID, scope agent:held and a
+ * `challenge` claim. `offset` is the start of the next part.
  */
 export type StoredStateRequest = { readonly type: "askHeld"; readonly token: string; readonly offset: number };
 /**
@@ -104,12 +107,12 @@ export type Welcome = {
   readonly type: "welcome";
   /**
    * A JWT signed with the agent's own key: iss = node ID, aud = "coordinator", claim challenge = the nonce from `open`.
-   * The next two fields give the version and section hashes of the agent's stored assignments.
    */
   readonly token: string;
   readonly held?: DocumentVersion;
+  /** The section hashes of the agent's stored assignments. `held` above is the version of those assignments. */
   readonly heldHashes: Readonly<Record<string, string>>;
-  /** The version and section hashes of the agent's stored routes. Absent if it has none. */
+  /** The version (`held`) and section hashes of the agent's stored routes. Absent if it has none. */
   readonly routes?: { readonly held: DocumentVersion; readonly hashes: Readonly<Record<string, string>> };
   readonly node: Omit<NodeStatus, "id" | "unseenSinceMs" | "lostAtMs"> & {
     /** Conditions that the agent has not checked since it started. The coordinator keeps their stored values. */
@@ -144,6 +147,7 @@ export type LeaseRenewal = {
   readonly work?: DocumentVersion;
 };
 
+/** An update of the node's assignments, which are called "work" on the wire. */
 export type AssignmentsFrame = { readonly type: "work"; readonly delta: AssignmentsDelta };
 /**
  * One part of a routes update, at most ROUTES_PART_BYTES unless a single section is larger. With `more`, further parts
@@ -164,8 +168,8 @@ export type AppliedFrame = {
   readonly routes?: { readonly received: DocumentVersion; readonly applied?: DocumentVersion };
 };
 /**
- * Requests a full resend, because a delta's base differs from the agent's stored version. Without `of`, it refers to
- * the assignments.
+ * Requests a full resend, because a delta's base differs from the agent's stored version. `of` names the document to
+ * resend. If it is absent, the assignments are resent.
  */
 export type ResyncRequest = { readonly type: "resync"; readonly of?: "routes" };
 

@@ -1,13 +1,14 @@
 // Defines the frames and limits with which agents report the readiness of their own tasks to each other, one JSON text
-// per line. In the handshake, the receiver sends `challenge`, the publisher authenticates with `speak`, and the
-// receiver acknowledges with `heard`. The publisher then sends `ready` frames, each acknowledged with `heard`. Pure.
+// per line. In the handshake, the receiver sends a challenge, and the publisher replies with its token (frame type
+// `speak`). The publisher then sends `ready` frames. The receiver acknowledges the token and each `ready` frame (frame
+// type `heard`). Pure.
 
 /** TCP port on each node's mesh address. */
 export const PEER_PORT = 7_375;
 /** The longest accepted line. It fits a list of MAX_PEER_TASKS task IDs. */
 export const MAX_PEER_FRAME_BYTES = 256 * 1024;
 export const MAX_PEER_TASKS = 4_096;
-/** No valid agent token is longer. */
+/** The maximum length of a token. No valid agent token is longer. */
 export const MAX_PEER_TOKEN_CHARS = 4_096;
 /** The scope of a publisher's token. */
 export const PEER_SCOPE = "peer:ready";

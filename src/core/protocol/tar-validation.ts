@@ -5,7 +5,10 @@
 import { DavitError } from "../model/errors.ts";
 
 const BLOCK_BYTES = 512;
-/** Long names, ACLs and extended attributes are read into memory. Real ones are a few kilobytes. */
+/**
+ * The maximum size of a metadata entry (long names, ACLs, extended attributes), which is read into memory. Real entries
+ * are a few kilobytes.
+ */
 const MAX_METADATA_BYTES = 16 * 1024 * 1024;
 /**
  * The entry types that describe the next entry or the archive: pax headers, long names, long link targets and the
@@ -47,7 +50,7 @@ export async function* validateTarStream(
   for await (const chunk of chunks) {
     for (let offset = 0; step.done !== true && offset < chunk.length;) {
       const part = chunk.subarray(offset, offset + step.value.bytes - readBytes);
-      if (step.value.isKept) buffered.push(Uint8Array.from(part));
+      if (step.value.needsData) buffered.push(Uint8Array.from(part));
       offset += part.length;
       readBytes += part.length;
       if (readBytes < step.value.bytes) break;
@@ -66,10 +69,11 @@ export async function* validateTarStream(
 }
 
 /**
- * A parser that yields how many bytes it needs next. If `isKept` is set, it receives them as the result of the `yield`.
+ * A parser that yields how many bytes it needs next. If `needsData` is set, it receives those bytes as the result of
+ * the `yield`. Otherwise they are skipped.
  */
-type TarParser<Result> = Generator<{ readonly bytes: number; readonly isKept: boolean }, Result, Buffer>;
-const NEXT_BLOCK = { bytes: BLOCK_BYTES, isKept: true };
+type TarParser<Result> = Generator<{ readonly bytes: number; readonly needsData: boolean }, Result, Buffer>;
+const NEXT_BLOCK = { bytes: BLOCK_BYTES, needsData: true };
 
 /** The values that metadata entries override for the next entry. */
 type Overrides = { readonly path?: string; readonly size?: number };
@@ -92,7 +96,7 @@ function* readEntries(action: string): TarParser<ArchiveContents> {
     const bytes = Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
     if (isMetadata) {
       if (bytes > MAX_METADATA_BYTES) throw corruptArchiveError(action);
-      const data = yield { bytes, isKept: true };
+      const data = yield { bytes, needsData: true };
       overrides = { ...overrides, ...parseOverrides(type, data.subarray(0, size)) };
       continue;
     }
@@ -105,7 +109,7 @@ function* readEntries(action: string): TarParser<ArchiveContents> {
     let hasMap = type === "S" && header[SPARSE_FLAG.inHeader] !== 0;
     while (hasMap) hasMap = (yield NEXT_BLOCK)[SPARSE_FLAG.inMap] !== 0;
     // Hard links and folders have no data, whatever size their header states.
-    if (type !== "1" && type !== "5") yield { bytes, isKept: false };
+    if (type !== "1" && type !== "5") yield { bytes, needsData: false };
   }
   if (!isZeroBlock(yield NEXT_BLOCK)) throw corruptArchiveError(action);
   const [leadingFolder = ""] = folders;
@@ -177,7 +181,10 @@ function corruptArchiveError(action: string): DavitError {
   });
 }
 
-/** GNU tar ends an archive with two zero blocks, and pads its last record to 20 blocks. */
+/**
+ * The number of bytes to withhold at the end. GNU tar ends an archive with two zero blocks, and pads its last record to
+ * 20 blocks.
+ */
 const TRAILER_BYTES = 22 * BLOCK_BYTES + 1;
 
 /**

@@ -23,25 +23,26 @@ export const ADOPTION_REASON = "found on the nodes when the coordinator was rest
 
 export type ServiceTasks = {
   /** Tasks that are missing from the backup, or have another template there. */
-  readonly newer: readonly FoundTask[];
-  readonly all: readonly FoundTask[];
+  readonly newerTasks: readonly FoundTask[];
+  readonly allTasks: readonly FoundTask[];
 };
 
 export function adoptService(
   draft: AdoptionDraft,
   id: ServiceId,
-  { newer, all }: ServiceTasks,
+  { newerTasks: newer, allTasks: all }: ServiceTasks,
   routes: readonly RoutesSection[],
 ): void {
   const existing = draft.state.service.get(id);
   const service = existing ?? newService(draft, id, all, serviceRoutesOf(routes, id));
   if (service === undefined) return;
   const versions = new Map<string, ServiceVersion>();
-  for (const [templateHash, tasks] of Map.groupBy(newer, ({ work }) => work.templateHash))
+  for (const [templateHash, tasks] of Map.groupBy(newer, ({ assignment }) => assignment.templateHash))
     versions.set(templateHash, adoptVersion(draft, service, tasks, routes));
   const run = isJobMode(service.mode) ? adoptRun(draft, service, newer, versions) : undefined;
-  for (const found of newer) adoptTask(draft, service, found, versions.get(found.work.templateHash), run);
-  for (const { work } of newer) adoptNetworks(draft, work, routes);
+  for (const foundTask of newer)
+    adoptTask(draft, service, foundTask, versions.get(foundTask.assignment.templateHash), run);
+  for (const { assignment } of newer) adoptNetworks(draft, assignment, routes);
   adoptVolumes(draft, service, all);
   const next = isJobMode(service.mode) ? service : withNewestVersion(draft, service, all, versions);
   if (next !== existing) draft.apply({ op: "put", kind: "service", record: { ...next, index: service.index + 1 } });
@@ -52,17 +53,19 @@ export function adoptService(
 function newService(
   draft: AdoptionDraft,
   id: ServiceId,
-  all: readonly FoundTask[],
+  allTasks: readonly FoundTask[],
   routes: ServiceRoutes | undefined,
 ): Service | undefined {
-  const [first] = all;
+  const [first] = allTasks;
   if (first === undefined) return undefined;
   const { nowMs } = draft.context;
-  const { serviceName, stack, specVersion } = first.work;
-  const mode = modeOf(all);
-  const others = [...draft.state.service.values()];
-  const name = others.some((other) => other.name === serviceName) ? `${serviceName}-${id.slice(0, 4)}` : serviceName;
-  const address = others.some((other) => other.address === routes?.address) ? undefined : routes?.address;
+  const { serviceName, stack, specVersion } = first.assignment;
+  const mode = modeOf(allTasks);
+  const otherServices = [...draft.state.service.values()];
+  const name = otherServices.some((other) => other.name === serviceName)
+    ? `${serviceName}-${id.slice(0, 4)}`
+    : serviceName;
+  const address = otherServices.some((other) => other.address === routes?.address) ? undefined : routes?.address;
   return {
     id,
     index: 0,
@@ -81,9 +84,9 @@ function newService(
   };
 }
 
-function modeOf(all: readonly FoundTask[]): ServiceMode {
-  const highestSlot = Math.max(...all.map(({ work }) => work.slot));
-  const isJob = all.some(({ work }) => work.isJob);
+function modeOf(allTasks: readonly FoundTask[]): ServiceMode {
+  const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));
+  const isJob = allTasks.some(({ assignment }) => assignment.isJob);
   if (highestSlot === 0) return isJob ? { kind: "global-job" } : { kind: "global" };
   return isJob
     ? { kind: "replicated-job", completions: highestSlot, concurrency: 0 }
@@ -100,23 +103,23 @@ function adoptVersion(
   tasks: readonly FoundTask[],
   routes: readonly RoutesSection[],
 ): ServiceVersion {
-  const stored = versionsOf(draft.state, id);
-  const assignedTasks = tasks.map(({ node, work }): AssignedTask => {
-    const task = { id: work.taskId, serviceId: id, nodeId: node.id, slot: work.slot };
-    return { work, values: templateValues(draft.state, task, work.serviceName) };
+  const storedVersions = versionsOf(draft.state, id);
+  const assignedTasks = tasks.map(({ node, assignment }): AssignedTask => {
+    const task = { id: assignment.taskId, serviceId: id, nodeId: node.id, slot: assignment.slot };
+    return { assignment, values: templateValues(draft.state, task, assignment.serviceName) };
   });
   const [first, ...others] = assignedTasks;
-  if (first === undefined) throw new RangeError("a version is adopted for its tasks");
-  const { work } = first;
-  const matching = stored.findLast(({ templateHash }) => templateHash === work.templateHash);
-  if (matching !== undefined) return matching;
-  const isTaken = stored.some((candidate) => candidate.version === work.specVersion);
-  const number = isTaken ? (stored.at(-1)?.version ?? 0) + 1 : work.specVersion;
+  if (first === undefined) throw new RangeError("cannot adopt a version without tasks");
+  const { assignment } = first;
+  const matchingVersion = storedVersions.findLast(({ templateHash }) => templateHash === assignment.templateHash);
+  if (matchingVersion !== undefined) return matchingVersion;
+  const isTaken = storedVersions.some((candidate) => candidate.version === assignment.specVersion);
+  const number = isTaken ? (storedVersions.at(-1)?.version ?? 0) + 1 : assignment.specVersion;
   const spec = reconstructSpec({
     tasks: [first, ...others],
     mode,
     nodeIds: nodesOf(tasks),
-    base: (stored.find((candidate) => candidate.version === version) ?? stored.at(-1))?.spec,
+    base: (storedVersions.find((candidate) => candidate.version === version) ?? storedVersions.at(-1))?.spec,
     routes: serviceRoutesOf(routes, id),
     ingress: routes.find(
       (candidate): candidate is IngressRoutes => candidate.kind === "ingress" && candidate.serviceId === id,
@@ -129,7 +132,7 @@ function adoptVersion(
     spec,
     hash: specHashes(spec, draft.context.hash).hash,
     // Keeps the hash of the originally deployed template, so that deploying the same file again replaces no task.
-    templateHash: work.templateHash,
+    templateHash: assignment.templateHash,
     createdAtMs: draft.context.nowMs,
     stable: true,
     reason: ADOPTION_REASON,
@@ -141,13 +144,13 @@ function adoptVersion(
 function adoptTask(
   draft: AdoptionDraft,
   service: Service,
-  { node, work, status }: FoundTask,
+  { node, assignment, status }: FoundTask,
   version: ServiceVersion | undefined,
   run: JobRun | undefined,
 ): void {
   const { nowMs } = draft.context;
-  const { taskId: id, slot, address, hostPorts } = work;
-  const generic = genericIdsOf(work);
+  const { taskId: id, slot, address, hostPorts } = assignment;
+  const generic = genericIdsOf(assignment);
   const existing = draft.state.task.get(id);
   const record: Task = {
     ...(existing ?? {
@@ -161,14 +164,14 @@ function adoptTask(
     serviceId: service.id,
     slot,
     ...(run === undefined ? {} : { run: run.number }),
-    specVersion: version?.version ?? work.specVersion,
+    specVersion: version?.version ?? assignment.specVersion,
     force: service.force,
     ...(slot === 0 ? { onlyNode: node.id } : {}),
     nodeId: node.id,
     address,
     hostPorts,
     ...(Object.keys(generic).length === 0 ? {} : { generic }),
-    volumes: mountedVolumes(work),
+    volumes: mountedVolumes(assignment),
   };
   draft.apply({ op: "put", kind: "task", record });
   if (status !== undefined) draft.apply({ op: "put", kind: "taskStatus", record: status });
@@ -178,7 +181,10 @@ function mountedVolumes({ container }: TaskAssignment): readonly string[] {
   return [...new Set(container.mounts.flatMap((mount) => (mount.kind === "volume" ? [mount.volume] : [])))];
 }
 
-/** Creates one run for all running tasks of a job. */
+/**
+ * Creates one run for all running tasks of a job. `made` marks the current deployment as handled, so that it starts no
+ * further run.
+ */
 function adoptRun(
   draft: AdoptionDraft,
   service: Service,
@@ -218,27 +224,28 @@ function adoptRun(
 function withNewestVersion(
   draft: AdoptionDraft,
   existing: Service,
-  all: readonly FoundTask[],
+  allTasks: readonly FoundTask[],
   versions: ReadonlyMap<string, ServiceVersion>,
 ): Service {
   const { nowMs } = draft.context;
-  const service = withReplicas(draft, existing, all);
-  const { templateHash } = newestAssignment(all);
-  const newest = versions.get(templateHash);
-  const current = draft.state.serviceVersion.get(versionKey(service.id, service.version));
-  if (newest === undefined || newest.templateHash === current?.templateHash) return service;
-  const isMixed = all.some(({ work }) => work.templateHash !== templateHash);
+  const service = withReplicas(draft, existing, allTasks);
+  const { templateHash } = newestAssignment(allTasks);
+  const newestVersion = versions.get(templateHash);
+  const currentVersion = draft.state.serviceVersion.get(versionKey(service.id, service.version));
+  if (newestVersion === undefined || newestVersion.templateHash === currentVersion?.templateHash) return service;
+  const isMixed = allTasks.some(({ assignment }) => assignment.templateHash !== templateHash);
   draft.apply({
     op: "put",
     kind: "rollout",
     record: {
       id: service.id,
-      ...(current === undefined ? {} : { fromVersion: current.version }),
-      toVersion: newest.version,
+      ...(currentVersion === undefined ? {} : { fromVersion: currentVersion.version }),
+      toVersion: newestVersion.version,
       force: service.force,
       startedAtMs: nowMs,
       failedTaskIds: [],
-      // A half-finished update stays paused: a restore is no reason to replace the other half.
+      // A half-finished update stays paused, as if a user had requested the pause (`byHand`, `asked`). A restore is no
+      // reason to replace the remaining tasks.
       ...(isMixed
         ? { state: "paused", paused: { from: "updating", atMs: nowMs, byHand: true } }
         : { state: "completed", convergedAtMs: nowMs, completedAtMs: nowMs }),
@@ -251,47 +258,54 @@ function withNewestVersion(
   return {
     ...rest,
     ...(isMixed ? { asked: { paused: true, promotions: 0, resumes: 0 } } : {}),
-    version: newest.version,
-    ...(current === undefined ? {} : { previousVersion: current.version }),
+    version: newestVersion.version,
+    ...(currentVersion === undefined ? {} : { previousVersion: currentVersion.version }),
     isRollback: false,
     changeReason: ADOPTION_REASON,
     updatedAtMs: nowMs,
   };
 }
 
-function withReplicas(draft: AdoptionDraft, service: Service, all: readonly FoundTask[]): Service {
-  const { mode, asleep, ...rest } = service;
-  const highestSlot = Math.max(...all.map(({ work }) => work.slot));
+function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly FoundTask[]): Service {
+  const { mode, asleep: idleReplicas, ...rest } = service;
+  const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));
   const adoptedMode =
     mode.kind === "replicated" && mode.replicas < highestSlot ? { ...mode, replicas: highestSlot } : mode;
-  const isAsleep = asleep !== undefined && asleep >= highestSlot;
+  const isAsleep = idleReplicas !== undefined && idleReplicas >= highestSlot;
   const version = draft.state.serviceVersion.get(versionKey(service.id, service.version));
   const needsAddress = service.address === undefined && version !== undefined && needsVirtualAddress(version.spec);
-  if (adoptedMode === mode && isAsleep === (asleep !== undefined) && !needsAddress) return service;
+  if (adoptedMode === mode && isAsleep === (idleReplicas !== undefined) && !needsAddress) return service;
   return {
     ...rest,
     mode: adoptedMode,
-    ...(isAsleep ? { asleep } : {}),
+    ...(isAsleep ? { asleep: idleReplicas } : {}),
     ...(needsAddress ? { address: createAddressAllocator(draft.state)() } : {}),
   };
 }
 
-function describeAdoption(existing: Service | undefined, { name, mode }: Service, newer: readonly FoundTask[]): string {
-  const count = newer.length === 1 ? "1 task" : `${newer.length} tasks`;
-  const nodeNames = [...new Set(newer.map(({ node }) => node.name))].sort().join(", ");
+function describeAdoption(
+  existing: Service | undefined,
+  { name, mode }: Service,
+  newerTasks: readonly FoundTask[],
+): string {
+  const count = newerTasks.length === 1 ? "1 task" : `${newerTasks.length} tasks`;
+  const nodeNames = [...new Set(newerTasks.map(({ node }) => node.name))].sort().join(", ");
   if (existing === undefined)
-    return `${name} is not in the backup. Its ${count} on ${nodeNames} go${newer.length === 1 ? "es" : ""} on. Deploy its stack again, or remove it: davit service rm ${name}`;
+    return `${name} is not in the backup. Its ${count} on ${nodeNames} go${newerTasks.length === 1 ? "es" : ""} on. Deploy its stack again, or remove it: davit service rm ${name}`;
   const replicas =
     mode.kind === "replicated" && existing.mode.kind === "replicated" && mode.replicas !== existing.mode.replicas
       ? `; it has ${mode.replicas} replicas, as on the nodes, and not ${existing.mode.replicas}`
       : "";
-  return `${name}: ${count} on ${nodeNames} started after the backup was made, and go${newer.length === 1 ? "es" : ""} on${replicas}`;
+  return `${name}: ${count} on ${nodeNames} started after the backup was made, and go${newerTasks.length === 1 ? "es" : ""} on${replicas}`;
 }
 
 function newestAssignment(tasks: readonly FoundTask[]): TaskAssignment {
-  const [first, ...rest] = tasks.map(({ work }) => work);
-  if (first === undefined) throw new RangeError("a service is adopted for its tasks");
-  return rest.reduce((newest, work) => (work.specVersion > newest.specVersion ? work : newest), first);
+  const [first, ...rest] = tasks.map(({ assignment }) => assignment);
+  if (first === undefined) throw new RangeError("cannot adopt a service without tasks");
+  return rest.reduce(
+    (newest, assignment) => (assignment.specVersion > newest.specVersion ? assignment : newest),
+    first,
+  );
 }
 
 function nodesOf(tasks: readonly FoundTask[]): readonly NodeId[] {

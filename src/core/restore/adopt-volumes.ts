@@ -15,15 +15,19 @@ import type { FoundTask } from "./reports.ts";
 export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: readonly FoundTask[]): void {
   const usageByVolume = new Map<
     string,
-    { readonly work: VolumeAssignment; readonly slot: number; readonly nodeIds: Set<NodeId> }
+    { readonly assignment: VolumeAssignment; readonly slot: number; readonly nodeIds: Set<NodeId> }
   >();
-  for (const { node, work } of tasks)
-    for (const volume of work.volumes) {
-      const usage = usageByVolume.get(volume.name) ?? { work: volume, slot: work.slot, nodeIds: new Set<NodeId>() };
+  for (const { node, assignment } of tasks)
+    for (const volume of assignment.volumes) {
+      const usage = usageByVolume.get(volume.name) ?? {
+        assignment: volume,
+        slot: assignment.slot,
+        nodeIds: new Set<NodeId>(),
+      };
       usageByVolume.set(volume.name, usage);
       usage.nodeIds.add(node.id);
     }
-  for (const { work, slot, nodeIds } of usageByVolume.values()) {
+  for (const { assignment: work, slot, nodeIds } of usageByVolume.values()) {
     const volume = volumeNamed(draft, work.name);
     const record = volume ?? newVolume(draft, service, work, service.mode.kind === "replicated" ? slot : 0);
     if (isPinnedVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
@@ -35,12 +39,13 @@ function volumeNamed(draft: AdoptionDraft, name: string): Volume | undefined {
 }
 
 /** Creates a volume record. For a per-replica volume, it also creates the declared volume if that is missing. */
-function newVolume(draft: AdoptionDraft, service: Service, work: VolumeAssignment, slot: number): Volume {
-  const { name, driver, driverOpts, labels, external } = work;
+function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAssignment, slot: number): Volume {
+  const { name, driver, driverOpts, labels, external } = assignment;
   const { stack } = service;
-  const declared = declaredVolumeName(name, slot);
-  if (declared !== undefined) {
-    const declaredVolume = volumeNamed(draft, declared) ?? newVolume(draft, service, { ...work, name: declared }, 0);
+  const declaredName = declaredVolumeName(name, slot);
+  if (declaredName !== undefined) {
+    const declaredVolume =
+      volumeNamed(draft, declaredName) ?? newVolume(draft, service, { ...assignment, name: declaredName }, 0);
     if (declaredVolume.perReplica !== true)
       draft.apply({ op: "put", kind: "volume", record: { ...declaredVolume, perReplica: true } });
   }
@@ -54,7 +59,7 @@ function newVolume(draft: AdoptionDraft, service: Service, work: VolumeAssignmen
     driverOpts,
     labels,
     external,
-    ...(declared === undefined ? {} : { replica: { of: declared, slot } }),
+    ...(declaredName === undefined ? {} : { replica: { of: declaredName, slot } }),
   };
   draft.apply({ op: "put", kind: "volume", record });
   return record;
@@ -62,6 +67,7 @@ function newVolume(draft: AdoptionDraft, service: Service, work: VolumeAssignmen
 
 /**
  * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. `isPerNode` means that each node has its own data.
+ * In the pin, `madeOn` lists the nodes where the volume was created, and `old` lists the nodes with stale data.
  */
 function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet<NodeId>, isPerNode: boolean): void {
   const existing = draft.state.volumePin.get(volume.id);
@@ -72,14 +78,22 @@ function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet
     ...previousNodeIds.filter((id) => !staleNodeIds.includes(id)),
     ...[...nodesInUse].filter((id) => !previousNodeIds.includes(id)),
   ];
-  const madeOn = [...new Set([...(existing?.madeOn ?? []), ...nodesInUse])].filter((id) => nodeIds.includes(id));
-  const old = [...new Set([...(existing?.old ?? []), ...staleNodeIds])].filter((id) => !nodeIds.includes(id));
-  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, madeOn, old }));
+  const createdOnNodeIds = [...new Set([...(existing?.madeOn ?? []), ...nodesInUse])].filter((id) =>
+    nodeIds.includes(id),
+  );
+  const allStaleNodeIds = [...new Set([...(existing?.old ?? []), ...staleNodeIds])].filter(
+    (id) => !nodeIds.includes(id),
+  );
+  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, madeOn: createdOnNodeIds, old: allStaleNodeIds }));
 }
 
 /** Creates the networks of a service that are missing from the backup. */
-export function adoptNetworks(draft: AdoptionDraft, work: TaskAssignment, routes: readonly RoutesSection[]): void {
-  const service = routes.find((section) => section.kind === "service" && section.serviceId === work.serviceId);
+export function adoptNetworks(
+  draft: AdoptionDraft,
+  assignment: TaskAssignment,
+  routes: readonly RoutesSection[],
+): void {
+  const service = routes.find((section) => section.kind === "service" && section.serviceId === assignment.serviceId);
   if (service?.kind !== "service") return;
   const existingNames = new Set([...draft.state.network.values()].map(({ name }) => name));
   for (const { network: name } of service.networks) {
@@ -92,7 +106,7 @@ export function adoptNetworks(draft: AdoptionDraft, work: TaskAssignment, routes
       index: 1,
       createdAtMs: draft.context.nowMs,
       name,
-      ...(work.stack === undefined ? {} : { stack: work.stack }),
+      ...(assignment.stack === undefined ? {} : { stack: assignment.stack }),
       driver: "bridge",
       internal: networkSection?.internal ?? false,
       labels: {},

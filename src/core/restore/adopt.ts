@@ -22,24 +22,24 @@ export type Adoption = {
 export function adopt(backup: State, reports: NodeReports, context: AdoptionContext): Adoption {
   const draft = new AdoptionDraft(backup, context);
   const routes = agreedRoutes(reports);
-  const found = foundTasks(backup, reports);
-  const isNewer = ({ work }: FoundTask): boolean => {
-    const backupTask = backup.task.get(work.taskId);
+  const reportedTasks = foundTasks(backup, reports);
+  const isNewer = ({ assignment }: FoundTask): boolean => {
+    const backupTask = backup.task.get(assignment.taskId);
     return (
       backupTask === undefined ||
-      (backupTask.desired === "running" && templateHashOf(backup, backupTask) !== work.templateHash)
+      (backupTask.desired === "running" && templateHashOf(backup, backupTask) !== assignment.templateHash)
     );
   };
-  const newer = Map.groupBy(found.filter(isNewer), ({ work }) => work.serviceId);
-  const ended = tasksEndedSinceBackup(backup, reports, found);
-  for (const task of ended) draft.apply(...deleteTaskRecords(draft.state, task.id));
-  for (const [id, tasks] of newer) {
-    const all = found.filter(({ work }) => work.serviceId === id);
-    adoptService(draft, id, { newer: tasks, all }, routes);
+  const newerTasksByService = Map.groupBy(reportedTasks.filter(isNewer), ({ assignment }) => assignment.serviceId);
+  const endedTasks = tasksEndedSinceBackup(backup, reports, reportedTasks);
+  for (const task of endedTasks) draft.apply(...deleteTaskRecords(draft.state, task.id));
+  for (const [id, tasks] of newerTasksByService) {
+    const allTasks = reportedTasks.filter(({ assignment }) => assignment.serviceId === id);
+    adoptService(draft, id, { newerTasks: tasks, allTasks }, routes);
   }
-  cancelRuns(draft, backup, ended);
+  cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
-  reportEmptySlots(draft, ended);
+  reportEmptySlots(draft, endedTasks);
   reportNodeChanges(draft, routes);
   return { changes: draft.changes, notes: draft.notes };
 }
@@ -52,23 +52,27 @@ function templateHashOf(state: State, { serviceId, specVersion }: Task): string 
  * Returns the tasks in the backup that have ended since: their nodes no longer run them, or another task has their
  * slot.
  */
-function tasksEndedSinceBackup(state: State, reports: NodeReports, found: readonly FoundTask[]): readonly Task[] {
-  const running = new Set<string>(found.map(({ work }) => work.taskId));
-  const assigned = new Set<string>([...reports.values()].flatMap(({ tasks }) => tasks.map(({ taskId }) => taskId)));
-  const filled = new Set(found.map(({ work }) => `${work.serviceId}/${work.slot}`));
+function tasksEndedSinceBackup(
+  state: State,
+  reports: NodeReports,
+  reportedTasks: readonly FoundTask[],
+): readonly Task[] {
+  const runningIds = new Set<string>(reportedTasks.map(({ assignment }) => assignment.taskId));
+  const assignedIds = new Set<string>([...reports.values()].flatMap(({ tasks }) => tasks.map(({ taskId }) => taskId)));
+  const filledSlots = new Set(reportedTasks.map(({ assignment }) => `${assignment.serviceId}/${assignment.slot}`));
   return [...state.task.values()].filter((task) => {
-    if (task.nodeId === undefined) return task.slot !== 0 && filled.has(`${task.serviceId}/${task.slot}`);
+    if (task.nodeId === undefined) return task.slot !== 0 && filledSlots.has(`${task.serviceId}/${task.slot}`);
     if (!reports.has(task.nodeId)) return false;
-    return task.desired === "running" ? !running.has(task.id) : !assigned.has(task.id);
+    return task.desired === "running" ? !runningIds.has(task.id) : !assignedIds.has(task.id);
   });
 }
 
 /** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */
-function cancelRuns(draft: AdoptionDraft, backup: State, ended: readonly Task[]): void {
+function cancelRuns(draft: AdoptionDraft, backup: State, endedTasks: readonly Task[]): void {
   const { nowMs } = draft.context;
   for (const run of backup.run.values()) {
     const belongsToRun = (task: Task): boolean => task.serviceId === run.serviceId && task.run === run.number;
-    if (run.state !== "running" || !ended.some(belongsToRun) || [...draft.state.task.values()].some(belongsToRun))
+    if (run.state !== "running" || !endedTasks.some(belongsToRun) || [...draft.state.task.values()].some(belongsToRun))
       continue;
     const message = "it ended after the backup was made, and its result is not known";
     draft.apply({ op: "put", kind: "run", record: { ...run, state: "cancelled", endedAtMs: nowMs, message } });
@@ -93,18 +97,18 @@ function cancelDeletions(draft: AdoptionDraft, backup: State): void {
 /**
  * Reports the services whose tasks will start again, because a user may have removed or scaled them after the backup.
  */
-function reportEmptySlots(draft: AdoptionDraft, ended: readonly Task[]): void {
+function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): void {
   const { state } = draft;
   const slotOf = ({ serviceId, slot, onlyNode }: Task): string => `${serviceId}/${slot}/${onlyNode ?? ""}`;
-  const filled = new Set([...state.task.values()].filter(({ desired }) => desired === "running").map(slotOf));
-  const empty = ended.filter(
+  const filledSlots = new Set([...state.task.values()].filter(({ desired }) => desired === "running").map(slotOf));
+  const tasksOfEmptySlots = endedTasks.filter(
     (task) =>
       task.desired === "running" &&
       task.run === undefined &&
       state.service.has(task.serviceId) &&
-      !filled.has(slotOf(task)),
+      !filledSlots.has(slotOf(task)),
   );
-  for (const tasks of Map.groupBy(empty, ({ serviceId }) => serviceId).values()) {
+  for (const tasks of Map.groupBy(tasksOfEmptySlots, ({ serviceId }) => serviceId).values()) {
     const [first] = tasks;
     if (first === undefined) continue;
     const name = serviceNameOf(first, state);
@@ -118,14 +122,14 @@ function reportEmptySlots(draft: AdoptionDraft, ended: readonly Task[]): void {
 function reportNodeChanges(draft: AdoptionDraft, routes: readonly RoutesSection[]): void {
   const nodes = routes.flatMap((section): readonly MeshNode[] => (section.kind === "mesh" ? section.nodes : []));
   if (nodes.length === 0) return;
-  const { node: known } = draft.state;
+  const { node: knownNodes } = draft.state;
   for (const { nodeId, name, endpoint } of nodes)
-    if (!known.has(nodeId))
+    if (!knownNodes.has(nodeId))
       draft.addNote(
         `${name} (${endpoint.host}) joined after the backup was made. Add it again: davit node add root@${endpoint.host}`,
       );
   const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
-  for (const { id, name } of known.values())
+  for (const { id, name } of knownNodes.values())
     if (!meshNodeIds.has(id))
       draft.addNote(`${name} was removed after the backup was made: davit node rm --force ${name}`);
 }

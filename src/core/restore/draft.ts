@@ -25,9 +25,9 @@ export class AdoptionDraft {
   }
 
   apply(...changes: readonly Change[]): void {
-    for (const apply of changes) {
-      applyChange(this.state, apply);
-      this.changes.push(apply);
+    for (const change of changes) {
+      applyChange(this.state, change);
+      this.changes.push(change);
     }
   }
 

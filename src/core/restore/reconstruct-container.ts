@@ -8,7 +8,7 @@ import type { TaskAssignment } from "../model/assignments.ts";
 import { fillTemplate, type TemplateValues } from "../assignments/templates.ts";
 
 /** A task's assignment and the values of its placeholders. */
-export type AssignedTask = { readonly work: TaskAssignment; readonly values: TemplateValues };
+export type AssignedTask = { readonly assignment: TaskAssignment; readonly values: TemplateValues };
 
 /** The placeholders whose values differ between tasks, the most specific first. */
 const PLACEHOLDERS = ["Task.ID", "Task.Name", "Node.Hostname", "Node.ID", "Task.Slot"].map((name) => `{{.${name}}}`);
@@ -21,7 +21,7 @@ export function reconstructContainer(
   tasks: readonly [AssignedTask, ...AssignedTask[]],
   base?: ContainerSpec,
 ): ContainerSpec {
-  const { container } = tasks[0].work;
+  const { container } = tasks[0].assignment;
   const { env, hostname, mounts } = container;
   const reconstruct = (read: (spec: ContainerSpec) => string | undefined): string => reconstructText(tasks, read, base);
   return {
@@ -30,7 +30,7 @@ export function reconstructContainer(
     ...(hostname === undefined ? {} : { hostname: reconstruct((spec) => spec.hostname) }),
     mounts: mounts.map((mount) => {
       if (mount.kind === "bind") return { ...mount, source: reconstruct((spec) => bindSourceAt(spec, mount.target)) };
-      return mount.kind === "volume" ? reconstructVolumeMount(mount, tasks[0].work.slot, base) : mount;
+      return mount.kind === "volume" ? reconstructVolumeMount(mount, tasks[0].assignment.slot, base) : mount;
     }),
   };
 }
@@ -41,17 +41,17 @@ function reconstructText(
   read: (container: ContainerSpec) => string | undefined,
   base: ContainerSpec | undefined,
 ): string {
-  const actual = tasks.map(({ work, values }) => ({ text: read(work.container) ?? "", values }));
+  const actualValues = tasks.map(({ assignment: work, values }) => ({ text: read(work.container) ?? "", values }));
   const [{ values }] = tasks;
-  const first = actual[0]?.text ?? "";
+  const firstText = actualValues[0]?.text ?? "";
   const withPlaceholders = PLACEHOLDERS.map((placeholder) => {
     const value = fillTemplate(placeholder, values);
-    return value === "" ? first : first.replaceAll(value, placeholder);
+    return value === "" ? firstText : firstText.replaceAll(value, placeholder);
   });
-  const candidates = [base === undefined ? undefined : read(base), first, ...withPlaceholders];
+  const candidates = [base === undefined ? undefined : read(base), firstText, ...withPlaceholders];
   const matchesAllTasks = (text: string | undefined): text is string =>
-    text !== undefined && actual.every((task) => fillTemplate(text, task.values) === task.text);
-  return candidates.find(matchesAllTasks) ?? first;
+    text !== undefined && actualValues.every((task) => fillTemplate(text, task.values) === task.text);
+  return candidates.find(matchesAllTasks) ?? firstText;
 }
 
 function bindSourceAt({ mounts }: ContainerSpec, target: string): string | undefined {
@@ -68,8 +68,8 @@ function reconstructVolumeMount(mount: VolumeMount, slot: number, base: Containe
   );
   if (baseMount !== undefined && mountedName(baseMount, slot) === mount.volume)
     return { ...mount, volume: baseMount.volume, ...(baseMount.perReplica === true ? { perReplica: true } : {}) };
-  const declared = declaredVolumeName(mount.volume, slot);
-  return declared === undefined ? mount : { ...mount, volume: declared, perReplica: true };
+  const declaredName = declaredVolumeName(mount.volume, slot);
+  return declaredName === undefined ? mount : { ...mount, volume: declaredName, perReplica: true };
 }
 
 /**

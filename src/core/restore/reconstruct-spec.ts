@@ -37,12 +37,12 @@ export type FoundVersion = {
   readonly ingress: IngressRoutes | undefined;
 };
 
-export function reconstructSpec(found: FoundVersion): ServiceSpec {
-  const { tasks, mode, base, ingress, routes } = found;
-  const [{ work }] = tasks;
+export function reconstructSpec(foundVersion: FoundVersion): ServiceSpec {
+  const { tasks, mode, base, ingress, routes } = foundVersion;
+  const [{ assignment: work }] = tasks;
   const ingressField = ingress === undefined ? {} : { ingress: ingress.routes };
   const imageCheckField = work.imageCheck === undefined ? {} : { imageCheck: work.imageCheck };
-  const template = reconstructTemplate(found);
+  const template = reconstructTemplate(foundVersion);
   if (base !== undefined) return { ...base, ...imageCheckField, ...ingressField, template };
   return {
     name: work.serviceName,
@@ -60,7 +60,7 @@ export function reconstructSpec(found: FoundVersion): ServiceSpec {
 }
 
 function reconstructTemplate({ tasks, nodeIds, base: spec, routes }: FoundVersion): TaskTemplate {
-  const [{ work }] = tasks;
+  const [{ assignment: work }] = tasks;
   const base = spec?.template;
   const { resources, restart, health, settleMs, leaseMs } = work;
   const currentNodesConstraint = {

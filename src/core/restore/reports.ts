@@ -13,7 +13,11 @@ import type { State } from "../model/world.ts";
 export type NodeReports = ReadonlyMap<NodeId, NodeStateReport>;
 
 /** A task that a node reported as assigned to it. */
-export type FoundTask = { readonly node: Node; readonly work: TaskAssignment; readonly status: TaskStatus | undefined };
+export type FoundTask = {
+  readonly node: Node;
+  readonly assignment: TaskAssignment;
+  readonly status: TaskStatus | undefined;
+};
 
 /** Returns every task that a node is assigned to run. Tasks that are only prepared are left out. */
 export function foundTasks({ node: nodes }: State, reports: NodeReports): readonly FoundTask[] {
@@ -23,7 +27,7 @@ export function foundTasks({ node: nodes }: State, reports: NodeReports): readon
     const statusById = new Map(statuses.map((status) => [status.id, status]));
     return tasks
       .filter(({ desired, onlyPrepare }) => desired === "running" && onlyPrepare !== true)
-      .map((work) => ({ node, work, status: statusById.get(work.taskId) }));
+      .map((assignment) => ({ node, assignment, status: statusById.get(assignment.taskId) }));
   });
 }
 

@@ -6,15 +6,15 @@ import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
 import { type Cidr, meshAddress, nodeNumber, parseCidr, renderCidr, servicePool } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
 
-export const MESH_SECTION = "mesh";
+export const MESH_SECTION_KEY = "mesh";
 
 /** Returns the key of a network's section. */
-export function networkSection(name: string): string {
+export function networkSectionKey(name: string): string {
   return `network/${name}`;
 }
 
 /** Returns the settings of the mesh between nodes, or undefined if there is no cluster yet. */
-export function meshRoutes(state: State): MeshRoutes | undefined {
+export function buildMeshSection(state: State): MeshRoutes | undefined {
   const [cluster] = state.cluster.values();
   if (cluster === undefined) return undefined;
   const pool = parseCidr(cluster.addressPool);
@@ -30,7 +30,7 @@ export function meshRoutes(state: State): MeshRoutes | undefined {
 }
 
 /** Returns one node's entry in the mesh section, or undefined if there is no cluster yet. */
-export function meshRoutesOf(state: State, node: Node): MeshNode | undefined {
+export function meshNodeOf(state: State, node: Node): MeshNode | undefined {
   const [cluster] = state.cluster.values();
   return cluster === undefined ? undefined : meshNode(state, cluster, parseCidr(cluster.addressPool), node);
 }
@@ -53,6 +53,6 @@ function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshN
   };
 }
 
-export function networkRoutes({ name, internal }: Network): NetworkRoutes {
+export function buildNetworkSection({ name, internal }: Network): NetworkRoutes {
   return { kind: "network", name, internal };
 }

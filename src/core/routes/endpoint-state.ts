@@ -24,9 +24,9 @@ export function isEndpoint(
 }
 
 /**
- * Returns the state of each endpoint of a service. If none is ready, the endpoints that were ready at their node's last
- * report stay in use, because the node may only be disconnected while its containers work. Nodes skip endpoints that
- * they detect as dead.
+ * Returns the state of each endpoint of a service. If no endpoint is ready, those that were last reported as ready stay
+ * in use. Their node may only be disconnected while its containers still work. Nodes skip endpoints that they detect as
+ * dead.
  */
 export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: boolean): readonly EndpointState[] {
   const endpointStates = tasks.map((task) => endpointStateOf(state, task, isJob));

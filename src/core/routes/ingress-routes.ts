@@ -7,10 +7,10 @@ import { withKnownPages } from "../model/ingress.ts";
 import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
 
-export const CHALLENGE_SECTION = "challenge";
+export const CHALLENGE_SECTION_KEY = "challenge";
 
 /** Returns the key of a service's ingress section. */
-export function ingressSection(serviceId: string): string {
+export function ingressSectionKey(serviceId: string): string {
   return `ingress/${serviceId}`;
 }
 
@@ -18,7 +18,7 @@ export function ingressSection(serviceId: string): string {
  * Returns the key of a certificate's section. The section contains a private key, so nodes do not save it with the
  * other routes.
  */
-export function certificateSection(name: string): string {
+export function certificateSectionKey(name: string): string {
   return `secret/certificate/${name}`;
 }
 
@@ -26,7 +26,7 @@ export function certificateSection(name: string): string {
  * Returns a service's ingress section, or undefined if it has no ingress routes. A removed service has none, because
  * another service may take over its host names immediately.
  */
-export function ingressRoutes(state: State, serviceId: ServiceId): IngressRoutes | undefined {
+export function buildIngressSection(state: State, serviceId: ServiceId): IngressRoutes | undefined {
   const service = state.service.get(serviceId);
   const spec =
     service === undefined ? undefined : state.serviceVersion.get(versionKey(serviceId, service.version))?.spec;
@@ -38,7 +38,7 @@ export function ingressRoutes(state: State, serviceId: ServiceId): IngressRoutes
 /**
  * Returns a certificate's section, or undefined if it has not been issued yet. `unseal` decrypts the stored PEM data.
  */
-export function certificateRoutes(
+export function buildCertificateSection(
   { id, hosts, sealedPem }: Certificate,
   unseal: (sealed: string) => string,
 ): CertificateRoutes | undefined {
@@ -46,8 +46,8 @@ export function certificateRoutes(
 }
 
 /** Returns the section with pending ACME challenges, or undefined if there are none. */
-export function challengeRoutes(certificates: Iterable<Certificate>): ChallengeRoutes | undefined {
-  const answers = [...certificates].flatMap(({ challenges = [] }) => challenges);
-  if (answers.length === 0) return undefined;
-  return { kind: "challenge", answers: answers.sort((a, b) => (a.token < b.token ? -1 : 1)) };
+export function buildChallengeSection(certificates: Iterable<Certificate>): ChallengeRoutes | undefined {
+  const pendingChallenges = [...certificates].flatMap(({ challenges = [] }) => challenges);
+  if (pendingChallenges.length === 0) return undefined;
+  return { kind: "challenge", answers: pendingChallenges.sort((a, b) => (a.token < b.token ? -1 : 1)) };
 }

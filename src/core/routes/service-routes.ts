@@ -19,22 +19,28 @@ import { isEndpoint, endpointStatesOf } from "./endpoint-state.ts";
 const HOST_LABEL = /^[a-zA-Z0-9_-]+$/;
 
 /** Returns the key of a service's section. */
-export function serviceSection(serviceId: string): string {
+export function serviceSectionKey(serviceId: string): string {
   return `service/${serviceId}`;
 }
 
 /**
  * Returns a service's section, or undefined if the service does not exist or does not use the nodes' bridge networks.
- * `tasks` are all tasks of the service.
+ * `tasks` are all tasks of the service. In the result, `waking` lists the ports that wake a sleeping service, and an
+ * endpoint's `standing` is its load-balancing state.
  */
-export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterable<Task>): ServiceRoutes | undefined {
+export function buildServiceSection(
+  state: State,
+  serviceId: ServiceId,
+  tasks: Iterable<Task>,
+): ServiceRoutes | undefined {
   const service = state.service.get(serviceId);
-  const listed = [...tasks].filter((task) => isEndpoint(state, task)).sort(bySlot);
-  const versions = versionsOf(state, serviceId, service?.version, listed);
-  const [current] = versions;
-  if (current === undefined || current.spec.template.container.networkMode !== undefined) return undefined;
-  const { spec } = current;
-  const endpointStates = endpointStatesOf(state, listed, isJobMode(spec.mode));
+  const endpointTasks = [...tasks].filter((task) => isEndpoint(state, task)).sort(bySlot);
+  const versions = versionsOf(state, serviceId, service?.version, endpointTasks);
+  const [currentVersion] = versions;
+  if (currentVersion === undefined || currentVersion.spec.template.container.networkMode !== undefined)
+    return undefined;
+  const { spec } = currentVersion;
+  const endpointStates = endpointStatesOf(state, endpointTasks, isJobMode(spec.mode));
   return {
     kind: "service",
     serviceId,
@@ -50,7 +56,7 @@ export function serviceRoutes(state: State, serviceId: ServiceId, tasks: Iterabl
     namedPorts: namedPortsOf(spec.template.ports),
     ...(spec.scale === undefined || service === undefined ? {} : { waking: spec.scale.ports.filter(isPort) }),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
-    endpoints: listed.map((task, index) => endpointOf(task, endpointStates[index] ?? "waiting")),
+    endpoints: endpointTasks.map((task, index) => endpointOf(task, endpointStates[index] ?? "waiting")),
   };
 }
 
@@ -94,13 +100,13 @@ function additionalNames({ reach, template }: ServiceSpec): Pick<ServiceRoutes, 
 
 /** Returns the named container ports. If a name is used twice for a protocol, the first one wins. */
 function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
-  const named = new Map<string, ServiceRoutes["namedPorts"][number]>();
+  const portsByName = new Map<string, ServiceRoutes["namedPorts"][number]>();
   for (const { target, protocol, names } of ports)
     for (const name of names ?? []) {
       const key = `${name}/${protocol}`;
-      if (!named.has(key)) named.set(key, { name, port: target, protocol });
+      if (!portsByName.has(key)) portsByName.set(key, { name, port: target, protocol });
     }
-  return [...named.values()];
+  return [...portsByName.values()];
 }
 
 /** Resolves the allowed callers to service IDs. A caller that does not exist is left out until it is created. */
@@ -114,7 +120,7 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
 
 function endpointOf(
   task: Task & { readonly nodeId: Endpoint["nodeId"]; readonly address: string },
-  standing: Endpoint["standing"],
+  endpointState: Endpoint["standing"],
 ): Endpoint {
   return {
     taskId: task.id,
@@ -122,7 +128,7 @@ function endpointOf(
     address: task.address,
     slot: task.slot,
     weight: task.weight,
-    standing,
+    standing: endpointState,
   };
 }
 

@@ -7,7 +7,9 @@ import { METRIC_NAMES, roundMetric, sumMetrics } from "./metrics.ts";
 export const MINUTE_MS = 60_000;
 /** The series key for the sum over all nodes. Nodes and services use their IDs as keys. */
 export const WHOLE_CLUSTER = "cluster";
-/** At 9,792 bytes per series, this limit keeps the history under 10 MB. Further services get no history. */
+/**
+ * The maximum number of series. At 9,792 bytes each, the history stays under 10 MB. Further services get no history.
+ */
 export const MAX_SERIES = 1_000;
 
 /** One resolution of a metric's history: `steps` values starting at `offset`, newest last. */
@@ -79,9 +81,9 @@ function writeMinute(values: Float32Array, minute: number, metrics: UsageMetrics
   for (const name of METRIC_NAMES) {
     const fine = tierValuesOf(values, name, FINE);
     fine[FINE.steps - 1] = metrics[name] ?? Number.NaN;
-    const measured = fine.subarray(-1 - (minute % COARSE.minutes)).filter((value) => !Number.isNaN(value));
+    const measuredValues = fine.subarray(-1 - (minute % COARSE.minutes)).filter((value) => !Number.isNaN(value));
     tierValuesOf(values, name, COARSE)[COARSE.steps - 1] =
-      measured.reduce((sum, value) => sum + value, 0) / measured.length;
+      measuredValues.reduce((sum, value) => sum + value, 0) / measuredValues.length;
   }
 }
 

@@ -28,8 +28,8 @@ export function metricsBetween(before: Counters | undefined, after: Counters, in
 
 export function sumMetrics(items: readonly UsageMetrics[]): UsageMetrics {
   return buildMetrics((name) => {
-    const known = items.flatMap((metrics) => metrics[name] ?? []);
-    return known.length === 0 ? undefined : known.reduce((sum, value) => sum + value);
+    const knownValues = items.flatMap((metrics) => metrics[name] ?? []);
+    return knownValues.length === 0 ? undefined : knownValues.reduce((sum, value) => sum + value);
   });
 }
 

@@ -15,7 +15,7 @@ const MAX_COUNTER_VALUE = 2 ** 64;
 export function parseReading(response: unknown): UsageReading {
   const { bootId, bootMs, node, tasks, services } = fieldsOf(response);
   if (typeof bootId !== "string" || !isCounterValue(bootMs))
-    throw new DavitError("unavailable", "its agent sent figures that davit cannot read");
+    throw new DavitError("unavailable", "its agent sent invalid usage statistics");
   return {
     bootId,
     bootMs: Math.round(bootMs),
@@ -49,8 +49,8 @@ function countersOf(value: unknown, names: readonly (keyof Counters)[]): Counter
   return Object.fromEntries(names.filter((name) => isCounterValue(fields[name])).map((name) => [name, fields[name]]));
 }
 
-function parseEntries<Item>(value: unknown, check: (item: unknown) => Item): Readonly<Record<string, Item>> {
-  return Object.fromEntries(Object.entries(fieldsOf(value)).map(([id, item]) => [id, check(item)]));
+function parseEntries<Item>(value: unknown, parseItem: (item: unknown) => Item): Readonly<Record<string, Item>> {
+  return Object.fromEntries(Object.entries(fieldsOf(value)).map(([id, item]) => [id, parseItem(item)]));
 }
 
 function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {

@@ -46,8 +46,12 @@ function taskUsage(state: State, { node, before, after }: ReadingPair): UsageVie
   const intervalMs = after.bootMs - before.bootMs;
   return tasksIn(state, node.id, after).map(({ task, counters }) => {
     const { id, serviceId } = task;
-    const earlier = before.tasks[id]?.containerId === counters.containerId ? before.tasks[id] : undefined;
-    const metrics = metricsBetween(counters.ageMs <= intervalMs ? INITIAL_COUNTERS : earlier, counters, intervalMs);
+    const earlierCounters = before.tasks[id]?.containerId === counters.containerId ? before.tasks[id] : undefined;
+    const metrics = metricsBetween(
+      counters.ageMs <= intervalMs ? INITIAL_COUNTERS : earlierCounters,
+      counters,
+      intervalMs,
+    );
     return { id, name: taskName(task, state), serviceId, nodeId: node.id, ...metrics };
   });
 }
@@ -56,12 +60,12 @@ function taskUsage(state: State, { node, before, after }: ReadingPair): UsageVie
  * A service without running tasks has zero usage. If it has running tasks but none was measured, its usage is unknown.
  */
 function serviceUsage(state: State, pairs: readonly ReadingPair[], tasks: UsageView["tasks"]): UsageView["services"] {
-  const measured = Map.groupBy(tasks, ({ serviceId }) => serviceId);
-  const running = new Set<string>();
+  const usageByService = Map.groupBy(tasks, ({ serviceId }) => serviceId);
+  const runningServiceIds = new Set<string>();
   for (const { id, serviceId } of state.task.values())
-    if (state.taskStatus.get(id)?.state === "running") running.add(serviceId);
+    if (state.taskStatus.get(id)?.state === "running") runningServiceIds.add(serviceId);
   return [...state.service.values()].map(({ id, name, stack }) => {
-    const resources = measured.get(id) ?? (running.has(id) ? [] : [ZERO_USAGE]);
+    const resources = usageByService.get(id) ?? (runningServiceIds.has(id) ? [] : [ZERO_USAGE]);
     const requests = pairs.map(({ before, after }) =>
       metricsBetween(before.services[id], after.services[id] ?? {}, after.bootMs - before.bootMs),
     );

@@ -25,20 +25,23 @@ export type Cluster = {
   readonly problems: ReadonlyMap<string, ClusterProblem> | undefined;
 };
 
-/** Returns the model after a `state` event. `before` is undefined for the first event of a stream. */
-export function applyWatchState(before: Cluster | undefined, state: WatchState): Cluster {
-  const changedTasks = state.tasks?.set.map((task) => withLastFailure(task, before?.tasks.get(task.id))) ?? [];
-  const tasks = mergeChanges(before?.tasks, state.tasks && { ...state.tasks, set: changedTasks }, "id");
+/** Returns the model after a `state` event. `previousCluster` is undefined for the first event of a stream. */
+export function applyWatchState(previousCluster: Cluster | undefined, state: WatchState): Cluster {
+  const changedTasks = state.tasks?.set.map((task) => withLastFailure(task, previousCluster?.tasks.get(task.id))) ?? [];
+  const tasks = mergeChanges(previousCluster?.tasks, state.tasks && { ...state.tasks, set: changedTasks }, "id");
   return {
-    nodes: mergeChanges(before?.nodes, state.nodes, "id"),
-    services: mergeChanges(before?.services, state.services, "id"),
+    nodes: mergeChanges(previousCluster?.nodes, state.nodes, "id"),
+    services: mergeChanges(previousCluster?.services, state.services, "id"),
     tasks,
     tasksByService: Map.groupBy(tasks.values(), ({ serviceId }) => serviceId),
-    rollouts: mergeChanges(before?.rollouts, state.rollouts, "serviceId"),
-    jobs: mergeChanges(before?.jobs, state.jobs, "id"),
-    volumes: mergeChanges(before?.volumes, state.volumes, "id"),
-    certificates: mergeChanges(before?.certificates, state.certificates, "name"),
-    problems: state.problems === undefined ? before?.problems : mergeChanges(before?.problems, state.problems, "id"),
+    rollouts: mergeChanges(previousCluster?.rollouts, state.rollouts, "serviceId"),
+    jobs: mergeChanges(previousCluster?.jobs, state.jobs, "id"),
+    volumes: mergeChanges(previousCluster?.volumes, state.volumes, "id"),
+    certificates: mergeChanges(previousCluster?.certificates, state.certificates, "name"),
+    problems:
+      state.problems === undefined
+        ? previousCluster?.problems
+        : mergeChanges(previousCluster?.problems, state.problems, "id"),
   };
 }
 
@@ -47,27 +50,27 @@ export function problemsOf({ problems }: Cluster): readonly ClusterProblem[] {
 }
 
 function mergeChanges<Key extends string, View extends Readonly<Record<Key, string>>>(
-  before: ReadonlyMap<string, View> | undefined,
+  previousViews: ReadonlyMap<string, View> | undefined,
   change: { readonly set: readonly View[]; readonly removed: readonly string[] } | undefined,
   key: Key,
 ): ReadonlyMap<string, View> {
-  if (change === undefined) return before ?? new Map();
-  const after = new Map(before);
-  for (const removed of change.removed) after.delete(removed);
-  for (const view of change.set) after.set(view[key], view);
-  return after;
+  if (change === undefined) return previousViews ?? new Map();
+  const updatedViews = new Map(previousViews);
+  for (const removed of change.removed) updatedViews.delete(removed);
+  for (const view of change.set) updatedViews.set(view[key], view);
+  return updatedViews;
 }
 
 /**
  * Keeps a task's last failure reason until the task is healthy, so that users can read it. Each new attempt would
  * otherwise clear it.
  */
-function withLastFailure(task: TaskView, before: TaskView | undefined): TaskView {
+function withLastFailure(task: TaskView, previousTask: TaskView | undefined): TaskView {
   const isRetrying =
     task.desired === "running" && task.attempt > 1 && task.healthy !== true && task.state !== "complete";
   const hasNewFailure = task.reason !== "" && !task.reason.startsWith("waits until it listens");
-  if (before === undefined || before.reason === "" || !isRetrying || hasNewFailure) return task;
-  const { reason, lastOutput } = before;
+  if (previousTask === undefined || previousTask.reason === "" || !isRetrying || hasNewFailure) return task;
+  const { reason, lastOutput } = previousTask;
   return { ...task, reason, ...(lastOutput === undefined ? {} : { lastOutput }) };
 }
 

@@ -9,10 +9,10 @@ export type Point = { readonly atSeconds: number } & Readonly<Partial<Record<Met
 
 export function pointsOf({ start, stepSeconds, ...series }: History): readonly Point[] {
   const points = series.cpuCores.map((_, step) => {
-    const measured = Object.entries(series)
+    const measuredValues = Object.entries(series)
       .map(([metric, values]) => [metric, values[step]] as const)
       .filter(([, value]) => value !== null);
-    return { atSeconds: Date.parse(start) / 1_000 + step * stepSeconds, ...Object.fromEntries(measured) };
+    return { atSeconds: Date.parse(start) / 1_000 + step * stepSeconds, ...Object.fromEntries(measuredValues) };
   });
   // The last step may have only just begun, so drop it instead of showing a gap.
   return series.memoryBytes.at(-1) === null ? points.slice(0, -1) : points;

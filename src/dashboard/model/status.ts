@@ -9,7 +9,7 @@ import type { TaskView } from "../../contract/tasks.ts";
 import type { Cluster } from "./cluster.ts";
 
 export type Tone = "good" | "busy" | "warn" | "bad" | "quiet";
-export type Status = readonly [tone: Tone, word: string];
+export type Status = readonly [tone: Tone, label: string];
 
 export function taskStatus(task: TaskView): Status {
   const { state, healthy } = task;
@@ -44,10 +44,10 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   return tasks.every(({ state }) => state === "complete") ? ["quiet", "finished"] : ["busy", "starting"];
 }
 
-export function nodeStatus({ presence, availability, message, engineTrouble }: NodeView): Status {
+export function nodeStatus({ presence, availability, message, engineTrouble: engineError }: NodeView): Status {
   if (presence === "joining") return ["busy", presence];
   if (presence !== "ready") return [presence === "silent" ? "warn" : "bad", presence];
-  if (engineTrouble !== undefined) return ["bad", "engine down"];
+  if (engineError !== undefined) return ["bad", "engine down"];
   if (message !== "") return ["warn", "has a problem"];
   if (availability === "active") return ["good", presence];
   return ["quiet", availability === "drain" ? "drained" : "paused"];

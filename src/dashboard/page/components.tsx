@@ -157,27 +157,27 @@ export function FailureNotice({
 
 export function LoadingOrFailure({
   failure,
-  what,
+  description,
 }: {
   readonly failure: Failure | undefined;
-  readonly what: string;
+  readonly description: string;
 }): VNode {
-  return failure === undefined ? <p class="empty">Loading {what}…</p> : <FailureNotice failure={failure} />;
+  return failure === undefined ? <p class="empty">Loading {description}…</p> : <FailureNotice failure={failure} />;
 }
 
-export function NotFound({ what }: { readonly what: string }): VNode {
+export function NotFound({ description }: { readonly description: string }): VNode {
   return (
     <>
       <Heading title="Not found" />
       <p class="empty">
-        There is no {what}. <a href="#/">Go to the overview</a>
+        There is no {description}. <a href="#/">Go to the overview</a>
       </p>
     </>
   );
 }
 
 /** Returns a search input, and a predicate that checks whether a text contains all typed words. */
-export function useFilter(label: string): readonly [field: VNode, fits: (text: string) => boolean] {
+export function useFilter(label: string): readonly [input: VNode, matches: (text: string) => boolean] {
   const [query, setQuery] = useState("");
   const words = query.toLowerCase().match(/\S+/g) ?? [];
   return [
@@ -196,14 +196,14 @@ export function useFilter(label: string): readonly [field: VNode, fits: (text: s
 export function useShowMore<Item>(
   items: readonly Item[],
   initialCount: number,
-): readonly [shown: readonly Item[], more: VNode | false] {
+): readonly [visibleItems: readonly Item[], moreButton: VNode | false] {
   const [limit, setLimit] = useState(initialCount);
-  const remaining = items.length - limit;
+  const hiddenCount = items.length - limit;
   return [
     items.slice(0, limit),
-    remaining > 0 && (
+    hiddenCount > 0 && (
       <button class="more" onClick={() => setLimit(limit * 3)}>
-        Show more ({remaining} left)
+        Show more ({hiddenCount} left)
       </button>
     ),
   ];
@@ -211,7 +211,7 @@ export function useShowMore<Item>(
 
 /** Wraps a component so that its code is loaded when it is first shown. */
 export function lazy<Props extends object>(
-  what: string,
+  description: string,
   load: () => Promise<FunctionComponent<Props>>,
 ): FunctionComponent<Props> {
   return (props) => {
@@ -219,9 +219,16 @@ export function lazy<Props extends object>(
     useEffect(() => {
       load().then(
         (component) => setState({ Loaded: component }),
-        () => setState({ failure: { code: "unavailable", message: `cannot load ${what}`, hint: "reload the page" } }),
+        () =>
+          setState({
+            failure: { code: "unavailable", message: `cannot load ${description}`, hint: "reload the page" },
+          }),
       );
     }, []);
-    return Loaded === undefined ? <LoadingOrFailure failure={failure} what={what} /> : <Loaded {...props} />;
+    return Loaded === undefined ? (
+      <LoadingOrFailure failure={failure} description={description} />
+    ) : (
+      <Loaded {...props} />
+    );
   };
 }

@@ -25,18 +25,18 @@ function editDraft(change: Partial<Upload>): void {
 
 export function Deploy(): VNode {
   const draft = useStore(draftStore);
-  const [planned, setPlanned] = useState<{ readonly of: Upload; readonly plan: DeployView }>();
+  const [plannedDeploy, setPlannedDeploy] = useState<{ readonly draft: Upload; readonly plan: DeployView }>();
   const { isBusy, failure, submit } = useSubmission();
   const resultPanel = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    if ((planned ?? failure) !== undefined) resultPanel.current?.focus();
-  }, [planned, failure]);
+    if ((plannedDeploy ?? failure) !== undefined) resultPanel.current?.focus();
+  }, [plannedDeploy, failure]);
   const showPlan = async (): Promise<void> => {
-    setPlanned(undefined);
-    setPlanned({ of: draft, plan: await sendUpload(draft) });
+    setPlannedDeploy(undefined);
+    setPlannedDeploy({ draft, plan: await sendUpload(draft) });
   };
   const confirm = async ({ index, stack }: DeployView): Promise<void> => {
-    setPlanned(undefined);
+    setPlannedDeploy(undefined);
     await sendUpload({ ...draft, confirmed: { index } });
     toastStore.set(`Deploy: accepted for ${stack}`);
     location.hash = "#/";
@@ -58,8 +58,8 @@ export function Deploy(): VNode {
         </form>
         <div ref={resultPanel} tabIndex={-1}>
           <FailureNotice failure={failure} />
-          {planned?.of === draft ? (
-            <DeployPlan plan={planned.plan} onConfirm={() => submit(() => confirm(planned.plan))} />
+          {plannedDeploy?.draft === draft ? (
+            <DeployPlan plan={plannedDeploy.plan} onConfirm={() => submit(() => confirm(plannedDeploy.plan))} />
           ) : (
             failure === undefined && (
               <p class="empty">
@@ -119,7 +119,7 @@ function DraftFields({
         <textarea {...textFieldProps("variables")} rows={2} placeholder="NAME=value on each line, as in .env" />
       </label>
       <label>
-        More files that it names, such as configs
+        More files that the Compose file uses, such as configs
         <input type="file" multiple onChange={onFilesSelected(addFile)} />
       </label>
       {draft.files.map((file) => (
@@ -141,14 +141,16 @@ function DeployPlan({
   readonly onConfirm: () => void;
 }): VNode {
   const changes = steps.filter(({ kind }) => kind !== "unchanged");
-  const removed = steps.filter(({ kind }) => kind === "remove").map(({ subject }) => `${subject.kind} ${subject.name}`);
+  const removedSubjects = steps
+    .filter(({ kind }) => kind === "remove")
+    .map(({ subject }) => `${subject.kind} ${subject.name}`);
   return (
     <section class="panel">
       <h2>
         Plan for {stack}: {changes.length === 0 ? "nothing to change" : pluralize(changes.length, "change")}
       </h2>
       <Table
-        of="steps"
+        itemsName="steps"
         rows={[...new Set([...changes, ...steps])]}
         keyOf={({ subject }) => `${subject.kind} ${subject.name}`}
         columns={{
@@ -161,8 +163,8 @@ function DeployPlan({
       {warnings.map((warning) => (
         <p class="notice warn">{warning}</p>
       ))}
-      {removed.length > 0 && (
-        <p class="notice bad">The file replaces the whole stack. This removes {removed.join(", ")}.</p>
+      {removedSubjects.length > 0 && (
+        <p class="notice bad">The file replaces the whole stack. This removes {removedSubjects.join(", ")}.</p>
       )}
       {changes.length > 0 && (
         <div>
@@ -184,7 +186,7 @@ async function sendUpload(upload: Upload): Promise<DeployView> {
 function checkSize(size: number): void {
   if (size > MAX_UPLOAD_BYTES)
     throw new Error(
-      `the files have ${formatBytes(size)}, and the limit is ${formatBytes(MAX_UPLOAD_BYTES)}: put large ones into the image`,
+      `the files have ${formatBytes(size)}, and the limit is ${formatBytes(MAX_UPLOAD_BYTES)}: put large files into the image`,
     );
 }
 

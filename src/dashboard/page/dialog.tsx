@@ -52,7 +52,7 @@ type Submission = {
   readonly submit: (action: () => Promise<void>) => void;
 };
 
-/** Runs one async action at a time, and keeps the error of the last one. */
+/** Runs one async action at a time, and stores the error of the last action. */
 export function useSubmission(): Submission {
   const [{ isBusy, failure }, setState] = useState<{ isBusy: boolean; failure?: Failure }>({ isBusy: false });
   const submit: Submission["submit"] = (action) => {

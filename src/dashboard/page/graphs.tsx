@@ -10,7 +10,7 @@ import { usageStore, useQuery } from "./live.ts";
 import { pluralize, percent, LoadingOrFailure } from "./components.tsx";
 import { useStore } from "./store.ts";
 
-/** The y-axis reaches at least `minAxisMax`, so that noise looks flat. */
+/** Defines one graph. Its y-axis reaches at least `minAxisMax`, so that noise looks flat. */
 type Graph = {
   readonly title: string;
   readonly lines: readonly (readonly [MetricName, label: string])[];
@@ -76,7 +76,7 @@ export function Graphs({
   useEffect(() => {
     if (usage === undefined || value === undefined) return;
     const point = { ...usage[`${kind}s`].find((entry) => entry.id === id), atSeconds: Date.parse(usage.at) / 1_000 };
-    setPoints((previous) => appendPoint(previous, point, seconds));
+    setPoints((previousPoints) => appendPoint(previousPoints, point, seconds));
   }, [usage, value]);
   const graphsWithData = [cpuGraph(cores), ...GRAPHS].filter(({ lines }) =>
     lines.some(([metric]) => points.some((point) => point[metric] !== undefined)),
@@ -94,7 +94,7 @@ export function Graphs({
         </span>
       </div>
       {value === undefined ? (
-        <LoadingOrFailure failure={failure} what="the graphs" />
+        <LoadingOrFailure failure={failure} description="the graphs" />
       ) : (
         graphsWithData.length === 0 && <p class="empty">Nothing was measured in this time.</p>
       )}

@@ -27,16 +27,20 @@ import { TaskTable } from "./tasks.tsx";
 export function Jobs(props: PageProps): VNode {
   const { cluster, name } = props;
   const jobs = sortedByName(cluster.jobs.values());
-  const selected = jobs.find((job) => job.name === name);
+  const selectedJob = jobs.find((job) => job.name === name);
   if (name !== "")
-    return selected === undefined ? <NotFound what={`job ${name}`} /> : <JobPage {...props} job={selected} />;
+    return selectedJob === undefined ? (
+      <NotFound description={`job ${name}`} />
+    ) : (
+      <JobPage {...props} job={selectedJob} />
+    );
   return (
     <>
       <Heading title="Jobs" />
       <Notices cluster={cluster} page="jobs" />
       <Table
-        of="jobs"
-        hint="A service with x-davit.schedule is one."
+        itemsName="jobs"
+        hint="A service with x-davit.schedule is a job."
         rows={jobs}
         keyOf={(job) => job.name}
         columns={{
@@ -79,7 +83,7 @@ function JobButtons({ job }: { readonly job: JobView }): VNode | null {
     <span class="row tight">
       {button("run", "Run now", "davit starts a run of this job.")}
       {job.suspended
-        ? button("resume", "Resume", "Scheduled runs start again. Missed ones are left out.")
+        ? button("resume", "Resume", "Scheduled runs start again. Missed runs are skipped.")
         : button("suspend", "Suspend", "No scheduled runs start. An active run continues.")}
     </span>
   );
@@ -101,10 +105,10 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
       {job.active.length > 0 && <TaskTable tasks={cluster.tasksByService.get(job.id) ?? []} />}
       <h2>Runs</h2>
       {value === undefined ? (
-        <LoadingOrFailure failure={failure} what="the runs" />
+        <LoadingOrFailure failure={failure} description="the runs" />
       ) : (
         <Table
-          of="runs"
+          itemsName="runs"
           rows={value.runs}
           keyOf={({ number }) => number}
           columns={{
@@ -128,7 +132,13 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
       {run !== undefined && (
         <>
           <h2>Logs of run {run}</h2>
-          <Logs key={job.active.includes(run)} of="jobs" id={job.id} run={run} hasEnded={!job.active.includes(run)} />
+          <Logs
+            key={job.active.includes(run)}
+            resource="jobs"
+            id={job.id}
+            run={run}
+            hasEnded={!job.active.includes(run)}
+          />
         </>
       )}
     </>

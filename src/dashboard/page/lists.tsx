@@ -22,7 +22,7 @@ import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskLinks } from "./tasks.tsx";
 
-/** The maximum that the API returns in one request. */
+/** The maximum number of events or audit entries that the API returns in one request. */
 const MAX_ENTRIES = 1_000;
 const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
   dateStyle: "medium",
@@ -37,7 +37,7 @@ export function Volumes({ cluster }: PageProps): VNode {
       <Heading title="Volumes" />
       <Notices cluster={cluster} page="volumes" />
       <Table
-        of="volumes"
+        itemsName="volumes"
         rows={sortedByName(cluster.volumes.values()).filter(({ replicas }) => replicas === undefined)}
         keyOf={({ name }) => name}
         columns={{
@@ -49,12 +49,12 @@ export function Volumes({ cluster }: PageProps): VNode {
             </>
           ),
           "Used by": ({ services = [] }) => <Links page="services" names={services} />,
-          "Second copy": ({ copy }) =>
-            copy === undefined ? (
+          "Second copy": ({ copy: replica }) =>
+            replica === undefined ? (
               "none"
             ) : (
               <>
-                on {copy.node}, {copy.at === undefined ? "not complete" : <RelativeTime at={copy.at} />}
+                on {replica.node}, {replica.at === undefined ? "not complete" : <RelativeTime at={replica.at} />}
               </>
             ),
           "Last backup": ({ backup }) =>
@@ -85,8 +85,8 @@ export function Certificates({ cluster }: PageProps): VNode {
       <Heading title="Certificates" />
       <Notices cluster={cluster} page="certificates" />
       <Table
-        of="certificates"
-        hint="Host names under x-davit.ingress get one."
+        itemsName="certificates"
+        hint="Each host name under x-davit.ingress gets a certificate."
         rows={sortedByName(cluster.certificates.values())}
         keyOf={({ name }) => name}
         columns={{
@@ -127,8 +127,8 @@ export function Events({ cluster }: PageProps): VNode {
   const { items, failure } = useStream(
     "GET /v1/events",
     { last: MAX_ENTRIES },
-    (previous: readonly EventView[], events) =>
-      [...events.map(({ data }) => data as EventView).toReversed(), ...previous].slice(0, MAX_ENTRIES),
+    (previousEvents: readonly EventView[], events) =>
+      [...events.map(({ data }) => data as EventView).toReversed(), ...previousEvents].slice(0, MAX_ENTRIES),
   );
   return (
     <>
@@ -137,7 +137,7 @@ export function Events({ cluster }: PageProps): VNode {
       </Heading>
       <FailureNotice failure={failure} />
       <Table
-        of="events"
+        itemsName="events"
         rows={items}
         keyOf={({ seq }) => seq}
         textOf={({ type, subject, message }) => `${type} ${subject.name} ${message}`}
@@ -163,10 +163,10 @@ export function Audit(): VNode {
         <span class="dim">Who changed what, the newest {MAX_ENTRIES}</span>
       </Heading>
       {value === undefined ? (
-        <LoadingOrFailure failure={failure} what="the audit log" />
+        <LoadingOrFailure failure={failure} description="the audit log" />
       ) : (
         <Table
-          of="entries"
+          itemsName="entries"
           rows={value.toReversed()}
           keyOf={({ seq }) => seq}
           textOf={(entry) => Object.values(entry).join(" ")}

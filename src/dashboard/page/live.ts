@@ -25,7 +25,7 @@ const COORDINATOR_TOO_OLD: Failure = {
 
 export const clusterStore = new Store<Cluster | undefined>(undefined);
 export const usageStore = new Store<UsageView | undefined>(undefined);
-/** Set on each new connection, which makes the hooks below reload their data. */
+/** The coordinator's version. It is set on each new connection, which makes the hooks below reload their data. */
 export const versionStore = new Store<VersionView | undefined>(undefined);
 /** The connection error while the cluster state is out of date. */
 export const connectionErrorStore = new Store<Failure | undefined>(undefined);
@@ -37,7 +37,10 @@ export function nowMs(): number {
   return Date.now() + clockOffsetMs;
 }
 
-/** Used only to hide actions that the coordinator would refuse. The coordinator enforces the permissions. */
+/**
+ * Whether the user may change this object. Used only to hide actions that the coordinator would refuse; the coordinator
+ * enforces the permissions.
+ */
 export function mayChange({ stack }: { readonly stack?: string }): boolean {
   const caller = versionStore.value?.caller;
   return caller?.role !== "viewer" && (caller?.stack === undefined || caller.stack === stack);
@@ -68,8 +71,8 @@ async function watch(): Promise<void> {
   await connect();
   versionStore.set(await callApi("GET /v1/version", {}));
   let cluster: Cluster | undefined;
-  await follow("GET /v1/watch", {}, (events, skipped) => {
-    if (skipped > 0) throw new Error("this tab has missed changes");
+  await follow("GET /v1/watch", {}, (events, skippedCount) => {
+    if (skippedCount > 0) throw new Error("this tab has missed changes");
     for (const { event, data } of events) {
       if (event === "state") cluster = applyWatchState(cluster, data as WatchState);
       if (event !== "usage") continue;
@@ -118,15 +121,15 @@ export function useQuery<R extends RequestRoute>(
 export function useStream<R extends StreamRoute, Item>(
   route: R,
   input: RouteInput<R>,
-  reduce: (previous: readonly Item[], events: readonly StreamEvent[], skipped: number) => readonly Item[],
+  reduce: (previousItems: readonly Item[], events: readonly StreamEvent[], skippedCount: number) => readonly Item[],
 ): { readonly items: readonly Item[]; readonly failure: Failure | undefined } {
   const [items, setItems] = useState<readonly Item[]>([]);
   const [failure, setFailure] = useState<Failure>();
   useEffect(() => {
     setItems([]);
     setFailure(undefined);
-    const { result, cancel } = follow(route, input, (events, skipped) => {
-      setItems((previous) => reduce(previous, events, skipped));
+    const { result, cancel } = follow(route, input, (events, skippedCount) => {
+      setItems((previousItems) => reduce(previousItems, events, skippedCount));
       return pause(BATCH_PAUSE_MS);
     });
     result.catch(setFailure);

@@ -12,14 +12,14 @@ import type { StreamEvent } from "./socket.ts";
 const TAIL_LINES = 200;
 const MAX_LINES = 2_000;
 const MAX_LINE_CHARS = 4_000;
-/** Scrolling further up from the end than this stops following the log. */
+/** The log stops auto-scrolling when the user scrolls more than this many pixels up from the end. */
 const FOLLOW_THRESHOLD_PIXELS = 40;
 const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 
 /** `view` is created once per line, so that Preact skips lines that it has already rendered. */
 type Line = { readonly atMs: number; readonly text: string; readonly view: VNode };
 type LogsProps = {
-  readonly of: "services" | "tasks" | "jobs";
+  readonly resource: "services" | "tasks" | "jobs";
   readonly id: string;
   readonly run?: number;
   readonly hasEnded?: boolean;
@@ -27,7 +27,7 @@ type LogsProps = {
 
 let lastKey = 0;
 
-export function Logs({ of, id, run, hasEnded = false }: LogsProps): VNode {
+export function Logs({ resource: of, id, run, hasEnded = false }: LogsProps): VNode {
   const input = { ref: id, follow: true, tail: TAIL_LINES, ...(run === undefined ? {} : { run }) };
   const { items, failure } = useStream(`GET /v1/${of}/{ref}/logs`, input, appendLines);
   const [filterInput, matchesFilter] = useFilter("Filter lines");
@@ -76,7 +76,11 @@ export function Logs({ of, id, run, hasEnded = false }: LogsProps): VNode {
   );
 }
 
-function appendLines(previous: readonly Line[], events: readonly StreamEvent[], skipped: number): readonly Line[] {
+function appendLines(
+  previousLines: readonly Line[],
+  events: readonly StreamEvent[],
+  skippedCount: number,
+): readonly Line[] {
   const tasks = new Map(
     [...(clusterStore.value?.tasks.values() ?? [])].map((task) => [`${task.name} ${task.node}`, task]),
   );
@@ -84,11 +88,11 @@ function appendLines(previous: readonly Line[], events: readonly StreamEvent[], 
     events.filter(({ event }) => event === kind).map(({ data }) => data);
   const newLines = (dataOf("log") as readonly LogLine[]).map((line) => ({ line, atMs: Date.parse(line.at) || 0 }));
   const lines = newestLines([
-    ...previous,
+    ...previousLines,
     ...newestLines(newLines).map(({ line, atMs }) => renderLine(line, atMs, tasks)),
   ]);
   const notes = (dataOf("note") as readonly LogNote[]).map(({ message }) => message);
-  if (skipped > 0) notes.push(`${skipped} lines came too fast and are left out`);
+  if (skippedCount > 0) notes.push(`${skippedCount} lines came too fast and are left out`);
   const atMs = lines.at(-1)?.atMs ?? 0;
   return [
     ...lines,

@@ -88,7 +88,7 @@ function App(): VNode {
         </div>
         {cluster &&
           (page === undefined ? (
-            <NotFound what="such page" />
+            <NotFound description="such page" />
           ) : (
             <page.View key={name} cluster={cluster} name={name} tab={tab} />
           ))}

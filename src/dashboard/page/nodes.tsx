@@ -32,7 +32,7 @@ export function NodeCards({ cluster }: { readonly cluster: Cluster }): VNode {
 function NodeCard({ node }: { readonly node: NodeView }): VNode {
   const status = nodeStatus(node);
   const usage = usageStore.value?.nodes.find(({ id }) => id === node.id);
-  const unmeasured = usageStore.value?.missing.find((entry) => entry.node === node.name);
+  const missingUsage = usageStore.value?.missing.find((entry) => entry.node === node.name);
   const gauge = (name: string, fraction: number, total: string): VNode => (
     <span class={`gauge ${fraction > NEARLY_FULL_FRACTION ? "warn" : "busy"}`}>
       {name}
@@ -51,7 +51,7 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
       <span class="dim cut">
         {pluralize(node.tasks, "task")} · {node.address}
       </span>
-      {node.presence === "ready" && unmeasured && <span class="dim">Not measured: {unmeasured.reason}</span>}
+      {node.presence === "ready" && missingUsage && <span class="dim">Not measured: {missingUsage.reason}</span>}
       {usage?.cpuCores !== undefined &&
         gauge("CPU", Math.min(1, usage.cpuCores / usage.cpus), pluralize(usage.cpus, "core"))}
       {usage?.memoryBytes !== undefined &&
@@ -64,8 +64,8 @@ const NODE_FACTS: Readonly<Record<string, (node: NodeView) => string | undefined
   Address: ({ address }) => address,
   Reserved: ({ reservedByTasks: reserved, resources: total }) =>
     `${Number(reserved.cpus.toFixed(2))} of ${pluralize(total.cpus, "core")}, ${formatBytes(reserved.memoryBytes)} of ${formatBytes(total.memoryBytes)}`,
-  "Free disk": ({ measured }) =>
-    measured && `${formatBytes(measured.diskFreeBytes)} of ${formatBytes(measured.diskTotalBytes)}`,
+  "Free disk": ({ measured: metrics }) =>
+    metrics && `${formatBytes(metrics.diskFreeBytes)} of ${formatBytes(metrics.diskTotalBytes)}`,
   Labels: ({ labels }) =>
     Object.entries(labels)
       .map((pair) => pair.join("="))
@@ -75,15 +75,19 @@ const NODE_FACTS: Readonly<Record<string, (node: NodeView) => string | undefined
 
 export function Nodes({ cluster, name }: PageProps): VNode {
   const nodes = sortedByName(cluster.nodes.values());
-  const selected = nodes.find((node) => node.name === name);
+  const selectedNode = nodes.find((node) => node.name === name);
   if (name !== "")
-    return selected === undefined ? <NotFound what={`node ${name}`} /> : <NodePage cluster={cluster} node={selected} />;
+    return selectedNode === undefined ? (
+      <NotFound description={`node ${name}`} />
+    ) : (
+      <NodePage cluster={cluster} node={selectedNode} />
+    );
   return (
     <>
       <Heading title="Nodes" />
       <Notices cluster={cluster} page="nodes" />
       <Table
-        of="nodes"
+        itemsName="nodes"
         hint={ADD_NODE_HINT}
         rows={nodes}
         keyOf={(node) => node.name}

@@ -35,7 +35,10 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   replacement_blocked: ["nodes"],
 };
 
-/** Each kind of subject has a page with its name in the plural. Controllers have none, and show only on the overview. */
+/**
+ * The page of a problem's subject, named after the subject's kind in the plural. Controllers have no page, so their
+ * problems appear only on the overview.
+ */
 type Page = `${Exclude<ClusterProblem["subject"]["kind"], "controller">}s`;
 
 type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly name?: string };
@@ -72,7 +75,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
   const hasCause = kind === "service_degraded" || kind === "job_blocked";
   const task = hasCause ? cluster.tasks.get(problem.taskId ?? "") : undefined;
   const remedies = hasCause ? REMEDIES[problem.cause] : [];
-  // The page keeps the reason of a task's last failure while its next attempt starts.
+  // Prefer the task's reason, because it still shows the last failure while the next attempt starts.
   const reason = task?.reason || problem.reason;
   const service = task && cluster.services.get(task.serviceId);
   return (
@@ -128,15 +131,16 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
 }
 
 /**
- * Returns the rollout's progress. If the coordinator has not reported any yet, it counts the healthy new tasks instead.
+ * Returns the rollout's progress as `done` slots out of a total (`of`). If the coordinator has not reported any
+ * progress yet, the healthy new tasks are counted instead.
  */
 function progressOf({ services, tasksByService }: Cluster, rollout: RolloutView): RolloutView["progress"] {
   const { serviceId, progress, fromVersion, toVersion } = rollout;
   if (progress !== undefined || fromVersion === toVersion || rollout.phase === "trial") return progress;
-  const done = (tasksByService.get(serviceId) ?? []).filter(
+  const healthyNewTasks = (tasksByService.get(serviceId) ?? []).filter(
     (task) => task.specVersion === toVersion && taskStatus(task)[0] === "good",
   );
-  return { done: done.length, of: services.get(serviceId)?.desired ?? 0 };
+  return { done: healthyNewTasks.length, of: services.get(serviceId)?.desired ?? 0 };
 }
 
 function RolloutNotice({ cluster, rollout }: { readonly cluster: Cluster; readonly rollout: RolloutView }): VNode {

@@ -48,10 +48,10 @@ export function Overview({ cluster }: PageProps): VNode {
 
 function clusterStatus(cluster: Cluster): Status {
   if (cluster.problems === undefined) return ["warn", "run davit upgrade to see problems"];
-  const [worst] = problemsOf(cluster);
-  return worst === undefined
+  const [worstProblem] = problemsOf(cluster);
+  return worstProblem === undefined
     ? ["good", "no problems"]
-    : [problemTone(worst), pluralize(cluster.problems.size, "problem")];
+    : [problemTone(worstProblem), pluralize(cluster.problems.size, "problem")];
 }
 
 /** `children` is the heading. */
@@ -91,10 +91,10 @@ function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly
   const { id, name, image, healthy, desired } = service;
   const status = serviceStatus(cluster, service);
   const usage = usageStore.value?.services.find((entry) => entry.id === id);
-  const running = cluster.tasksByService
+  const runningTasks = cluster.tasksByService
     .get(id)
     ?.filter((task) => task.state === "running" && task.unseenSince === undefined);
-  const nodes = [...new Set(running?.flatMap(({ node }) => node ?? []))].sort();
+  const nodes = [...new Set(runningTasks?.flatMap(({ node }) => node ?? []))].sort();
   const { strategy, completedAt } = cluster.rollouts.get(id) ?? {};
   return (
     <a class={`card ${status[0]}`} href={href("services", name)}>

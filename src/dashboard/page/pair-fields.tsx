@@ -13,7 +13,7 @@ export function PairFields({
   readonly values: Values;
   readonly proposed?: Pair | undefined;
 }): VNode {
-  const [original] = useState(values);
+  const [originalValues] = useState(values);
   const [pairs, setPairs] = useState<readonly Pair[]>(
     Object.entries({ ...values, ...(proposed && { [proposed[0]]: proposed[1] }) }),
   );
@@ -22,7 +22,7 @@ export function PairFields({
   const setPair = (index: number, pair: Pair): void => setPairs(pairs.toSpliced(index, 1, pair));
   return (
     <>
-      <input type="hidden" name="pairs" value={JSON.stringify([original, pairs])} />
+      <input type="hidden" name="pairs" value={JSON.stringify([originalValues, pairs])} />
       {rows.map(([name, value], index) => (
         <div class="pair">
           <input
@@ -70,14 +70,16 @@ function submitOnEnter(event: KeyboardEvent): void {
  * Returns the changes in a form with `PairFields`; null removes a name. Throws if nothing changed or a name appears
  * twice.
  */
-export function changedPairs(field: (name: string) => string): Record<string, string | null> {
-  const [original, rows] = JSON.parse(field("pairs") || "[{},[]]") as [Values, readonly Pair[]];
+export function changedPairs(readField: (name: string) => string): Record<string, string | null> {
+  const [originalValues, rows] = JSON.parse(readField("pairs") || "[{},[]]") as [Values, readonly Pair[]];
   const pairs = rows.filter(([name]) => name !== "");
   const names = pairs.map(([name]) => name);
   const duplicate = names.find((name, index) => names.indexOf(name) < index);
-  if (duplicate !== undefined) throw new Error(`${duplicate} is there twice: remove one`);
-  const changed: (readonly [string, string | null])[] = pairs.filter(([name, value]) => original[name] !== value);
-  for (const name of Object.keys(original)) if (!names.includes(name)) changed.push([name, null]);
-  if (changed.length === 0) throw new Error("nothing was changed: edit a value, or fill in the empty row");
-  return Object.fromEntries(changed);
+  if (duplicate !== undefined) throw new Error(`${duplicate} is listed twice: remove one`);
+  const changedEntries: (readonly [string, string | null])[] = pairs.filter(
+    ([name, value]) => originalValues[name] !== value,
+  );
+  for (const name of Object.keys(originalValues)) if (!names.includes(name)) changedEntries.push([name, null]);
+  if (changedEntries.length === 0) throw new Error("nothing was changed: edit a value, or fill in the empty row");
+  return Object.fromEntries(changedEntries);
 }

@@ -41,14 +41,14 @@ export function changeEnvironment({ id: ref, name }: ServiceView): Change {
     confirm: "Update",
     subject: name,
     effect: NEW_VERSION_EFFECT,
-    fields: <WithDetail id={ref} show={({ spec }) => <PairFields values={spec.template.container.env} />} />,
+    fields: <WithDetail id={ref} renderDetail={({ spec }) => <PairFields values={spec.template.container.env} />} />,
     run: (field) => callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedPairs(field) } }),
   };
 }
 
 export function changeCommand({ id: ref, name, image }: ServiceView): Change | undefined {
   if (isFunction({ image })) return undefined;
-  const show = ({ spec }: ServiceDetailView): VNode => (
+  const renderDetail = ({ spec }: ServiceDetailView): VNode => (
     <label>
       Command, as a list in JSON
       <textarea
@@ -64,7 +64,7 @@ export function changeCommand({ id: ref, name, image }: ServiceView): Change | u
     confirm: "Update",
     subject: name,
     effect: NEW_VERSION_EFFECT,
-    fields: <WithDetail id={ref} show={show} />,
+    fields: <WithDetail id={ref} renderDetail={renderDetail} />,
     run: (field) =>
       callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(field("command")) } }),
   };
@@ -100,7 +100,7 @@ export function restart({ id: ref, name }: ServiceView): Change {
 }
 
 export function rollBack({ id: ref, name, version }: ServiceView, to: number): Change {
-  const show = (detail: ServiceDetailView): VNode => (
+  const renderDetail = (detail: ServiceDetailView): VNode => (
     <>
       <Differences detail={detail} from={version} to={to} />
       {detail.versions.some((entry) => entry.version === to && !entry.stable) && (
@@ -112,7 +112,7 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
     verb: to < version ? "Roll back" : "Switch to it",
     subject: name,
     effect: `The service goes from version ${version} to version ${to}.`,
-    fields: <WithDetail id={ref} show={show} />,
+    fields: <WithDetail id={ref} renderDetail={renderDetail} />,
     run: () => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
   };
 }
@@ -141,13 +141,13 @@ export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change
 type DetailProps = {
   readonly id: string;
   readonly index?: number;
-  readonly show: (detail: ServiceDetailView) => VNode;
+  readonly renderDetail: (detail: ServiceDetailView) => VNode;
 };
 
 /** Loads a service's details, including its specifications, and reloads them when `index` changes. */
-export function WithDetail({ id, index, show }: DetailProps): VNode {
+export function WithDetail({ id, index, renderDetail: show }: DetailProps): VNode {
   const { value, failure } = useQuery("GET /v1/services/{ref}", { ref: id }, index);
-  return value === undefined ? <LoadingOrFailure failure={failure} what="the settings" /> : show(value);
+  return value === undefined ? <LoadingOrFailure failure={failure} description="the settings" /> : show(value);
 }
 
 /** Masks the values of environment variables, because they are often passwords and screens get shared. */
@@ -164,10 +164,12 @@ export function Differences({
   readonly from: number;
   readonly to: number;
 }): VNode | null {
-  const [older, newer] = [from, to].map((number) => detail.versions.find(({ version }) => version === number)?.spec);
-  if (older === undefined || newer === undefined) return null;
+  const [fromSpec, toSpec] = [from, to].map(
+    (number) => detail.versions.find(({ version }) => version === number)?.spec,
+  );
+  if (fromSpec === undefined || toSpec === undefined) return null;
   // the number of replicas is not part of a version
-  const changes = differences(older, newer).filter(({ path }) => path !== "mode.replicas");
+  const changes = differences(fromSpec, toSpec).filter(({ path }) => path !== "mode.replicas");
   return (
     <div class="differences">
       {changes.map(({ path, before, after }) => (

@@ -51,7 +51,7 @@ const TABS: Readonly<Record<string, (props: ServiceProps) => VNode>> = {
   Logs: (props) => (
     <>
       <EndedTasksSection {...props} />
-      <Logs of="services" id={props.service.id} />
+      <Logs resource="services" id={props.service.id} />
     </>
   ),
   Versions,
@@ -67,7 +67,7 @@ export function Service({ cluster, name, tab }: PageProps): VNode {
       </ServiceCards>
     );
   const service = [...cluster.services.values()].find((candidate) => candidate.name === name);
-  if (service === undefined) return <NotFound what={`service ${name}`} />;
+  if (service === undefined) return <NotFound description={`service ${name}`} />;
   const [title, Tab] = Object.entries(TABS).find(([candidate]) => candidate.toLowerCase() === tab) ?? [
     "Tasks",
     TasksAndGraphs,
@@ -161,19 +161,19 @@ function EndedTasks({ cluster, service }: ServiceProps): VNode {
     ?.map(({ id }) => id)
     .join();
   const { value, failure } = useQuery("GET /v1/services/{ref}/tasks", { ref: service.id, all: true }, currentTaskIds);
-  if (value === undefined) return <LoadingOrFailure failure={failure} what="the tasks" />;
-  return <TaskTable of="ended tasks" tasks={value.filter(({ id }) => !cluster.tasks.has(id))} />;
+  if (value === undefined) return <LoadingOrFailure failure={failure} description="the tasks" />;
+  return <TaskTable itemsName="ended tasks" tasks={value.filter(({ id }) => !cluster.tasks.has(id))} />;
 }
 
 function Versions({ service }: ServiceProps): VNode {
   const { id, index, rolloutState } = service;
   const { value, failure } = useQuery("GET /v1/rollouts/{ref}", { ref: id }, `${index} ${rolloutState}`);
-  if (value === undefined) return <LoadingOrFailure failure={failure} what="the versions" />;
+  if (value === undefined) return <LoadingOrFailure failure={failure} description="the versions" />;
   return (
     <WithDetail
       id={id}
       index={index}
-      show={(detail) => (
+      renderDetail={(detail) => (
         <>
           {value.versions.map((entry) => (
             <Version key={entry.version} detail={detail} entry={entry} />
@@ -185,7 +185,7 @@ function Versions({ service }: ServiceProps): VNode {
 }
 
 function Version({ detail, entry }: { readonly detail: ServiceDetailView; readonly entry: VersionHistoryView }): VNode {
-  const { version, isCurrent, stable, by, createdAt, outcome, comparedTo, image, changes } = entry;
+  const { version, isCurrent, stable, by: author, createdAt, outcome, comparedTo, image, changes } = entry;
   return (
     <article class="panel" aria-label={`Version ${version}`}>
       <div class="row">
@@ -194,7 +194,7 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
         {stable && <Badge status={["good", "ran well"]} />}
         <span class="dim">
           <RelativeTime at={createdAt} />
-          {by && ` by ${actorName(by)}`}
+          {author && ` by ${actorName(author)}`}
         </span>
         <span class="end">
           {!isCurrent && mayChange(detail) && <ChangeButton change={rollBack(detail, version)} />}
@@ -217,20 +217,20 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
 
 function Placement({ cluster, service }: ServiceProps): VNode {
   const { value, failure } = useQuery("GET /v1/services/{ref}/explain", { ref: service.id }, cluster);
-  if (value === undefined) return <LoadingOrFailure failure={failure} what="the placement" />;
+  if (value === undefined) return <LoadingOrFailure failure={failure} description="the placement" />;
   return (
     <>
       <p class="tools">{value.summary}</p>
       <Table
-        of="nodes"
+        itemsName="nodes"
         rows={value.nodes}
         keyOf={({ node }) => node}
         columns={{
           Node: ({ node }) => <Link page="nodes" name={node} />,
           "Tasks of this service": ({ tasks }) => tasks,
-          "Takes a task": ({ takes, reason }) => (
+          "Takes a task": ({ takes: isEligible, reason }) => (
             <>
-              <Badge status={takes ? ["good", "yes"] : ["warn", "no"]} /> {reason}
+              <Badge status={isEligible ? ["good", "yes"] : ["warn", "no"]} /> {reason}
             </>
           ),
           Actions: ({ nodeId, missingLabel }) => (
@@ -247,9 +247,9 @@ function Placement({ cluster, service }: ServiceProps): VNode {
 
 function Settings({ service }: ServiceProps): VNode {
   const command = mayChange(service) && changeCommand(service);
-  const show = ({ spec }: ServiceDetailView): VNode => (
+  const renderDetail = ({ spec }: ServiceDetailView): VNode => (
     <Table
-      of="settings"
+      itemsName="settings"
       rows={flattenSettings(spec)}
       keyOf={([path]) => path}
       columns={{ Setting: ([path]) => path, Value: (setting) => <code>{maskValue(...setting)}</code> }}
@@ -262,7 +262,7 @@ function Settings({ service }: ServiceProps): VNode {
           <ChangeButton change={command} />
         </p>
       )}
-      <WithDetail id={service.id} index={service.index} show={show} />
+      <WithDetail id={service.id} index={service.index} renderDetail={renderDetail} />
     </>
   );
 }

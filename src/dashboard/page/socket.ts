@@ -51,7 +51,7 @@ export async function connect(): Promise<void> {
 }
 
 /** Handles a batch of items. The next batch is requested after it returns or resolves. If it throws, the call fails. */
-type BatchHandler<Item> = (items: readonly Item[], skipped: number) => unknown;
+type BatchHandler<Item> = (items: readonly Item[], skippedCount: number) => unknown;
 
 export type OpenCall = {
   /** Rejects with a Failure. Never settles after `cancel`. */
@@ -66,8 +66,8 @@ export function call<Item>(request: Call, receive?: BatchHandler<Item>): OpenCal
   const cancel = (): void => {
     if (pendingCalls.delete(id)) send({ kind: "cancel" });
   };
-  const handleBatch = async (items: readonly unknown[], skipped: number): Promise<void> => {
-    await receive?.(items as readonly Item[], skipped);
+  const handleBatch = async (items: readonly unknown[], skippedCount: number): Promise<void> => {
+    await receive?.(items as readonly Item[], skippedCount);
     send({ kind: "more" });
   };
   const result = new Promise((resolve, reject) => {

@@ -4,12 +4,12 @@ import type { ComponentChildren, VNode } from "preact";
 import { useFilter, useShowMore } from "./components.tsx";
 
 const INITIAL_ROW_COUNT = 50;
-/** Shorter tables get no filter, because reading them is faster. */
+/** The minimum number of rows for showing a filter. Shorter tables are faster to read than to filter. */
 const MIN_ROWS_FOR_FILTER = 9;
 
 type TableProps<Row> = {
   /** The plural noun for the rows, such as "tasks". */
-  readonly of: string;
+  readonly itemsName: string;
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string | number;
   /** Returns the text that the filter searches (default: the row's key). */
@@ -18,7 +18,7 @@ type TableProps<Row> = {
   readonly hint?: string;
 };
 
-export function Table<Row>({ of, rows, keyOf, textOf, columns, hint }: TableProps<Row>): VNode {
+export function Table<Row>({ itemsName: of, rows, keyOf, textOf, columns, hint }: TableProps<Row>): VNode {
   const [filterInput, matchesFilter] = useFilter(`Filter ${of}`);
   const matchingRows = rows.filter((row) => matchesFilter(String((textOf ?? keyOf)(row))));
   const [visibleRows, showMoreButton] = useShowMore(matchingRows, INITIAL_ROW_COUNT);

@@ -42,17 +42,17 @@ export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VN
 
 export function TaskTable({
   tasks,
-  of = "tasks",
+  itemsName = "tasks",
 }: {
   readonly tasks: Iterable<TaskView>;
-  readonly of?: string;
+  readonly itemsName?: string;
 }): VNode {
   const usageByTask = new Map(usageStore.value?.tasks.map((usage) => [usage.id, usage]));
   const formatMetric = (value: number | undefined, render: (value: number) => string): string | undefined =>
     value === undefined ? undefined : render(value);
   return (
     <Table
-      of={of}
+      itemsName={itemsName}
       rows={sortedByName(tasks)}
       keyOf={({ id }) => id}
       textOf={(task) => [task.name, task.node, task.image, task.reason, taskStatus(task)[1]].join(" ")}
@@ -109,7 +109,7 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
     return (
       <>
         <Heading title="Task" />
-        <LoadingOrFailure failure={failure} what="the task" />
+        <LoadingOrFailure failure={failure} description="the task" />
       </>
     );
   return (
@@ -130,7 +130,7 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
         tabs={hasShell(task) || tab === "shell" ? ["Logs", "Shell"] : ["Logs"]}
         tab={tab || "logs"}
       />
-      {tab === "shell" ? <Shell task={id} /> : <Logs of="tasks" id={id} hasEnded={!cluster.tasks.has(id)} />}
+      {tab === "shell" ? <Shell task={id} /> : <Logs resource="tasks" id={id} hasEnded={!cluster.tasks.has(id)} />}
     </>
   );
 }

@@ -10,10 +10,11 @@ import { REMOVAL_MODES, removalRequest } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 
 /**
- * The commands that the cluster's key may run, as pairs of the requested and the executed command. They open streams to
- * the agent (for an sshd that forbids socket forwarding) or remove davit from the host.
+ * The commands that the cluster's key may run. Each pair has the command that the client requests and the command that
+ * sshd executes. They open streams to the agent (for an sshd that forbids socket forwarding) or remove davit from the
+ * host.
  */
-const ALLOWED_COMMANDS: readonly (readonly [asked: string, run: string])[] = [
+const ALLOWED_COMMANDS: readonly (readonly [requested: string, executed: string])[] = [
   [`${AGENT_BINARY} agent dial control`, `exec ${AGENT_BINARY} agent dial control`],
   [`${AGENT_BINARY} agent dial http`, `exec ${AGENT_BINARY} agent dial http`],
   ...REMOVAL_MODES.map((mode): readonly [string, string] => [
@@ -24,11 +25,11 @@ const ALLOWED_COMMANDS: readonly (readonly [asked: string, run: string])[] = [
 
 /**
  * Builds the authorized_keys line for the cluster's key. `restrict` disables all features (terminal, agent forwarding,
- * user rc). `port-forwarding` re-enables socket forwarding, and TCP forwarding for probing other nodes through this
- * one. Commands that are not listed above are rejected.
+ * user rc). `port-forwarding` re-enables socket forwarding and TCP forwarding; the latter lets the coordinator probe
+ * other nodes through this node. Commands that are not listed above are rejected.
  */
 export function authorizedKeysLine(publicKey: string): string {
-  const cases = ALLOWED_COMMANDS.map(([requested, run]) => `'${requested}') ${run} ;;`).join(" ");
+  const cases = ALLOWED_COMMANDS.map(([requested, executed]) => `'${requested}') ${executed} ;;`).join(" ");
   const command = `case \\"$SSH_ORIGINAL_COMMAND\\" in ${cases} *) echo this key opens streams to the agent only >&2; exit 126 ;; esac`;
   return `restrict,port-forwarding,command="${command}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} davit\n`;
 }

@@ -28,8 +28,8 @@ import type { StepOutcome } from "./steps.ts";
 import { AGENT_UNIT, SESSIONS_DROP_IN } from "./units.ts";
 
 /**
- * Long enough for a rollback: an agent that hangs during startup times out after a minute, and the previous binary is
- * then started again.
+ * Timeout for starting the agent. It allows for a rollback: a hung agent times out after a minute, and then the
+ * previous binary is started.
  */
 const START_TIMEOUT_MS = 180_000;
 
@@ -38,7 +38,7 @@ const PROGRESS_INTERVAL_MS = 1_000;
 
 export type UploadReporter = {
   /** Reports a progress message. */
-  readonly note: (message: string) => void;
+  readonly reportProgress: (message: string) => void;
   /** A clock for durations, in milliseconds. */
   readonly nowMs: () => number;
 };
@@ -48,11 +48,11 @@ export async function ensureBinary(
   shell: HostCommands,
   installedSha256: string,
   { sha256, pack }: PackableBinary,
-  { note, nowMs }: UploadReporter,
+  { reportProgress: note, nowMs }: UploadReporter,
 ): Promise<StepOutcome<boolean>> {
   if (installedSha256 === sha256)
     return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
-  note("pack the agent, once for all hosts");
+  note("compress the agent, once for all hosts");
   const gz = await pack();
   const startMs = nowMs();
   let lastProgressAtMs = startMs;
@@ -176,7 +176,7 @@ export async function ensureCommonFiles(shell: HostCommands): Promise<StepOutcom
   return { value: changed, message, skipped: changed.length === 0 };
 }
 
-/** Names only the folders, which is enough to find the files. */
+/** Describes the changed files. It names only their folders, which is enough to find them. */
 function describeChanged(paths: readonly string[]): string {
   const folders = new Set(paths.map((path) => path.slice(0, path.lastIndexOf("/"))));
   return `wrote ${paths.length === 1 ? "1 file" : `${paths.length} files`} in ${[...folders].join(", ")}`;
@@ -213,21 +213,21 @@ echo "the new agent did not start, so the one before it runs again" >&2
 exit 1`;
 
 /**
- * Enables the agent's unit and starts it, or restarts it if its binary or files changed. Resolves when the agent
- * reports that it is ready. If the shell runs inside the agent, a restart would kill it, so the script runs detached
- * and this resolves before the restart.
+ * Enables the agent's unit and starts it. Restarts it if its binary or files changed. Resolves when the agent reports
+ * that it is ready. With `isInsideAgent`, a restart would kill the shell, so the script runs detached and the function
+ * resolves before the restart.
  */
 export async function ensureRunning(
   shell: HostCommands,
   facts: HostFacts,
-  changed: boolean,
+  hasChanged: boolean,
   isInsideAgent = false,
 ): Promise<StepOutcome<boolean>> {
-  if (!changed && facts.installed.unitActive && !facts.installed.unitStale)
+  if (!hasChanged && facts.installed.unitActive && !facts.installed.unitStale)
     return { value: false, message: "the agent is running", skipped: true };
   const verb = facts.installed.unitActive ? "restart" : "start";
-  const detached = isInsideAgent ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
-  const result = await shell.exec([...detached, "sh", "-c", START_SCRIPT, "davit-start", verb], {
+  const detachPrefix = isInsideAgent ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
+  const result = await shell.exec([...detachPrefix, "sh", "-c", START_SCRIPT, "davit-start", verb], {
     root: true,
     timeoutMs: START_TIMEOUT_MS,
   });

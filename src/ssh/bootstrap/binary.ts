@@ -28,9 +28,7 @@ export type PackableBinary = {
   readonly pack: () => Promise<Uint8Array>;
 };
 
-/**
- * Each chunk is compressed synchronously, in about 20 ms. The size limits how long the coordinator delays heartbeats.
- */
+/** The size of a chunk to compress. Each chunk blocks the event loop for about 20 ms, which delays heartbeats. */
 const CHUNK_BYTES = 1024 * 1024;
 /** A libdeflate level. Compared with zlib's fastest level, the output is 20% smaller and takes 50% longer. */
 const COMPRESSION_LEVEL = 6;
@@ -54,7 +52,7 @@ export async function packBinary(path: string): Promise<Binary> {
   return { gz, sha256: hash.digest("hex") };
 }
 
-/** Allows for about 60 MB over a slow connection. */
+/** Timeout for an upload. It allows for about 60 MB over a slow connection. */
 const UPLOAD_TIMEOUT_MS = 15 * 60_000;
 
 /**

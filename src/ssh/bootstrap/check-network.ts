@@ -32,7 +32,7 @@ function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly
   return [
     {
       where: "addresses",
-      stops: true,
+      isBlocking: true,
       message: `the cluster's address pool ${context.addressPool} overlaps with networks of the host: ${[...descriptions].join(", ")}`,
       hint: "change the networks of the host, or create a cluster with another pool (davit up --address-pool). The pool cannot be changed later",
     },
@@ -42,11 +42,11 @@ function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly
 /** Checks that the mesh's UDP port is free. On a host that has already joined, the mesh itself uses the port. */
 function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
   const hasMesh = facts.networks.some(({ link }) => link === "davit-wg") || facts.installed.node !== "";
-  if (mesh.encryption === "off" || hasMesh || !facts.listening.includes(`udp/${mesh.port}`)) return [];
+  if (mesh.encryption === "off" || hasMesh || !facts.listeningPorts.includes(`udp/${mesh.port}`)) return [];
   return [
     {
       where: "mesh",
-      stops: true,
+      isBlocking: true,
       message: `a program on the host uses UDP port ${mesh.port}, which the nodes need for their connections`,
       hint: `find it with ss -lnup 'sport = :${mesh.port}' and use another port for it: davit's port is the same on all nodes`,
     },
@@ -59,16 +59,16 @@ function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly F
  */
 function checkPublishedPorts(facts: HostFacts, { published }: PreflightContext): readonly Finding[] {
   if (facts.installed.node !== "") return [];
-  return facts.listening.flatMap((listening) => {
+  return facts.listeningPorts.flatMap((listening) => {
     const service = published.get(listening);
     if (service === undefined) return [];
     const [protocol = "", port = ""] = listening.split("/");
     return [
       {
         where: "ports",
-        stops: true,
+        isBlocking: true,
         message: `a program on the host uses port ${port}/${protocol}, which ${service} publishes on every node`,
-        hint: `see what it is (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, who calls the port reaches ${service}`,
+        hint: `see what it is (ss -${protocol === "tcp" ? "lntp" : "lnup"} 'sport = :${port}') and stop or move it, or publish another port of ${service}: once the host has joined, connections to the port go to ${service}`,
       },
     ];
   });
@@ -79,7 +79,7 @@ function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
   return [
     {
       where: "mesh",
-      stops: true,
+      isBlocking: true,
       message: `${host} is an IPv6 address, but nodes connect to each other with IPv4`,
       hint: "use the host's IPv4 address or a name that has one, or set one with --endpoint",
     },
@@ -89,7 +89,7 @@ function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
 function checkTools(facts: HostFacts): readonly Finding[] {
   const plan = planTools(facts);
   if (plan.kind !== "impossible") return [];
-  return [{ where: "packages", stops: true, message: plan.message, hint: plan.hint }];
+  return [{ where: "packages", isBlocking: true, message: plan.message, hint: plan.hint }];
 }
 
 function checkFirewall(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
@@ -98,7 +98,7 @@ function checkFirewall(facts: HostFacts, { mesh }: PreflightContext): readonly F
   return [
     {
       where: "firewall",
-      stops: false,
+      isBlocking: false,
       message: `${plan.firewall} is active on the host`,
       hint: `nothing to do: the join opens ${plan.description}, as ${plan.firewall}'s own rules (${plan.firewall === "ufw" ? "ufw status" : "firewall-cmd --list-all"})`,
     },

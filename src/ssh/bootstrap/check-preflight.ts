@@ -20,16 +20,19 @@ const MIN_STATE_BYTES = 512 * MIB;
  */
 const MIN_PROGRAM_BYTES = 300 * MIB;
 const ENGINE_PROGRAM_BYTES = 350 * MIB;
-/** Machines sold as "512 MB" report about 460 MiB. */
+/** The minimum memory. Machines sold as "512 MB" report about 460 MiB. */
 const MIN_MEMORY_BYTES = 440 * MIB;
-/** A larger clock skew breaks the validation of registry certificates and log timestamps. Leases are not affected. */
+/**
+ * The maximum clock skew. A larger skew breaks the validation of registry certificates and log timestamps. Leases are
+ * not affected.
+ */
 const MAX_SKEW_MS = 60_000;
 const WARN_SKEW_MS = 2_000;
 
 /** Runs all checks. Findings that block the join come first, then warnings. */
 export function checkPreflight(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   const findings = CHECKS.flatMap((check) => check(facts, context));
-  return [...findings.filter((finding) => finding.stops), ...findings.filter((finding) => !finding.stops)];
+  return [...findings.filter((finding) => finding.isBlocking), ...findings.filter((finding) => !finding.isBlocking)];
 }
 
 const CHECKS: readonly Check[] = [
@@ -55,11 +58,11 @@ function blocker(
   hint: string,
   extraFields: Pick<Finding, "kind" | "node"> = {},
 ): readonly Finding[] {
-  return [{ where, stops: true, ...extraFields, message, hint }];
+  return [{ where, isBlocking: true, ...extraFields, message, hint }];
 }
 
 function warning(where: string, message: string, hint: string): readonly Finding[] {
-  return [{ where, stops: false, message, hint }];
+  return [{ where, isBlocking: false, message, hint }];
 }
 
 function checkSystem(facts: HostFacts): readonly Finding[] {
@@ -186,7 +189,7 @@ function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: No
   const count = installed.containers === 1 ? "1 container" : `${installed.containers} containers`;
   return blocker(
     "membership",
-    `${message}, and has ${count} of it; no coordinator is connected to it now`,
+    `${message}, and has ${count} of that cluster; no coordinator is connected to it now`,
     `${hint}. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
     { kind: "abandoned_node" },
   );
@@ -213,7 +216,7 @@ function isAtLeast(version: string, minimum: string): boolean {
 }
 
 function checkPackageManager(facts: HostFacts): readonly Finding[] {
-  if (facts.docker.installed || facts.packager !== "apt") return [];
+  if (facts.docker.installed || facts.packageManager !== "apt") return [];
   const findings: Finding[] = [];
   if (facts.dpkgAudit !== "") {
     findings.push(

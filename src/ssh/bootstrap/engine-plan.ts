@@ -22,14 +22,14 @@ export function planEngine(facts: HostFacts): EnginePlan {
   const { docker } = facts;
   if (docker.installed)
     return docker.active ? { kind: "present", version: docker.version ?? "of unknown version" } : { kind: "start" };
-  if (facts.packager === "apt")
+  if (facts.packageManager === "apt")
     return {
       kind: "install",
       with: "apt",
       packages: aptPackages(facts),
-      refresh: !facts.candidates.includes("docker.io"),
+      refresh: !facts.availablePackages.includes("docker.io"),
     };
-  if (facts.packager === "dnf") return planDnf(facts);
+  if (facts.packageManager === "dnf") return planDnf(facts);
   return {
     kind: "impossible",
     message: "Docker is not installed, and the host has neither apt nor dnf to install it with",
@@ -38,8 +38,8 @@ export function planEngine(facts: HostFacts): EnginePlan {
 }
 
 /**
- * Recommended packages are not installed, so the necessary ones are listed explicitly: CA certificates for pulling
- * images, and the AppArmor parser if AppArmor is enabled.
+ * Returns the apt packages for Docker. apt runs without recommended packages, so this lists the necessary ones: CA
+ * certificates for pulling images, and the AppArmor parser if AppArmor is enabled.
  */
 function aptPackages(facts: HostFacts): readonly string[] {
   const client = facts.os.id === "debian" && Number.parseInt(facts.os.version, 10) >= 13 ? ["docker-cli"] : [];
@@ -47,9 +47,12 @@ function aptPackages(facts: HostFacts): readonly string[] {
   return ["docker.io", ...client, "iptables", "ca-certificates", ...appArmor];
 }
 
-/** Fedora packages Moby itself. Rocky Linux and AlmaLinux need Docker's repository. */
+/**
+ * Plans the installation with dnf. Fedora has its own Moby package, while Rocky Linux and AlmaLinux need Docker's
+ * repository.
+ */
 function planDnf(facts: HostFacts): EnginePlan {
-  const available = new Set(facts.candidates);
+  const available = new Set(facts.availablePackages);
   const client = available.has("docker-cli") ? ["docker-cli"] : [];
   if (available.has("moby-engine"))
     return { kind: "install", with: "dnf", packages: ["moby-engine", ...client], refresh: false };
@@ -84,9 +87,9 @@ export function installArgv(plan: Pick<PackageInstallation, "with" | "packages">
 }
 
 /**
- * Returns an `sh` script that writes daemon.json on hosts where davit installs Docker. It enables live-restore, so that
- * containers survive daemon restarts, and log rotation. Options that the package already passes as flags are omitted,
- * because Docker does not start if both a flag and the file set an option. `root` is a path prefix for tests.
+ * Returns an `sh` script that writes daemon.json on hosts where davit installs Docker. It enables log rotation and
+ * live-restore, so that containers survive daemon restarts. Docker does not start if both a flag and the file set an
+ * option, so the script omits options that the package passes as flags. `root` is a path prefix for tests.
  */
 export function daemonConfigScript(root = ""): string {
   const sources = [

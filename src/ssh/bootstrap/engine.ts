@@ -23,7 +23,7 @@ const LOCK_TIMEOUT_S = 300;
 export async function ensureEngine(
   shell: HostCommands,
   facts: HostFacts,
-  note: (message: string) => void,
+  reportProgress: (message: string) => void,
 ): Promise<StepOutcome<void>> {
   const plan = planEngine(facts);
   const tools = planTools(facts);
@@ -33,7 +33,7 @@ export async function ensureEngine(
     case "present":
     case "start": {
       if (tools.kind === "install")
-        await install(shell, { ...tools, refresh: false }, toolScript({ ...tools, refresh: false }), note);
+        await install(shell, { ...tools, refresh: false }, toolScript({ ...tools, refresh: false }), reportProgress);
       if (plan.kind === "start") await startEngine(shell);
       const engineMessage =
         plan.kind === "start"
@@ -42,12 +42,12 @@ export async function ensureEngine(
       const message =
         toolPackages.length === 0
           ? engineMessage
-          : `${engineMessage}; installed ${toolPackages.join(", ")} with ${facts.packager}`;
+          : `${engineMessage}; installed ${toolPackages.join(", ")} with ${facts.packageManager}`;
       return { value: undefined, message, skipped: plan.kind === "present" && toolPackages.length === 0 };
     }
     case "install": {
       const fullPlan = { ...plan, packages: [...plan.packages, ...toolPackages] };
-      await install(shell, fullPlan, installScript(fullPlan), note);
+      await install(shell, fullPlan, installScript(fullPlan), reportProgress);
       return { value: undefined, message: `installed ${fullPlan.packages.join(", ")} with ${plan.with}` };
     }
     case "impossible":
@@ -77,9 +77,9 @@ async function install(
   shell: HostCommands,
   plan: PackageInstallation,
   script: string,
-  note: (message: string) => void,
+  reportProgress: (message: string) => void,
 ): Promise<void> {
-  const lines = new ProgressLineFilter((line) => note(line));
+  const lines = new ProgressLineFilter((line) => reportProgress(line));
   const argv = ["sh", "-c", RUN_DETACHED_SCRIPT, "davit-bootstrap", script];
   const result = await shell.exec(argv, {
     root: true,
@@ -96,8 +96,8 @@ async function install(
 }
 
 /**
- * Runs the script "$1" in its own session, streams its output, and exits with its exit code. If an earlier run is still
- * active because its connection was lost, waits for that run instead.
+ * Runs the script "$1" in its own session, streams its output, and exits with its exit code. An earlier run may still
+ * be active after a lost connection. In that case, the script waits for that run instead.
  */
 const RUN_DETACHED_SCRIPT = `set -u
 dir=/run/davit-bootstrap

@@ -27,14 +27,14 @@ export type HostFacts = {
   readonly diskFreeBytes: Readonly<Record<string, number>>;
   readonly memoryBytes: number;
   /** Listening ports such as "tcp/22", sorted. Ports bound only to loopback are omitted. */
-  readonly listening: readonly string[];
+  readonly listeningPorts: readonly string[];
   /** The host's IPv4 addresses and routes, each with its network interface. */
   readonly networks: readonly { readonly link: string; readonly cidr: string }[];
-  readonly packager: "apt" | "dnf" | undefined;
+  readonly packageManager: "apt" | "dnf" | undefined;
   readonly dpkgAudit: string;
   readonly dpkgLockHolder: string;
   /** The Docker packages that the configured repositories offer. */
-  readonly candidates: readonly string[];
+  readonly availablePackages: readonly string[];
   /** `apiVersion` is set only if the daemon responded. */
   readonly docker: {
     readonly installed: boolean;
@@ -51,8 +51,8 @@ export type HostFacts = {
   readonly sshd: Readonly<Record<string, readonly string[]>>;
   readonly userGroups: readonly string[];
   /**
-   * Whether AppArmor is enabled in the kernel, and whether its parser is installed. Docker needs the parser if it is
-   * enabled.
+   * `enabled`: AppArmor is enabled in the kernel. `parser`: its parser is installed. Docker needs the parser if
+   * AppArmor is enabled.
    */
   readonly appArmor: { readonly enabled: boolean; readonly parser: boolean };
   readonly installed: {
@@ -76,13 +76,13 @@ export type HostFacts = {
 export function parseFacts(output: string): HostFacts {
   const sections = splitSections(output);
   if (!sections.has("end"))
-    throw new DavitError("ssh_failed", "check host: its answer was cut short", {
+    throw new DavitError("ssh_failed", "cannot check the host: its output is truncated", {
       hint: "try again",
     });
   const lines = (name: string): readonly string[] =>
     (sections.get(name) ?? "").split("\n").filter((line) => line.trim() !== "");
   const text = (name: string): string => (sections.get(name) ?? "").trim();
-  const packagers = lines("packager").map((line) => line.split("/").at(-1));
+  const packageManagers = lines("packager").map((line) => line.split("/").at(-1));
   return {
     hostName: text("hostname"),
     isRoot: text("uid") === "0",
@@ -105,14 +105,14 @@ export function parseFacts(output: string): HostFacts {
           .find((line) => line.startsWith("MemTotal"))
           ?.split(/\s+/)[1] ?? 0,
       ) * 1024,
-    listening: parseListening(lines("listening")),
+    listeningPorts: parseListening(lines("listening")),
     networks: [...lines("addresses"), ...lines("routes")]
       .map((line) => firstTwoWords(line))
       .map(([link, cidr]) => ({ link, cidr })),
-    packager: packagers.includes("apt-get") ? "apt" : packagers.includes("dnf") ? "dnf" : undefined,
+    packageManager: packageManagers.includes("apt-get") ? "apt" : packageManagers.includes("dnf") ? "dnf" : undefined,
     dpkgAudit: text("dpkg-audit"),
     dpkgLockHolder: text("dpkg-lock"),
-    candidates: lines("candidates").map((line) => line.trim()),
+    availablePackages: lines("candidates").map((line) => line.trim()),
     docker: parseDocker(lines("docker")),
     tools: lines("tools"),
     firewalls: lines("firewalls"),
@@ -126,7 +126,10 @@ export function parseFacts(output: string): HostFacts {
   };
 }
 
-/** Parses the sections that describe an existing davit installation. */
+/**
+ * Parses the sections that describe an existing davit installation. The section "driven" is non-empty while a
+ * coordinator is connected.
+ */
 function parseInstalled(
   text: (name: string) => string,
   lines: (name: string) => readonly string[],

@@ -4,10 +4,13 @@ import type { ErrorDetail } from "../../core/model/errors.ts";
 import type { Membership } from "./leftovers.ts";
 import type { MeshSettings } from "./network-plan.ts";
 
-/** A problem found on a host. If `stops` is true, the join fails. Otherwise the finding is shown as a warning. */
+/**
+ * A problem found on a host. If `isBlocking` is true, the join fails. Otherwise the finding is shown as a warning.
+ * `where` names the area, such as "disk".
+ */
 export type Finding = Pick<ErrorDetail, "kind" | "node"> & {
   readonly where: string;
-  readonly stops: boolean;
+  readonly isBlocking: boolean;
   readonly message: string;
   readonly hint: string;
 };

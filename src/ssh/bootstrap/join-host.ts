@@ -90,18 +90,20 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
     uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
     const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.nameOf(facts.hostName);
-    const [, prepared] = await allOrFirstFailure([
-      steps.run("engine", "install and start Docker", (note) => ensureEngine(root.shell, facts, note)),
+    const [, preparedAgent] = await allOrFirstFailure([
+      steps.run("engine", "install and start Docker", (reportProgress) =>
+        ensureEngine(root.shell, facts, reportProgress),
+      ),
       prepareAgent(steps, input, { shell: root.shell, uploadShell, facts, nodeName, formerId }),
     ]);
     const volumes = await findVolumes(root.shell, input.removed?.volumes ?? []);
     await steps.run("firewall", "open the host's firewall", () => ensureFirewall(root.shell, facts, input.mesh));
-    await steps.run("start", "start the agent", () => ensureRunning(root.shell, facts, prepared.changed));
+    await steps.run("start", "start the agent", () => ensureRunning(root.shell, facts, preparedAgent.changed));
     const jump = await authorizeOnHops(steps, connection.jump, input.clusterKey.publicKey);
     await steps.run("answer", "connect to the agent with the cluster's key", () =>
       verifyAgentConnection(input, connection.hostKey, jump),
     );
-    const outcome = { nodeName, hostKey: connection.hostKey, agentKey: prepared.agentKey, jump, facts, volumes };
+    const outcome = { nodeName, hostKey: connection.hostKey, agentKey: preparedAgent.agentKey, jump, facts, volumes };
     return formerId === undefined ? outcome : { ...outcome, formerId };
   } finally {
     uploadConnection?.close();
@@ -132,20 +134,23 @@ async function prepareAgent(
   { shell, uploadShell, facts, nodeName, formerId }: AgentSetup,
 ): Promise<{ readonly agentKey: string; readonly changed: boolean }> {
   const { clusterId, nodeId, issuerKeys, clusterKey } = input;
-  const [, uploaded] = await allOrFirstFailure([
+  const [, wasUploaded] = await allOrFirstFailure([
     steps.run("access", `allow logins with the cluster's key as ${USER}`, () =>
       ensureAccess(shell, facts, clusterKey.publicKey),
     ),
-    steps.run("agent", "upload the agent", async (note) => {
+    steps.run("agent", "upload the agent", async (reportProgress) => {
       const binary = await input.binaryFor(architectureOfHost(facts));
-      return await ensureBinary(uploadShell, facts.installed.binarySha256, binary, { note, nowMs: input.nowMs });
+      return await ensureBinary(uploadShell, facts.installed.binarySha256, binary, {
+        reportProgress,
+        nowMs: input.nowMs,
+      });
     }),
   ]);
   const formerIdField = formerId === undefined ? {} : { formerId };
   const files = await steps.run("files", "write the agent's files", () =>
     ensureFiles(shell, { clusterId, nodeId, nodeName, issuerKeys, ...formerIdField }),
   );
-  return { agentKey: files.agentKey, changed: uploaded || files.changed.length > 0 };
+  return { agentKey: files.agentKey, changed: wasUploaded || files.changed.length > 0 };
 }
 
 function preflightStep(
@@ -156,19 +161,19 @@ function preflightStep(
   const { clusterId, addressPool, mesh, published, members, removed, request } = input;
   const membership = { clusterId, members, removed: removed?.ids ?? new Set(), takesOver: request.takeOver === true };
   const host = input.meshHost ?? request.host;
-  return steps.run("preflight", "check the host", async (note) => {
+  return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
     const { facts, warnings, formerId } = await preflight({
       shell: root.shell,
       context: { ...membership, addressPool, mesh, published, host },
       rootErrors: root.problems,
       wallNowMs: input.wallNowMs,
-      cleanUp: (found) =>
-        steps.run("leftovers", "remove the rest of an earlier installation", () =>
-          removeLeftovers(root.shell, found, clusterId),
+      cleanUp: (currentFacts) =>
+        steps.run("leftovers", "remove the leftovers of an earlier installation", () =>
+          removeLeftovers(root.shell, currentFacts, clusterId),
         ),
     });
-    for (const finding of warnings) note(`${finding.message}; ${finding.hint}`);
+    for (const finding of warnings) reportProgress(`${finding.message}; ${finding.hint}`);
     const message = `${facts.os.name}, ${facts.machine}, kernel ${facts.kernel}: the host can join`;
     return { value: { root, facts, formerId }, message };
   });
@@ -177,8 +182,8 @@ function preflightStep(
 /** Returns, for each volume name, whether the volume exists on the host. */
 async function findVolumes(shell: HostCommands, names: readonly string[]): Promise<ReadonlyMap<string, boolean>> {
   if (names.length === 0) return new Map();
-  const existing = await listVolumes(shell);
-  return new Map(names.map((name) => [name, existing.has(name)]));
+  const existingVolumes = await listVolumes(shell);
+  return new Map(names.map((name) => [name, existingVolumes.has(name)]));
 }
 
 /**
@@ -213,7 +218,7 @@ async function verifyAgentConnection(
     if (frame.type !== "challenge")
       throw new DavitError(
         "bootstrap_failed",
-        `the agent on ${connection.target.host} gave an unexpected answer: ${frame.type}`,
+        `the agent on ${connection.target.host} sent an unexpected frame: ${frame.type}`,
       );
     if (frame.nodeId !== input.nodeId) {
       throw new DavitError(
@@ -250,6 +255,6 @@ async function readFirstFrame(connection: Connection): Promise<AgentFrame> {
     });
   } finally {
     clearTimeout(timer);
-    stream.close("asked");
+    stream.close("connection check finished");
   }
 }

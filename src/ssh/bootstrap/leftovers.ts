@@ -33,9 +33,9 @@ export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Mem
 }
 
 /**
- * Returns whether a host has leftovers of an earlier membership. An interrupted join leaves none, because its agent had
- * no tasks yet. Leftovers of another cluster count only with --take-over, and never while that cluster's coordinator is
- * connected.
+ * Returns whether a host has leftovers of an earlier membership. An interrupted join has no leftovers, because its
+ * agent had no tasks yet. Leftovers of another cluster count only with --take-over, and never while that cluster's
+ * coordinator is connected.
  */
 export function hasLeftovers(facts: HostFacts, membership: Membership): boolean {
   const node = parseNodeFile(facts.installed.node);
@@ -46,7 +46,10 @@ export function hasLeftovers(facts: HostFacts, membership: Membership): boolean 
   return hasNetwork || facts.installed.containers > 0 || membership.removed?.has(node.nodeId) === true;
 }
 
-/** Covers starting Docker if it is stopped, and stopping all containers in parallel with a ten-second grace period. */
+/**
+ * Timeout for the removal. It covers starting Docker, and stopping all containers in parallel with a ten-second grace
+ * period.
+ */
 const TIMEOUT_MS = 180_000;
 
 /** Rejects with `bootstrap_failed` if anything cannot be removed. */
@@ -64,7 +67,7 @@ export async function removeLeftovers(
   if (result.exitCode === 0) return { value: undefined, message: outputLines.join("; ") };
   throw new DavitError(
     "bootstrap_failed",
-    `cannot remove the rest of an earlier installation on ${shell.target}: ${outputLines.at(-1) ?? "there is no error message"}`,
+    `cannot remove the leftovers of an earlier installation on ${shell.target}: ${outputLines.at(-1) ?? "there is no error message"}`,
     {
       hint: "solve the problem on the host, then run the same command again",
       details: outputLines.map((message) => ({ message })),

@@ -27,25 +27,25 @@ export type ToolPlan =
 /** Plans the installation of missing tools. wireguard-go is required unless the kernel's WireGuard module was found. */
 export function planTools(facts: HostFacts): ToolPlan {
   const needsWireguardGo = facts.features["wireguard"] !== "yes";
-  const missing = [...TOOLS, ...(needsWireguardGo ? [WIREGUARD_GO] : [])].filter(
+  const missingTools = [...TOOLS, ...(needsWireguardGo ? [WIREGUARD_GO] : [])].filter(
     ({ program }) => !facts.tools.includes(program),
   );
-  const { packager } = facts;
-  if (missing.length === 0) return { kind: "present" };
+  const { packageManager: packager } = facts;
+  if (missingTools.length === 0) return { kind: "present" };
   if (packager === undefined)
     return {
       kind: "impossible",
-      message: `${missing.map(({ program }) => program).join(", ")} missing, and the host has neither apt nor dnf to install it with`,
+      message: `${missingTools.map(({ program }) => program).join(", ")} missing, and the host has neither apt nor dnf to install it with`,
       hint: "install it yourself, then run the same command again",
     };
-  const unpackaged = missing.find((tool) => tool[packager] === "");
-  if (unpackaged !== undefined)
+  const unpackagedTool = missingTools.find((tool) => tool[packager] === "");
+  if (unpackagedTool !== undefined)
     return {
       kind: "impossible",
-      message: `the kernel ${facts.kernel} has no WireGuard, and ${facts.os.name} has no package of ${unpackaged.program}`,
+      message: `the kernel ${facts.kernel} has no WireGuard, and ${facts.os.name} has no package of ${unpackagedTool.program}`,
       hint: "use a kernel of the distribution (with the package kernel-modules), or install wireguard-go yourself",
     };
-  return { kind: "install", with: packager, packages: missing.map((tool) => tool[packager]) };
+  return { kind: "install", with: packager, packages: missingTools.map((tool) => tool[packager]) };
 }
 
 /**
@@ -72,7 +72,7 @@ export type FirewallPlan = {
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
   const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;
-  const description = `port ${port}/udp for the mesh, what comes by the mesh's own links, and names (port 53) for containers`;
+  const description = `port ${port}/udp for the mesh, all traffic on the mesh interfaces, and DNS (port 53) for containers`;
   if (facts.firewalls.includes("ufw")) {
     const comment = ["comment", FIREWALL_NAME];
     return {

@@ -47,7 +47,10 @@ const LOCK_HOLDER_FUNCTION = `lock_holder() {
   done
 }`;
 
-/** The `sh` script. It should run as root; without root, some sections are incomplete. */
+/**
+ * The `sh` script. It should run as root; without root, some sections are incomplete. The section "driven" shows
+ * whether a coordinator is connected.
+ */
 export const PREFLIGHT_SCRIPT = `export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 exec 2>/dev/null
 section() { echo "=== $1"; }

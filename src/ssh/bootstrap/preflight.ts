@@ -38,16 +38,16 @@ export type PreflightResult = {
 /** Collects and checks the facts. Returns them with the warnings, or rejects with `preflight_failed`. */
 export async function preflight(input: PreflightInput): Promise<PreflightResult> {
   const { shell, context, rootErrors, cleanUp } = input;
-  const initial = await gatherTimedFacts(input);
-  const formerId = formerIdOf(initial.facts, context);
-  const needsCleanup = rootErrors.length === 0 && hasLeftovers(initial.facts, context);
-  if (needsCleanup) await cleanUp(initial.facts);
-  const { facts, ...clock } = needsCleanup ? await gatherTimedFacts(input) : initial;
-  const findings = checkPreflight(facts, { ...context, ...clock });
-  const blockers = findings.filter((finding) => finding.stops);
+  const firstReading = await gatherTimedFacts(input);
+  const formerId = formerIdOf(firstReading.facts, context);
+  const needsCleanup = rootErrors.length === 0 && hasLeftovers(firstReading.facts, context);
+  if (needsCleanup) await cleanUp(firstReading.facts);
+  const { facts, ...clockFields } = needsCleanup ? await gatherTimedFacts(input) : firstReading;
+  const findings = checkPreflight(facts, { ...context, ...clockFields });
+  const blockers = findings.filter((finding) => finding.isBlocking);
   const details = [
     ...rootErrors.map(({ kind, message, hint = "" }) => ({ where: "root", message, hint, ...(kind && { kind }) })),
-    ...blockers.map(({ stops: _stops, ...detail }) => detail),
+    ...blockers.map(({ isBlocking: _stops, ...detail }) => detail),
   ];
   if (details.length === 0) return { facts, warnings: findings, formerId };
   const count = details.length === 1 ? "" : `${details.length} problems: `;
@@ -62,7 +62,8 @@ export async function preflight(input: PreflightInput): Promise<PreflightResult>
 }
 
 /**
- * Collects the facts, and takes the coordinator's time halfway through the script for comparison with the host's clock.
+ * Collects the facts. Also returns the coordinator's time halfway through the script, for comparison with the host's
+ * clock.
  */
 async function gatherTimedFacts({
   shell,

@@ -70,7 +70,9 @@ if [ -x ${AGENT_BINARY} ]; then
 fi
 if [ -n "$failed" ]; then echo "${REMOVAL_FAILURE_LINE}"; exit 1; fi`;
 
-/** Removes everything that the join installed. It is idempotent, so a second run completes an interrupted one. */
+/**
+ * Removes everything that the join installed. It is idempotent, so running it again completes an interrupted removal.
+ */
 export const REMOVAL_SCRIPT = `#!/bin/sh
 # Takes davit away from this host. "$1": keep-volumes or with-volumes. Docker stays.
 ${SCRIPT_PREAMBLE}
@@ -129,8 +131,8 @@ ExecStart=/bin/sh -c 'read -r mode <&3 && exec ${REMOVAL_PROGRAM} "$mode"'
 `;
 
 /**
- * Returns the command that the coordinator requests to uninstall davit, and the command that sshd's forced command runs
- * for it. The latter waits until the removal ends and prints its log.
+ * Returns the two commands of an uninstall. The coordinator requests `argv`, and sshd runs `forcedCommand` instead.
+ * That command waits until the removal ends and prints its log.
  */
 export function removalRequest(mode: RemovalMode): {
   readonly argv: readonly string[];

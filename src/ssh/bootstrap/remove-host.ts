@@ -21,7 +21,10 @@ export type RemoveInput = {
   readonly report: (progress: StepProgress) => void;
 };
 
-/** Containers are stopped in parallel with a ten-second grace period, but Docker can be slow if there are many. */
+/**
+ * Timeout for the removal. Containers are stopped in parallel with a ten-second grace period, but Docker can be slow if
+ * there are many.
+ */
 const REMOVAL_TIMEOUT_MS = 180_000;
 
 /**

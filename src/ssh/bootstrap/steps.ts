@@ -18,11 +18,11 @@ export type StepOutcome<Value> = {
 };
 
 export type StepRunner = {
-  /** Runs a step and reports its start and end. The step calls `note` to report progress in between. */
+  /** Runs a step and reports its start and end. The action can call `reportProgress` in between. */
   run<Value>(
     step: string,
     description: string,
-    action: (note: (message: string) => void) => Promise<StepOutcome<Value>>,
+    action: (reportProgress: (message: string) => void) => Promise<StepOutcome<Value>>,
   ): Promise<Value>;
 };
 

@@ -3,11 +3,11 @@
 import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, UNIT, USER } from "../paths.ts";
 
 /**
- * /run/davit is preserved across agent restarts, because it stores the remaining lease time. Containers belong to
- * Docker, so they outlive the unit. The watchdog restarts a hung agent, with no limit on restarts. The OOM killer picks
- * containers before the agent. Only the main process receives SIGTERM, because it still runs host programs to detect a
- * host shutdown and to move tasks away. The agent is mostly idle, so the optimising JIT is disabled and the allocator
- * purges memory less often: both cost more than they save.
+ * The agent's systemd unit. /run/davit is preserved across agent restarts, because it stores the remaining lease time.
+ * Containers belong to Docker, so they outlive the unit. The watchdog restarts a hung agent, with no limit on restarts.
+ * The OOM killer picks containers before the agent. Only the main process receives SIGTERM, because the agent still
+ * needs child processes to detect a host shutdown and to move tasks away. The agent is mostly idle, so the optimising
+ * JIT and frequent memory purges would cost more than they save.
  */
 export const AGENT_UNIT = `[Unit]
 Description=davit agent

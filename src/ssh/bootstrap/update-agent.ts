@@ -45,11 +45,13 @@ export async function updateAgent(
     });
   }
   const binary = await input.binaryFor(architectureOfHost(facts));
-  await steps.run("engine", "install what the agent needs", (note) => ensureEngine(shell, facts, note));
+  await steps.run("engine", "install the agent's dependencies", (reportProgress) =>
+    ensureEngine(shell, facts, reportProgress),
+  );
   await steps.run("access", "allow logins with the cluster's key", () => ensureAccess(shell, facts, input.clusterKey));
   const changedFiles = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
-  const wasUploaded = await steps.run("agent", "upload the agent", (note) =>
-    ensureBinary(shell, facts.installed.binarySha256, binary, { note, nowMs: input.nowMs }),
+  const wasUploaded = await steps.run("agent", "upload the agent", (reportProgress) =>
+    ensureBinary(shell, facts.installed.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
   );
   const isRestarted = await steps.run("start", "restart the agent", () =>
     ensureRunning(shell, facts, wasUploaded || changedFiles.length > 0, isInsideAgent),

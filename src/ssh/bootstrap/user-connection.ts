@@ -14,19 +14,24 @@ import type { StepRunner } from "./steps.ts";
 /** The fields of a JoinRequest that are needed to connect. */
 export type UserAccess = Omit<JoinRequest, "name" | "labels">;
 
-/** A user is waiting for the result, so these timeouts are longer than those for existing nodes. */
+/** The timeouts for a join. They are longer than those for existing nodes, because a user is waiting for the result. */
 export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000 } as const;
 
 /**
- * Connects with the user's keys. If `previous` is given, the hosts must present the same host keys as on that
- * connection. No lease depends on this connection, so its keep-alive tolerates a host that is busy for a few seconds.
+ * Connects with the user's keys. If `previousConnection` is given, the hosts must present the same host keys as on that
+ * connection. No lease depends on the new connection, so its keep-alive tolerates a host that is busy for a few
+ * seconds.
  */
 export function connectAsUser(
   access: UserAccess,
   handshakeLimits: HandshakeLimits,
-  previous?: Connection,
+  previousConnection?: Connection,
 ): Promise<Connection> {
-  return connect(buildHops(access, previous), { handshakeLimits, keepAlive: BULK_KEEP_ALIVE, ...JOIN_TIMEOUTS });
+  return connect(buildHops(access, previousConnection), {
+    handshakeLimits,
+    keepAlive: BULK_KEEP_ALIVE,
+    ...JOIN_TIMEOUTS,
+  });
 }
 
 /** Join step: connects and reports the fingerprint of the pinned host key. */
@@ -62,14 +67,14 @@ export async function openRootShell(connection: Connection, sudoPassword: string
   };
 }
 
-function buildHops(access: UserAccess, previous: Connection | undefined): readonly [Hop, ...Hop[]] {
+function buildHops(access: UserAccess, previousConnection: Connection | undefined): readonly [Hop, ...Hop[]] {
   const { identities, agentSocket, identitiesOnly } = access;
   const credentials = {
     identities,
     ...(agentSocket === undefined ? {} : { agentSocket }),
     ...(identitiesOnly === undefined ? {} : { identitiesOnly }),
   };
-  const previousHops = previous === undefined ? [] : [...previous.jump, previous];
+  const previousHops = previousConnection === undefined ? [] : [...previousConnection.jump, previousConnection];
   const rule = { kind: "known", knownHosts: access.knownHosts, acceptNew: access.acceptNewHostKey } as const;
   const toHop = (target: Hop["target"], index: number): Hop => {
     const hostKey = previousHops[index]?.hostKey;

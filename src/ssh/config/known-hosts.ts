@@ -45,8 +45,8 @@ export function knownHostLinesFor(text: string, address: SshAddress): readonly s
 }
 
 /**
- * Returns the entries for a HostKeyAlias, rewritten to name the real address, because the code that verifies the key
- * does not have the alias.
+ * Returns the entries for a HostKeyAlias, with the alias replaced by the real address. The verification code only has
+ * the real address.
  */
 export function aliasLinesFor(text: string, alias: string, address: SshAddress): readonly string[] {
   return parseKnownHosts(text)
@@ -68,8 +68,8 @@ export function knownKeyTypes(entries: readonly KnownHost[], address: SshAddress
 }
 
 /**
- * Verifies the key that a host presented. If the host has no known keys, the result is `unknown`. If it has any, of any
- * type, the key must be one of them.
+ * Verifies the key that a host presented. If the host has no known keys, the result is `unknown`. Otherwise the
+ * presented key must be one of the known keys, whatever their types.
  */
 export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress, key: string): HostKeyResult {
   const matching = entries.filter((entry) => entry.marker !== "cert-authority" && matchesHost(entry.hosts, address));
@@ -77,7 +77,7 @@ export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress
   const trusted = matching.filter((entry) => entry.marker === undefined);
   if (trusted.some((entry) => entry.key === key)) return { kind: "known" };
   if (trusted.length === 0) {
-    // Like ssh, accept a key that is known for the host without a port, but do not treat a different key there as a
+    // Like ssh, also accept a key that is listed for the host without a port. A different key in that entry is not a
     // mismatch.
     const isKnown = address.port !== DEFAULT_PORT && verifyHostKey(entries, withoutPort(address), key).kind === "known";
     return { kind: isKnown ? "known" : "unknown" };

@@ -1,7 +1,7 @@
 // Parses an OpenSSH client configuration (ssh_config(5)) and resolves it for one host. Supports Host, Match, HostName,
 // HostKeyAlias, User, Port, IdentityFile, IdentitiesOnly, IdentityAgent, ProxyJump, UserKnownHostsFile,
-// GlobalKnownHostsFile and Include. As in ssh, the first value wins, except that IdentityFile values accumulate. An
-// unsupported directive that would affect the result is an error with its line number.
+// GlobalKnownHostsFile and Include. As in ssh, the first value wins, except that IdentityFile values accumulate. If an
+// unsupported directive would affect the result, an error with its line number is thrown.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { matchesPatterns } from "./patterns.ts";
@@ -71,8 +71,8 @@ export function settingsFor(
 }
 
 /**
- * Whether the current block applies. An error means that it depends on an unsupported Match criterion. The error is
- * thrown only if the block has a relevant setting.
+ * Whether the current block applies. An error value means that the answer depends on an unsupported Match criterion.
+ * The error is thrown only if the block has a relevant setting.
  */
 type BlockApplies = boolean | DavitError;
 

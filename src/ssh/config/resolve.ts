@@ -102,7 +102,7 @@ function readConfig(options: ResolveOptions, home: string): readonly ConfigLine[
   );
 }
 
-/** Prepends `Host *`, so that the last Host block of the previous file does not extend into this one. */
+/** Prepends `Host *`, so that the last Host block of the previous file does not extend into the next file. */
 function resetHost(lines: readonly ConfigLine[], file: string): readonly ConfigLine[] {
   return [{ keyword: "host", values: ["*"], file, line: 0 }, ...lines];
 }
@@ -141,8 +141,8 @@ class HostResolver {
   }
 
   /**
-   * Resolves the jump hosts. "a,b" connects through a, then b. Each jump host is resolved with its own Host entries,
-   * and the first one's own ProxyJump is prepended.
+   * Resolves the jump hosts. "a,b" connects through a, then b. Each jump host is resolved with its own Host entries. If
+   * the first jump host has a ProxyJump itself, those hosts come first.
    */
   resolveJumpHosts({ settings, paths }: ResolvedHost, depth: number): readonly ResolvedHost[] {
     if (settings.proxyJump === undefined || isNone(settings.proxyJump)) return [];
@@ -181,9 +181,10 @@ function readKeys(explicitFiles: readonly string[] | undefined, { settings, path
   const texts: string[] = [];
   const skipped: string[] = [];
   const locked: LockedKey[] = [];
-  const configured = settings.identityFiles.filter((file) => !isNone(file));
+  const configuredFiles = settings.identityFiles.filter((file) => !isNone(file));
   const files =
-    explicitFiles ?? (settings.identityFiles.length > 0 ? configured : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`));
+    explicitFiles ??
+    (settings.identityFiles.length > 0 ? configuredFiles : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`));
   for (const file of files) {
     const path = expandPath(file, paths);
     if (path === undefined) continue;

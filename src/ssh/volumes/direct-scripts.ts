@@ -4,14 +4,18 @@
 
 import { RUNTIME_DIR, USER, USER_HOME } from "../paths.ts";
 
-/** On tmpfs. Each script has a folder here whose name starts with its process ID. */
+/** The working directory, on tmpfs. Each script has a folder here whose name starts with its process ID. */
 const DIRECT_DIR = `${RUNTIME_DIR}/direct`;
-/** Separate from the file with the cluster's key, so that a bug here cannot lock the coordinator out. */
+/**
+ * The file for the one-time keys. It is separate from the file with the cluster's key, so that a bug here cannot lock
+ * the coordinator out.
+ */
 const KEYS_FILE = ".ssh/authorized_keys2";
 
 /**
- * `list_keys` rebuilds the keys file and deletes the folders of killed scripts. Until then, their keys only reach pipes
- * without a reader, and they expire.
+ * The preamble of both scripts. `list_keys` rebuilds the keys file and deletes the folders of killed scripts. Until
+ * then, the key of a killed script is harmless: nothing reads its pipes, and it expires. `tidy` deletes the script's
+ * own folder and key.
  */
 const SCRIPT_PREAMBLE = `set -euo pipefail
 shopt -s nullglob
@@ -65,7 +69,7 @@ export type Peer = {
   readonly hostKey: string;
 };
 
-/** AES is preferred to OpenSSH's default cipher, because most processors accelerate it. */
+/** The options for ssh. AES is preferred to OpenSSH's default cipher, because most processors accelerate it. */
 const SSH_OPTIONS = [
   "BatchMode=yes",
   "IdentitiesOnly=yes",

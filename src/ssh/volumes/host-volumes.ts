@@ -25,7 +25,7 @@ export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<stri
   );
 }
 
-/** Short, because a user is waiting for the table. */
+/** Timeout for measuring volumes. It is short because a user is waiting for the result. */
 const SIZES_TIMEOUT_MS = 8_000;
 
 /**
@@ -75,6 +75,6 @@ export async function deleteVolume(shell: HostCommands, request: DeletionRequest
   const containers = await shell.exec(["docker", "ps", "--all", ...filter], { root: true });
   const names = containers.stdout.split("\n").filter((name) => name !== "");
   if (names.length > 0)
-    throw new DavitError("in_use", `container ${names.join(", ")} has it`, { hint: "remove that container" });
+    throw new DavitError("in_use", `container ${names.join(", ")} uses it`, { hint: "remove that container" });
   throw new DavitError("unavailable", lastLine(stderr));
 }

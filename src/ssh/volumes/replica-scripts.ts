@@ -1,6 +1,7 @@
 // Builds the commands that maintain a replica of a volume on another host. The complete replica has the volume's own
-// name there. Each sync writes to a staging volume, which starts as hard links to the replica's files and replaces the
-// replica when it is complete. A host that fails during a sync therefore still has a complete replica.
+// name there. Each sync writes to a staging volume, which starts as hard links to the replica's files. The staging
+// volume replaces the replica only when the sync is complete, so a host always has a complete replica. The scripts use
+// `place` and `open` from volume-scripts.ts to find a volume's directory.
 
 import type { VolumeId } from "../../core/model/ids.ts";
 import {
@@ -17,8 +18,8 @@ export function stagingVolumeName(id: VolumeId): string {
 }
 
 /**
- * Link counts are left out, because files in the staging volume have extra hard links. New links are still found by
- * ctime.
+ * The `list` function without link counts, because files in the staging volume have extra hard links. New links are
+ * still found by ctime.
  */
 const LIST_WITHOUT_LINKS = LIST_FUNCTION.replace("%n", "-");
 /** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */
@@ -48,15 +49,18 @@ fi`,
 export type ReplicaSyncPass = {
   readonly volume: string;
   /** A working directory on the host, for file lists. */
-  readonly work: string;
+  readonly workDir: string;
   /** The node that has the source volume. A sync time recorded by another node is ignored. */
   readonly nodeId: string;
   /** True if the volume's containers are paused. No file may change then, so every error is fatal. */
   readonly isPaused: boolean;
 };
 
-/** Reads the output of `listReplicaArgv`, records the files that differ, and prints their number. */
-export function compareReplicaArgv({ volume, work, nodeId, isPaused }: ReplicaSyncPass): readonly string[] {
+/**
+ * Reads the output of `listReplicaArgv`, records the files that differ, and prints their number. In the working
+ * directory, `there` lists the replica's files, `here` the source's files, and `gone` the deleted files.
+ */
+export function compareReplicaArgv({ volume, workDir: work, nodeId, isPaused }: ReplicaSyncPass): readonly string[] {
   return volumeScript(
     `${LIST_WITHOUT_LINKS}
 volume=$1 work=$2 last=$4
@@ -97,16 +101,16 @@ fi`,
 }
 
 /** Prints the names of the files that have been deleted from the source volume. */
-export function deletedFilesArgv(work: string): readonly string[] {
-  return volumeScript('cat "$1/gone"', work);
+export function deletedFilesArgv(workDir: string): readonly string[] {
+  return volumeScript('cat "$1/gone"', workDir);
 }
 
 /**
  * Prints the start time of the last comparison; later changes are not in the replica. Call it after a pass has been
  * transferred.
  */
-export function syncTimeArgv(work: string, nodeId: string): readonly string[] {
-  return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, work, nodeId);
+export function syncTimeArgv(workDir: string, nodeId: string): readonly string[] {
+  return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, workDir, nodeId);
 }
 
 /** Reads the output of `syncTimeArgv` and stores it next to the staging volume's data. */
@@ -120,13 +124,13 @@ mv "\${path%/*}/${SYNC_TIME_FILE}.new" "\${path%/*}/${SYNC_TIME_FILE}"`,
 }
 
 /** Reads the output of `listReplicaArgv`, and fails unless it matches the source volume at the last comparison. */
-export function verifyReplicaArgv(work: string): readonly string[] {
+export function verifyReplicaArgv(workDir: string): readonly string[] {
   return volumeScript(
     `work=$1
 read -r -d '' since
 cat >"$work/there"
 ${ASSERT_SAME_LISTS_SCRIPT}`,
-    work,
+    workDir,
   );
 }
 
@@ -134,7 +138,7 @@ ${ASSERT_SAME_LISTS_SCRIPT}`,
  * Pauses the containers that use these volumes. A systemd timer unpauses them after `limitS` seconds, even if the
  * coordinator, the agent or this script fails.
  */
-export function pauseArgv(work: string, limitS: number, volumes: readonly string[]): readonly string[] {
+export function pauseArgv(workDir: string, limitS: number, volumes: readonly string[]): readonly string[] {
   return volumeScript(
     `work=$1 limit=$2
 shift 2
@@ -144,14 +148,14 @@ ids=$(cat "$work/paused")
 [ -n "$ids" ] || exit 0
 systemd-run --quiet --collect --on-active="$limit" --timer-property=AccuracySec=100ms sh -c 'docker unpause "$@" || true' sh $ids
 docker pause $ids >/dev/null`,
-    work,
+    workDir,
     String(limitS),
     ...volumes,
   );
 }
 
 /** Unpauses the containers. Fails if one of them is already running again. */
-export function resumeArgv(work: string, volumes: readonly string[]): readonly string[] {
+export function resumeArgv(workDir: string, volumes: readonly string[]): readonly string[] {
   return volumeScript(
     `work=$1
 shift
@@ -159,7 +163,7 @@ running=$(for volume; do docker ps -q --filter "volume=$volume" --filter status=
 ids=$(cat "$work/paused")
 [ -z "$ids" ] || docker unpause $ids >/dev/null 2>&1 || true
 if [ -n "$running" ]; then echo "its containers ran on before all changes were copied" >&2; exit 1; fi`,
-    work,
+    workDir,
     ...volumes,
   );
 }

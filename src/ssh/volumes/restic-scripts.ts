@@ -1,7 +1,6 @@
 // Builds the commands that back up and restore volumes on a host, using restic and the Docker CLI. Passwords and keys
-// are sent on standard input, so that they never appear in a process list. The rest of standard input, and standard
-// output, can carry the connection to a repository on another host. Each script can be killed at any point and run
-// again.
+// are sent on standard input, so that they never appear in a process list. After that, standard input and output can
+// carry the connection to a repository on another host. Each script can be killed at any point and run again.
 
 import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";
 import { RUNTIME_DIR, STATE_DIR } from "../paths.ts";
@@ -33,7 +32,7 @@ function workDirOf(volumeId: string): string {
 
 /**
  * Returns the path of a script's result file. Each call has its own number, because the next script can start as soon
- * as this one has ended.
+ * as the previous script has ended.
  */
 export function resultFile(volumeId: string, callNumber: number): string {
   return `${workDirOf(volumeId)}/result-${callNumber}`;
@@ -64,14 +63,14 @@ export function connectToServer(volumeId: string, { host, user = "root", port = 
   return `ssh -F none -i ${keyFile(volumeId)} ${flags} -p ${port} -l ${user} ${host} -s sftp`;
 }
 
-/** The file is on tmpfs and exists only while restic runs. */
+/** Returns the path of the SSH key file. The file is on tmpfs and exists only while restic runs. */
 function keyFile(volumeId: string): string {
   return `${RUNTIME_DIR}/backup-${volumeId}.key`;
 }
 
 /**
- * The preamble of every restic script. `run` runs restic on the repository. `tell` prints restic's last error lines and
- * exits with a failure.
+ * The preamble of every restic script. `run` runs restic on the repository and saves its error output in the file
+ * `said`. `tell` prints the last lines of that file and exits with a failure.
  */
 const RESTIC_PREAMBLE = `while IFS= read -r line && [ -n "$line" ]; do export "\${line%%=*}=$(printf %s "\${line#*=}" | base64 -d)"; done
 exec 3<&0 4>&1 </dev/null >&2
@@ -184,14 +183,14 @@ mv "$result.new" "$result"`,
 }
 
 /**
- * Reads paths, taken from restic's errors, from standard input. Prints one line for each: its creation time and ctime,
- * or an error.
+ * Reads paths from standard input; they come from restic's errors. Prints one line for each path: its creation time and
+ * ctime, or an error.
  */
 export function fileTimesArgv(volume: string): readonly string[] {
   return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);
 }
 
-/** The tag of a snapshot from which unreadable files are missing. */
+/** The tag of a snapshot that lacks unreadable files. */
 export const INCOMPLETE_TAG = "davit-incomplete";
 
 export function markIncompleteArgv(target: ResticTarget, snapshot: string): readonly string[] {

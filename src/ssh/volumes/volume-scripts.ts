@@ -129,18 +129,18 @@ list`,
 export type TransferPass = {
   readonly volume: string;
   /** A working directory on the host for file lists. It is kept between passes. */
-  readonly work: string;
+  readonly workDir: string;
   /** True for the final pass, after the services have stopped. No file may change then, so every error is fatal. */
   readonly isLast: boolean;
 };
 
-function passArgs({ volume, work, isLast }: TransferPass): readonly string[] {
+function passArgs({ volume, workDir: work, isLast }: TransferPass): readonly string[] {
   return [volume, work, isLast ? "yes" : "no"];
 }
 
 /**
- * Compares the target's file list (`there`) with the source's (`here`). Records the files to send, and prints the names
- * to delete on the target.
+ * Compares the target's file list (`there`) with the source's (`here`). Records the files to send (`send`), and prints
+ * the names to delete on the target. `suspect` lists files that may be damaged on the target.
  */
 export const COMPARE_LISTS_SCRIPT = `${CHECKED_FUNCTION}
 # after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again
@@ -160,7 +160,8 @@ comm -z -23 "$work/there.names" "$work/here.names" | cut -z -d' ' -f2-`;
 
 /**
  * Reads the target's file list, records the files to send, and prints the names to delete on the target. It selects the
- * files that differ and all that changed since the last pass began, because a changed file can keep its size and mtime.
+ * files that differ. It also selects all files that changed since the last pass began, because a changed file can keep
+ * its size and mtime.
  */
 export function compareArgv(pass: TransferPass): readonly string[] {
   return volumeScript(
@@ -204,9 +205,9 @@ export function unpackArgv(incoming: string): readonly string[] {
   return volumeScript('path=$(place "$1"); tar -x -p $extras -C "$path"; sync -f "$path"', incoming);
 }
 
-/** Records that a pass is complete. The next pass sends the files that changed since this one began. */
-export function completePassArgv(work: string): readonly string[] {
-  return volumeScript('rm -f "$1/suspect"; mv "$1/next" "$1/since"', work);
+/** Records that a pass is complete. The next pass sends the files that changed since the completed pass began. */
+export function completePassArgv(workDir: string): readonly string[] {
+  return volumeScript('rm -f "$1/suspect"; mv "$1/next" "$1/since"', workDir);
 }
 
 /** Fails unless the source's and the target's file lists are identical. */
@@ -216,7 +217,7 @@ export const ASSERT_SAME_LISTS_SCRIPT = `if ! cmp -s "$work/there" "$work/here";
 fi`;
 
 /** Reads the target's file list, and fails unless it matches the source volume. */
-export function verifyArgv({ volume, work }: Omit<TransferPass, "isLast">): readonly string[] {
+export function verifyArgv({ volume, workDir: work }: Omit<TransferPass, "isLast">): readonly string[] {
   return volumeScript(
     `${LIST_FUNCTION}
 path=$(place "$1") work=$2
@@ -230,8 +231,8 @@ ${ASSERT_SAME_LISTS_SCRIPT}`,
 }
 
 /** Deletes a move's working directory with its file lists. */
-export function removeWorkDirArgv(work: string): readonly string[] {
-  return volumeScript('rm -rf "$1"', work);
+export function removeWorkDirArgv(workDir: string): readonly string[] {
+  return volumeScript('rm -rf "$1"', workDir);
 }
 
 export type SwapOptions = {
@@ -248,7 +249,7 @@ export type SwapOptions = {
   readonly labels: Readonly<Record<string, string>>;
   /** If true, a missing incoming volume means that there is nothing to do. */
   readonly isOptional?: boolean;
-  /** A new volume that takes the replaced data, unless there is none. Absent: that data is deleted. */
+  /** The name of a new volume in which the replaced data is saved. If absent, the replaced data is deleted. */
   readonly keepAs?: string | undefined;
 };
 
@@ -261,7 +262,10 @@ export const TRANSFER_MARKER_FILE = "davit-transfer";
 /** The script's error message if the incoming data is missing. */
 export const INCOMING_DATA_MISSING_MESSAGE = "the new data is not there any more";
 
-/** Puts incoming data in the place of a volume. Until the last renaming the old data is there. Prints the path of `keepAs` if it exists. */
+/**
+ * Replaces a volume's data with the incoming data. The old data exists until the final rename. Prints the path of
+ * `keepAs` if that volume exists.
+ */
 export function swapInArgv({
   incoming,
   volume,

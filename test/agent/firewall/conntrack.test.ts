@@ -54,14 +54,14 @@ describe("connection tracking", () => {
   });
 
   test("a connection counts as open when it is established and does not come from the container itself", async () => {
-    expect(await new Conntrack(fakeConntrack().run).openTo("10.210.1.10")).toBe(1);
+    expect(await new Conntrack(fakeConntrack().run).countOpenTo("10.210.1.10")).toBe(1);
   });
 
   test("a recent TCP handshake counts as an open connection, because the client retransmits a dropped SYN to the same endpoint", async () => {
     const attempt = (state: string, leftS: number): string =>
       `tcp      6 ${leftS} ${state} src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const openWith = (line: string): Promise<number> =>
-      new Conntrack(fakeConntrack({}, [line]).run).openTo("10.210.1.10");
+      new Conntrack(fakeConntrack({}, [line]).run).countOpenTo("10.210.1.10");
     expect(await openWith(attempt("SYN_SENT", 112))).toBe(2);
     expect(await openWith(attempt("SYN_RECV", 52))).toBe(2);
     expect(await openWith(attempt("SYN_SENT", 110))).toBe(1);
@@ -76,10 +76,10 @@ describe("connection tracking", () => {
       const isListed = !argv.includes("--state") || argv.includes(state);
       return Promise.resolve({ exitCode: 0, stdout: isListed ? line : "", stderr: "" });
     };
-    expect(await new Conntrack(run).openTo("10.210.1.10")).toBe(1);
+    expect(await new Conntrack(run).countOpenTo("10.210.1.10")).toBe(1);
   });
 
-  test("an endpoint is stale when UDP connections were routed to it and no service routes to it any more", () => {
+  test("an endpoint counts as stale when it still has UDP connections but no service routes to it any more", () => {
     const connections = parseConnections(LISTING);
     const here = (standing: "in" | "out") =>
       viewOf([service(1, "log", [endpoint("10.210.1.10", { standing }), endpoint("10.210.1.12")])]);
@@ -88,7 +88,7 @@ describe("connection tracking", () => {
     expect(staleEndpoints(byUdp, here("out"))).toEqual(["10.210.1.10", "10.210.1.11"]);
   });
 
-  test("a sweep deletes UDP connections to stale endpoints and does not fail if an entry has already expired", async () => {
+  test("conntrack cleanup deletes UDP connections to stale endpoints and does not fail if an entry has already expired", async () => {
     const { run, calls } = fakeConntrack();
     expect(await new Conntrack(run).sweep(viewOf([]), new Set())).toEqual(["10.210.1.10", "10.210.1.11"]);
     expect(calls).toEqual([
@@ -106,7 +106,7 @@ describe("connection tracking", () => {
     const held = new Map([[asId<"service">("s2"), { address: "10.210.1.1", ports: new Map([[8080, 17_400]]) }]]);
     const table = new Conntrack(run);
     const stray = await table.staleAttempts({ ...view, activations: held });
-    expect(stray.map(({ answeredBy }) => answeredBy)).toEqual(["10.210.1.10"]);
+    expect(stray.map(({ replySource: answeredBy }) => answeredBy)).toEqual(["10.210.1.10"]);
     await table.deleteAttempts(stray);
     expect(calls).toEqual([
       "conntrack -L -p tcp --state SYN_SENT",
@@ -124,7 +124,7 @@ describe("connection tracking", () => {
     expect(calls).toEqual(["conntrack -D -p tcp --state SYN_SENT --reply-src 10.210.1.10"]);
   });
 
-  test("a sweep of 1000 removed addresses lists the table once and deletes entries only for addresses that have connections", async () => {
+  test("conntrack cleanup for 1000 removed addresses lists the table once and deletes entries only for addresses that have connections", async () => {
     const { run, calls } = fakeConntrack();
     const gone = new Set(Array.from({ length: 1_000 }, (_, at) => `10.210.${100 + (at >> 8)}.${at & 255}`));
     const view = viewOf([service(1, "log", [endpoint("10.210.1.11")])]);
@@ -139,7 +139,7 @@ describe("connection tracking", () => {
 
   test("releasing an address deletes its connections in both directions, except closed ones, whose ports a new connection may have reused", async () => {
     const { run, calls } = fakeConntrack();
-    await new Conntrack(run).forget("10.210.1.10");
+    await new Conntrack(run).deleteConnections("10.210.1.10");
     expect(calls).toEqual([
       "conntrack -L --reply-src 10.210.1.10",
       "conntrack -L --orig-src 10.210.1.10",
@@ -151,12 +151,14 @@ describe("connection tracking", () => {
 
   test("releasing an address deletes nothing when all of its connections are already closed", async () => {
     const { run, calls } = fakeConntrack({ exitCode: 0, stdout: LISTING.split("\n")[1] ?? "" });
-    await new Conntrack(run).forget("10.210.1.10");
+    await new Conntrack(run).deleteConnections("10.210.1.10");
     expect(calls.filter((call) => call.includes("-D"))).toEqual([]);
   });
 
   test("releasing an address fails with an error that names the step when conntrack is not installed", async () => {
     const { run } = fakeConntrack({ exitCode: 127, stderr: "spawn conntrack ENOENT" });
-    await expect(new Conntrack(run).forget("10.210.1.10")).rejects.toThrow("look for connections of 10.210.1.10");
+    await expect(new Conntrack(run).deleteConnections("10.210.1.10")).rejects.toThrow(
+      "list the connections of 10.210.1.10",
+    );
   });
 });

@@ -46,7 +46,7 @@ describe("Docker with the iptables backend", () => {
     expect(planDockerAcceptRules({ ...NONE, dockerUser })).toEqual({ kind: "rules", commands: [] });
   });
 
-  test("an accept rule after the chain's RETURN is moved to the top, but one after a user's rule stays in place", () => {
+  test("davit's accept rule is moved to the top of DOCKER-USER if it follows the RETURN rule, but not if it follows a user's rule", () => {
     const behind = planDockerAcceptRules({
       ...NONE,
       dockerUser: { iptables: `${EMPTY}-A DOCKER-USER -j RETURN\n${DAVIT_RULE}\n` },
@@ -65,7 +65,7 @@ describe("Docker with the iptables backend", () => {
     expect(planDockerRuleRemoval({ ...NONE, dockerUser: {} })).toEqual([]);
   });
 
-  test("a node that leaves removes the accept rule only from the iptables backend that has it", () => {
+  test("when a node leaves the cluster, davit's accept rule is removed only from the iptables backend that has it", () => {
     const dockerUser = {
       "iptables-nft": `${EMPTY}${DAVIT_RULE}\n`,
       "iptables-legacy": EMPTY,
@@ -95,7 +95,7 @@ describe("Docker 28 with containers that an older Docker started", () => {
     expect(commandsFor("-A PREROUTING -d 172.18.0.2/32 ! -i br-1f -j DROP\n")).toEqual([]);
   });
 
-  test("a node that leaves removes its PREROUTING accept rules", () => {
+  test("when a node leaves the cluster, davit's PREROUTING accept rules are removed", () => {
     const prerouting = { "iptables-nft": accept("davit-vx") + accept("davit-wg") };
     expect(planDockerRuleRemoval({ ...NONE, prerouting })).toEqual([rule("-D", "davit-wg"), rule("-D", "davit-vx")]);
   });

@@ -154,7 +154,7 @@ function viewWith(...addresses: readonly string[]): NetworkView {
 }
 
 describe("applying a network view", () => {
-  test("the firewall loads the whole table first, then only differences, and nothing for an unchanged view", async () => {
+  test("the firewall loads its whole nftables table first, then only differences, and nothing if the configuration is unchanged", async () => {
     const view = viewWith("10.210.1.10");
     await part.apply(view);
     expect(host.loads).toEqual([renderRuleset(planFirewall(view, FACTS))]);
@@ -179,7 +179,7 @@ describe("applying a network view", () => {
     expect(host.chain.match(/0x20000/g)).toHaveLength(2);
   });
 
-  test("applying a view fails while the bridge is one that an older Docker created, and succeeds after the bridge is recreated", async () => {
+  test("a firewall update fails on a bridge created by an older Docker, and succeeds after the bridge is recreated", async () => {
     host.bridgeChain = 'counter drop comment "UNPUBLISHED PORT DROP"';
     await expect(part.apply(viewWith("10.210.1.10"))).rejects.toThrow("an older Docker created the network davit0");
     host.bridgeChain = 'counter accept comment "UNPROTECTED"';
@@ -192,7 +192,7 @@ describe("applying a network view", () => {
     expect(host.loads).toEqual([]);
   });
 
-  test("the firewall applies the next view after a view that failed", async () => {
+  test("after a firewall update fails, the next update is still applied", async () => {
     const { node } = viewWith();
     await expect(
       part.apply({ ...viewWith(), node: { ...node, nodeId: "other" as typeof node.nodeId } }),
@@ -213,7 +213,7 @@ describe("repair of rules and settings that other programs remove", () => {
     expect(host.loads[1]).toBe(host.loads[0]);
   });
 
-  test("a table that is deleted right after loading is restored after a delay in which the firewall ignores its own change events", async () => {
+  test("when the nftables table is deleted right after loading, the firewall restores it after a delay, during which it ignores its own change events", async () => {
     await part.apply(viewWith("10.210.1.10"));
     host.isThere = false;
     host.onChange();
@@ -223,7 +223,7 @@ describe("repair of rules and settings that other programs remove", () => {
     expect(host.isThere).toBe(true);
   });
 
-  test("the next view restores a deleted table and Docker rule, even if the view is unchanged and no kernel event arrived", async () => {
+  test("the next firewall update restores a deleted nftables table and Docker rule, even without a configuration change or a kernel event", async () => {
     await part.apply(viewWith("10.210.1.10"));
     host.isThere = false;
     host.chain = "-N DOCKER-USER\n";
@@ -322,7 +322,7 @@ describe("cleanup of tracked connections", () => {
   const attempt = (port: number): string =>
     `tcp 6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=${port} dport=80 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=80 dport=${port}\n`;
 
-  test("unanswered TCP attempts to a removed endpoint are deleted before the view counts as applied, since its task may then be stopped", async () => {
+  test("a firewall update completes only after unanswered TCP connections to a removed endpoint are deleted, because that task may be stopped next", async () => {
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await settle();
     flows = attempt(5_000) + attempt(5_001);
@@ -370,7 +370,7 @@ describe("cleanup of tracked connections", () => {
   });
 });
 
-test("a node that leaves removes its table, Docker rule and bridge settings, and stops restoring them", async () => {
+test("when a node leaves the cluster, the firewall removes its nftables table, Docker rule and bridge settings, and stops restoring them", async () => {
   await part.apply(viewWith("10.210.1.10"));
   await part.remove();
   expect([host.isThere, host.chain, host.done.at(-1)]).toEqual([false, "-N DOCKER-USER\n", "forget bridge"]);

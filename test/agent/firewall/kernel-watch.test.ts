@@ -25,7 +25,7 @@ test("the rule monitor triggers a check for deleted tables and deleted Docker ru
   expect(lines.map(RULE_CHANGES.isRelevant)).toEqual([true, true, false]);
 });
 
-test("a kernel change triggers a check, and a monitor that exits is restarted with another check for missed changes", async () => {
+test("a kernel change triggers a firewall check, and when a monitor process exits, it is restarted and the firewall is checked again", async () => {
   let looks = 0;
   const { promise, resolve } = Promise.withResolvers<void>();
   const monitor = { argv: ["echo", "change"], isRelevant: (line: string) => line === "change" } as const;

@@ -32,7 +32,7 @@ const db = service(2, "db", [endpoint("10.210.1.11")], {
 });
 
 describe("the nftables table", () => {
-  test("the nftables table for a sample view matches its golden file", async () => {
+  test("the nftables table for a sample network configuration matches its golden file", async () => {
     const view = viewOf([web, db], {
       tasks: [
         taskAt("10.210.1.10", { hostPorts: [{ published: 9_100, target: 9_100, protocol: "tcp" }] }),
@@ -136,7 +136,7 @@ describe("service chains with scale to zero", () => {
   const asleep = { ...awake, endpoints: [] };
   const view = (one: typeof awake): NetworkView => viewOf([web, one], { activations: activationsOf([one]) });
 
-  test("a scale-to-zero service routes to its endpoints while it has any, and marks those connections", () => {
+  test("while a scale-to-zero service has endpoints, the firewall routes connections to them and marks those connections", () => {
     expect(chain(view(awake), "service.shop_naps.s3")?.slice(1)).toEqual([
       "ct mark set ct mark | 0x40000",
       "dnat to 10.210.2.12",

@@ -95,7 +95,7 @@ test("the anti-spoofing table matches its golden file", () => {
 });
 
 describe("bridge ports", () => {
-  test("a bridge port gets its anti-spoofing rules once Docker names its container, and is not looked up again", async () => {
+  test("a bridge port gets anti-spoofing rules once Docker identifies its container, and the agent does not ask Docker about that port again", async () => {
     host.attach(FIRST);
     await guard.reconcile();
     await guard.reconcile();
@@ -153,19 +153,19 @@ describe("anti-spoofing failures", () => {
     await guard.reconcile();
     await guard.reconcile();
     const trouble = "cannot stop containers from using the addresses of others: the engine does not answer";
-    expect([guard.trouble, warnings, host.loads.length]).toEqual([trouble, [trouble], 1]);
+    expect([guard.error, warnings, host.loads.length]).toEqual([trouble, [trouble], 1]);
     host.isEngineAway = false;
     await guard.reconcile();
-    expect([guard.trouble, host.loads.length]).toEqual([undefined, 2]);
+    expect([guard.error, host.loads.length]).toEqual([undefined, 2]);
   });
 
   test("anti-spoofing reports an error when the kernel does not support bridge tables, and retries", async () => {
     host.refusal = "Operation not supported";
     await guard.reconcile();
-    expect(guard.trouble).toContain("Operation not supported");
+    expect(guard.error).toContain("Operation not supported");
     host.refusal = undefined;
     await guard.reconcile();
-    expect([guard.trouble, host.isTableThere]).toEqual([undefined, true]);
+    expect([guard.error, host.isTableThere]).toEqual([undefined, true]);
   });
 
   test("a deleted anti-spoofing table is recreated with all known ports, even if no port has changed", async () => {

@@ -16,7 +16,7 @@ describe("ingress traffic statistics", () => {
   const one = { routes: [route("one.test")], endpoints: [endpoint("10.210.1.2")] };
   const two = { routes: [route("two.test")], endpoints: [endpoint("10.210.1.3")] };
   const requestsOf = async (part: IngressController): Promise<Readonly<Record<string, number>>> =>
-    Object.fromEntries((await part.figures()).map(({ serviceId, figures }) => [serviceId, figures.requests]));
+    Object.fromEntries((await part.trafficStats()).map(({ serviceId, figures }) => [serviceId, figures.requests]));
 
   test("traffic totals are kept per service and never decrease across proxy reloads, proxy crashes and agent restarts", async () => {
     const part = host.newController();
@@ -24,7 +24,7 @@ describe("ingress traffic statistics", () => {
     proxy.answer("one.test/", 5);
     proxy.answer("two.test/", 2);
     expect(await requestsOf(part)).toEqual({ one: 5, two: 2 });
-    expect((await part.figures())[0]?.figures).toMatchObject({
+    expect((await part.trafficStats())[0]?.figures).toMatchObject({
       answers: { "2": 5 },
       bytesIn: 500,
       bytesOut: 1_000,
@@ -64,6 +64,6 @@ describe("ingress traffic statistics", () => {
     proxy.workers.clear();
     expect(await requestsOf(part)).toEqual({ one: 0, two: 0 });
     await part.apply(view({}));
-    expect(await part.figures()).toEqual([]);
+    expect(await part.trafficStats()).toEqual([]);
   });
 });

@@ -50,6 +50,6 @@ test("firewalld gets a runtime rule and a permanent rule for each ingress port",
 test("when the host firewall rejects the rule, the warning names the firewall and the command to run", async () => {
   const host = hostWith({ ...ACTIVE, "ufw allow": [1, "ERROR: could not write user.rules"] });
   expect(await openPorts(host.run)).toBe(
-    "ufw may keep callers from ports 80 and 443 (ERROR: could not write user.rules): run ufw allow proto tcp to any port 80,443 comment davit-ingress on the host",
+    "ufw may block clients on ports 80 and 443 (ERROR: could not write user.rules): run ufw allow proto tcp to any port 80,443 comment davit-ingress on the host",
   );
 });

@@ -20,7 +20,7 @@ beforeEach(() => {
 
 const newController = () => machine.newController();
 
-test("the first SNI route reloads the proxy to add the TCP frontend, and removing the last one drops that frontend only at the next reload", async () => {
+test("the proxy reloads to add its TCP frontend for the first SNI route, and keeps that frontend after the last one until the next reload", async () => {
   const part = newController();
   const plain = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] };
   await part.apply(view({ web: plain }));
@@ -143,7 +143,7 @@ describe("ingress changes without a reload", () => {
     expect(proxy.current.maps.get("challenges.map")?.get("/.well-known/acme-challenge/tok")).toBe("tok.print");
   });
 
-  test("certificates are added, replaced and removed without a reload, and a restarted agent keeps one that the coordinator has not resent", async () => {
+  test("certificates are added, replaced and removed without a proxy reload, and a restarted agent keeps a certificate that the coordinator has not resent", async () => {
     const part = newController();
     const services = { web: { routes: [route("a.test", { tls: "auto" as const })] } };
     const certificate = (pem: string) => ({ kind: "certificate" as const, name: "a.test", hosts: ["a.test"], pem });
@@ -173,7 +173,7 @@ describe("ingress changes without a reload", () => {
 });
 
 describe("ingress changes that need a reload", () => {
-  test("a changed route option reloads the proxy, a second change waits a minute, and other routes keep working", async () => {
+  test("changing a route option reloads the proxy, a second change is delayed by a minute, and other routes keep working", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     await part.apply(view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
@@ -184,7 +184,7 @@ describe("ingress changes that need a reload", () => {
       view({ web: { routes: [route("a.test", { sticky: true, maxBodyBytes: 5 }), route("b.test")], endpoints } }),
     );
     expect(proxy.reloads).toBe(1);
-    expect(part.error).toContain("a.test/: changes come with the next reload");
+    expect(part.error).toContain("a.test/: changes take effect with the next reload");
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
@@ -205,7 +205,7 @@ describe("ingress changes that need a reload", () => {
       expect(proxy.serversOf("a.test/", worker)).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("a route with more endpoints than its backend has server slots gets a larger backend through a reload", async () => {
+  test("when a route has more endpoints than its backend has server slots, the proxy reloads with a larger backend", async () => {
     const part = newController();
     const endpoints = Array.from({ length: 40 }, (_, at) => endpoint(`10.210.1.${at + 2}`));
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: endpoints.slice(0, 3) } }));
@@ -216,7 +216,7 @@ describe("ingress changes that need a reload", () => {
 });
 
 describe("ingress failures", () => {
-  test("an ingress port that another program uses is reported without blocking the update, and the proxy starts once the port is free", async () => {
+  test("when another program uses an ingress port, the agent reports the conflict, completes the update, and starts the proxy once the port is free", async () => {
     machine.owners["80/tcp"] = "nginx (pid 7)";
     const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")] } }));
@@ -227,7 +227,7 @@ describe("ingress failures", () => {
     expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
   });
 
-  test("a route that the proxy rejects is skipped and reported, other routes keep working, and the route is retried after it changes", async () => {
+  test("when the proxy rejects a route, the agent reports and skips it, keeps the other routes working, and retries it after it changes", async () => {
     proxy.refuses = (config) => {
       const at = config.split("\n").findIndex((line) => line.includes("bad-header"));
       return at === -1
@@ -290,7 +290,7 @@ describe("ingress failures", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("a map or certificate that the running proxy rejects is reported and blocks neither endpoints nor other certificates", async () => {
+  test("when the running proxy rejects a map or certificate, the agent reports the error and still applies endpoints and other certificates", async () => {
     const part = newController();
     const hosts = ["a.test", "b.test"];
     const routes = hosts.map((host) => route(host, { tls: "internal" }));
@@ -326,7 +326,7 @@ describe("ingress failures", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("a stopped proxy that fails to start is reported without blocking the update, and is started on a later retry", async () => {
+  test("when the proxy fails to start, the agent reports the error, completes the update, and starts the proxy on a later retry", async () => {
     const part = newController();
     const one = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } });
     await part.apply(one);
@@ -341,7 +341,7 @@ describe("ingress failures", () => {
 });
 
 describe("reassignment of proxy backends", () => {
-  test("a backend that is reassigned never routes one service's requests to another service's container, not even between two commands", async () => {
+  test("while a proxy backend is reassigned to another service, no request ever reaches a container of the wrong service", async () => {
     const part = newController();
     const one = { routes: [route("one.test")], endpoints: [endpoint("10.210.1.2")] };
     await part.apply(view({ one }));

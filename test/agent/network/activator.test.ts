@@ -118,7 +118,7 @@ describe("connections to a sleeping service", () => {
     const { heard } = await connectClient(at, "hello");
     await until(() => waiting.length > 0);
     expect(waiting[0]).toEqual(["s1"]);
-    expect(activator.active).toEqual(["s1"]);
+    expect(activator.activeServices).toEqual(["s1"]);
     follow(["127.0.0.1"]);
     expect(await heard).toBe("HELLO");
   });
@@ -136,7 +136,7 @@ describe("connections to a sleeping service", () => {
     expect(waiting).toHaveLength(3);
   });
 
-  test("a connection that closes immediately without data does not wake the service, but a silent one that stays open does", async () => {
+  test("a sleeping service is not woken by a connection that closes immediately without data, but is woken by one that stays open", async () => {
     const { waiting, at, clock } = await startActivator(1);
     const { heard } = await connectClient(at, "");
     await heard;
@@ -166,7 +166,7 @@ describe("connections to a sleeping service", () => {
   });
 });
 
-test("the activator forwards 32 of 50 held connections first, and the rest a second later if the service has not answered", async () => {
+test("when 50 connections wait for a waking service, 32 are forwarded first, and the rest a second later if the service has not answered", async () => {
   const program = await EchoServer.start();
   program.isAnswering = false;
   const { follow, waiting, at, clock } = await startActivator(program.port);

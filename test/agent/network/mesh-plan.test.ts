@@ -62,7 +62,7 @@ describe("the mesh with encryption", () => {
     );
   });
 
-  test("a node without a key is not a WireGuard peer, and a node whose name does not resolve is a peer without an endpoint", () => {
+  test("the WireGuard config omits a node without a key, and lists a node without an endpoint if its name does not resolve", () => {
     const { meshKey: _, ...keyless } = meshNode(2);
     const mesh = meshOf(3, { nodes: [meshNode(1), keyless, meshNode(3)] });
     const endpoints = new Map([["n1", "192.0.2.1"]]);
@@ -131,7 +131,7 @@ describe("changes to an existing mesh", () => {
     ]);
   });
 
-  test("changing the tunnel's MAC address adds its neighbour entries again and does not delete those that the kernel has dropped", () => {
+  test("when the tunnel's MAC address changes, the agent adds the neighbour entries again and does not try to delete those the kernel has dropped", () => {
     const tunnel = { mtu: 1_370, address: "02:00:00:00:00:09", isUp: true };
     const lines = planMeshCommands(planned(meshOf(2)), { ...stateOf(planned()), tunnel }).ip;
     expect(lines.filter((line) => /^(link|neigh) /.test(line))).toEqual([

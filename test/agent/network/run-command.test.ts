@@ -21,5 +21,5 @@ test.each([
   ["that does not end, and whose child keeps its output", "sleep 10 & echo begun; wait"],
 ])("a host program %s times out with exit code 124", async (_, script) => {
   const end = await runOnHost(["sh", "-c", script], { timeoutMs: 1_000 });
-  expect(end).toEqual({ exitCode: 124, stdout: "begun\n", stderr: "no end within 1 s" });
+  expect(end).toEqual({ exitCode: 124, stdout: "begun\n", stderr: "timed out after 1 s" });
 });

@@ -63,7 +63,7 @@ describe("name lookups", () => {
     expect(addresses(inGate, "web.blog")).toEqual(["10.210.224.2"]);
   });
 
-  test("a service that shares no network with the DNS client does not resolve, and the query is not forwarded", () => {
+  test("when a DNS client shares no network with a service, the service's name does not resolve and the query is not forwarded", () => {
     for (const name of ["db", "db.shop", "shop_db", "tasks.db", "tasks.db.shop"])
       expect(addresses(inGate, name)).toBe("absent");
   });
@@ -77,7 +77,7 @@ describe("name lookups", () => {
     expect(addresses(inShop, "store.example")).toBe("absent");
   });
 
-  test("a container name resolves to its service unless another service has that name, and clients outside its networks resolve a dotted one upstream", () => {
+  test("a container name resolves to its service unless another service has that name; outside its networks, a name with dots goes to upstream DNS", () => {
     const address = (last: number): string => `10.210.224.${last}`;
     const named = new Zone(
       {
@@ -166,7 +166,7 @@ describe("named ports", () => {
     expect(addresses(inShop, "2.tasks.web.shop")).toEqual(["10.210.2.10"]);
   });
 
-  test("an SRV name for a port that the service lacks does not exist, while one in an external domain is left to upstream servers", () => {
+  test("an SRV lookup of an unknown service port finds no such name, while SRV lookups in external domains go to upstream DNS", () => {
     expect(zone.answer(inShop, "_http._udp.web", "SRV").kind).toBe("absent");
     expect(zone.answer(inShop, "_http._tcp.nothing", "SRV").kind).toBe("absent");
     expect(zone.answer(inShop, "_ldap._tcp.example.org", "SRV").kind).toBe("unknown");
@@ -192,7 +192,7 @@ describe("reverse lookups", () => {
 });
 
 describe("DNS clients", () => {
-  test("a node's own address can resolve all service names, while other addresses without a task count as unknown or external clients", () => {
+  test("DNS queries from the node's own address can resolve all services, while other addresses without a task count as unknown or external clients", () => {
     expect(addresses(zone.clientAt("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
     expect(addresses(zone.clientAt("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
     expect(zone.clientAt("10.210.1.77")).toEqual({ kind: "stranger" });

@@ -55,7 +55,7 @@ function encodeChunk(text: string): string {
 
 const TRUNCATED_ERROR = {
   code: "unavailable",
-  message: expect.stringMatching(/^the agent of n1 did not finish its answer: /) as unknown,
+  message: expect.stringMatching(/^the agent of n1 did not finish its response: /) as unknown,
 };
 
 test("a truncated response from an agent fails with an error that names the node", async () => {

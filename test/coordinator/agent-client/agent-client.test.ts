@@ -105,7 +105,7 @@ test("an agent route matches only with the right method and a valid task ID", ()
   for (const id of ["", "short", "{taskId}"]) expect(matchAgentRoute("GET", `/v1/tasks/${id}/logs`)).toBeUndefined();
 });
 
-test("host commands and streams report an agent without their endpoint as too old", async () => {
+test("when an agent lacks the endpoint for host commands or streams, the error says that the agent is too old", async () => {
   status = 404;
   const tooOld = { code: "not_supported", message: expect.stringContaining("too old") as unknown };
   await expect(createAgentShell(client, node).exec(["true"])).rejects.toMatchObject(tooOld);
@@ -113,7 +113,7 @@ test("host commands and streams report an agent without their endpoint as too ol
   expect(sockets.filter((socket) => !socket.destroyed)).toEqual([]);
 });
 
-test("a refused host command fails with the command, the node and the agent's reason", async () => {
+test("when an agent rejects a host command, the error includes the command, the node and the agent's reason", async () => {
   status = 429;
   await expect(createAgentShell(client, node).exec(["true"])).rejects.toMatchObject({
     code: "unavailable",

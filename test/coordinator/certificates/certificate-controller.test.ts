@@ -15,9 +15,9 @@ const HOST = "shop.example.com";
 /** A fake authority. Its certificates contain the time of issue, and the test sets its renewal advice. */
 class Authority implements CertificateIssuer {
   readonly directoryUrl = "https://acme.test/directory";
-  readonly proofKind = () => "http" as const;
+  readonly challengeKind = () => "http" as const;
   readonly requests: IssueRequest[] = [];
-  advice: { readonly fromMs: number; readonly untilMs: number; readonly goodForMs: number } | undefined;
+  advice: { readonly fromMs: number; readonly untilMs: number; readonly validForMs: number } | undefined;
   refusal: IssueRefusedError | undefined;
   readonly #clock: FakeClock;
 
@@ -30,7 +30,7 @@ class Authority implements CertificateIssuer {
     return this.refusal === undefined ? Promise.resolve(`${this.#clock.nowMs()}|`) : Promise.reject(this.refusal);
   }
 
-  renewal = () => Promise.resolve(this.advice);
+  renewalAdvice = () => Promise.resolve(this.advice);
 }
 
 function start(refusal?: IssueRefusedError): {
@@ -51,7 +51,7 @@ function start(refusal?: IssueRefusedError): {
   const context = { ...controllerContext(clock), queue };
   const loop = new CertificateController(context, {
     issuer: authority,
-    maker: {
+    factory: {
       newKey: () => "key",
       newAuthority: () => "",
       newCertificate: () => "",
@@ -79,7 +79,7 @@ test("a certificate is renewed within hours when its authority asks for an early
   await clock.advance(DAY_MS);
   expect(authority.requests).toHaveLength(1);
   // The renewal window has already passed, as after a mass revocation.
-  authority.advice = { fromMs: clock.nowMs() - 2_000, untilMs: clock.nowMs() - 1_000, goodForMs: 6 * 3_600_000 };
+  authority.advice = { fromMs: clock.nowMs() - 2_000, untilMs: clock.nowMs() - 1_000, validForMs: 6 * 3_600_000 };
   await clock.advance(7 * 3_600_000);
   expect(authority.requests.length).toBeGreaterThanOrEqual(2);
   // The advised window stays in the past. This must not cause a tight loop of orders.

@@ -44,7 +44,7 @@ test("the agent binary is compressed only once, even for concurrent joins and af
   expect([files(), statSync(join(dataDir, name)).ino]).toEqual([[name], ino]);
 });
 
-test("a different agent version replaces the compressed one, and partial files of a killed coordinator are removed", async () => {
+test("a new agent version replaces the cached compressed binary, and partial files left by a killed coordinator are removed", async () => {
   const { dataDir, start, write, files } = coordinator();
   write(VERSION_1);
   write(VERSION_2, true);
@@ -57,7 +57,7 @@ test("a different agent version replaces the compressed one, and partial files o
   expect(unpack(before).equals(VERSION_1), "an upload that is under way goes on").toBe(true);
 });
 
-test("compressing an agent binary that was replaced while the coordinator runs fails with a clear error and leaves no files", async () => {
+test("when the agent binary is replaced while the coordinator runs, compressing it fails with a clear error and leaves no files", async () => {
   const { start, write, files } = coordinator();
   write(VERSION_1);
   const binary = await start()("x64");

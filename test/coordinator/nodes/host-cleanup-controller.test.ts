@@ -81,7 +81,7 @@ test("cleanup of an unreachable removed host is retried with backoff for a month
   expect(tries.length).toBe(before);
 });
 
-test("a removed host's refusal of the login counts as final only when it persists, because a booting host refuses logins", async () => {
+test("when a removed host rejects the SSH login, cleanup gives up only if the rejection persists, because booting hosts also reject logins", async () => {
   const answers: CleanupResult[] = [{ kind: "no-access", message: "no" }];
   const { clock, events } = startCleanup(() => answers[0] ?? isOff);
   await clock.advance(MINUTE_MS);

@@ -86,7 +86,7 @@ class Scenario {
 }
 
 describe("a service whose tasks are all on one node", () => {
-  test("a service on one node is spread after other nodes have had capacity for five minutes, one task at a time, start-first", async () => {
+  test("when all tasks of a service share one node and other nodes have had capacity for five minutes, the tasks are spread one by one, start-first", async () => {
     const story = new Scenario(template(), 4, 0);
     await story.advance(10 * MINUTE_MS);
     expect(story.places).toEqual(["n1", "n1", "n1", "n1"]);
@@ -114,7 +114,7 @@ describe("a service whose tasks are all on one node", () => {
     expectSteadyState(story.world);
   });
 
-  test("spreading a service whose tasks fail on other nodes is tried three times with growing delays, and its healthy tasks keep running", async () => {
+  test("when a service's tasks fail on other nodes, automatic rebalancing tries three times with growing delays and keeps the healthy tasks running", async () => {
     const story = new Scenario();
     story.activateOtherNodes();
     story.world.broken.add("web:v1");

@@ -85,7 +85,7 @@ describe("incremental planning", () => {
     expect(twice.compare()).toBe(0);
   });
 
-  test("services skipped for 30 seconds are rechecked in batches, oldest first, and those expected to need no steps are returned", () => {
+  test("incremental planning rechecks services skipped for 30 seconds in batches, oldest first, and returns those that it expects to need no changes", () => {
     const settled = new UpToDateServices(new WorldModel().state);
     const rest = { wakeAtMs: undefined, nodes: new Set<NodeId>() };
     const one = (name: string, isByItself = true): UpToDateService => ({

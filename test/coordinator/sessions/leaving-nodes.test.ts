@@ -1,4 +1,4 @@
-// Tests the updates that a node receives while its host shuts down: the number of its tasks that are still moving, sent
+// Tests the updates that a node receives while its host is shutting down: the number of its tasks that are still moving, sent
 // whenever it changes.
 
 import { expect, test } from "vitest";
@@ -9,7 +9,7 @@ import { silentLog } from "../../fakes/silent-log.ts";
 import { template } from "../../fakes/world-model.ts";
 import { nodeId, nodes, placesOf, replicated } from "../../core/place/placing.ts";
 
-test("a node that shuts down is notified of each change in its number of moving tasks, and one event describes the move", () => {
+test("while a node shuts down, the coordinator sends it each new count of tasks still moving, and emits one event for the move", () => {
   const world = nodes(2);
   world.deploy("web", replicated(4), template({ settleMs: 2_000 }));
   world.deploy("agent", { kind: "global" }, template({ image: "agent:v1" }));

@@ -12,7 +12,7 @@ import { FakeClock } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
 describe("node presence", () => {
-  test("many nodes that connect, disconnect or are lost together cause one presence update, and their loss is one commit", async () => {
+  test("when many nodes connect, disconnect or are lost together, the coordinator makes one presence update and records their loss in one commit", async () => {
     const world = new WorldModel();
     const ids = Array.from({ length: 50 }, (_, at) => world.node(`n${at + 1}`));
     const clock = new FakeClock();
@@ -100,7 +100,7 @@ describe("node presence", () => {
     expect(queue.state.nodeStatus.get(lost ?? "")?.unseenSinceMs).toBe(judgedMs);
   });
 
-  test("after a coordinator stall, a lost node counts as only just silent, because no heartbeat could be received", async () => {
+  test("after the coordinator stalls, a lost node's silence is counted from zero again, because no heartbeat could be received during the stall", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
@@ -129,7 +129,7 @@ describe("node presence", () => {
     expect(loop.silentMs(id)).toBe(0);
   });
 
-  test("catching up after a short coordinator pause suspends failover if most nodes became silent during it", async () => {
+  test("when most nodes became silent during a short pause of the coordinator, failover is suspended as the coordinator catches up", async () => {
     const world = new WorldModel();
     const ids = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
@@ -152,7 +152,7 @@ describe("node presence", () => {
     expect(loop.failoverSuspended).toBe(true);
   });
 
-  test("the loss of a node while the disk is full is recorded once there is space", async () => {
+  test("when a node is lost while the coordinator's disk is full, the loss is recorded once there is space", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();

@@ -44,11 +44,11 @@ test.each([
       state.task.set(id, { id, nodeId: node, serviceId: asId<"service">("s1"), slot: 1 } as never);
     let refusals = 1;
     const { observations, clock, queue } = createObservations(state, () => (refusals-- > 0 ? refusal : undefined));
-    observations.tasks(node, [status(task, 1), status(other, 1)], []);
+    observations.addTaskStatuses(node, [status(task, 1), status(other, 1)], []);
     await clock.advance(BATCH_MS);
     await settle();
     expect(queue.state.taskStatus.size).toBe(0);
-    observations.tasks(node, [status(other, 2)], []);
+    observations.addTaskStatuses(node, [status(other, 2)], []);
     await clock.advance(retryMs);
     await settle();
     expect([task, other].map((id) => queue.state.taskStatus.get(id)?.attempt)).toEqual([1, 2]);
@@ -62,7 +62,7 @@ test("an event about a task whose service was removed names the service and the 
   state.node.set(nodeId, { id: nodeId, name: "n1" } as never);
   state.serviceVersion.set(versionKey(serviceId, 2), { serviceId, version: 2, spec: { name: "shop_web" } } as never);
   const { observations, clock, events } = createObservations(state);
-  observations.tasks(nodeId, [{ ...status(id, 1), state: "shutdown" }], []);
+  observations.addTaskStatuses(nodeId, [{ ...status(id, 1), state: "shutdown" }], []);
   await clock.advance(BATCH_MS);
   await settle();
   expect(events).toMatchObject([

@@ -39,7 +39,7 @@ describe("the routes throttle", () => {
     expect(sent).toEqual([0, 1, 2, 0]);
   });
 
-  test("expensive routes are sent in batches followed by an equally long pause, and repeated requests during the pause are merged", async () => {
+  test("when sending routes is slow, each batch is followed by an equally long pause, and requests during the pause are merged", async () => {
     const clock = new WorkClock();
     const turns = new RoutesThrottle(clock);
     const { sent, sessions } = sessionsOn(clock, 6, 5);

@@ -87,7 +87,7 @@ describe("state backups", () => {
     expect(sending.takeSent()).toEqual([]);
   });
 
-  test("a state backup reaches a node that connects later, and a node's full disk is reported and retried", async () => {
+  test("a node that connects later also gets the state backup, and a write to a full disk is reported and retried", async () => {
     const sending = new BackupFixture();
     const all = sending.connected;
     sending.connected = all.slice(0, 1);

@@ -70,7 +70,7 @@ class Hosts {
   }
 }
 
-test("nodes that cannot reach each other fall back to the coordinator immediately, and retry the direct connection later", async () => {
+test("when two nodes cannot reach each other, a volume transfer goes through the coordinator at once, and the direct connection is retried later", async () => {
   const hosts = new Hosts();
   hosts.way = "closed";
   await hosts.copy();
@@ -82,7 +82,7 @@ test("nodes that cannot reach each other fall back to the coordinator immediatel
   expect([hosts.logins, hosts.heard.length]).toEqual([2, 2]);
 });
 
-test("a transfer fails without running twice when its direct connection breaks, and the next attempt uses the coordinator", async () => {
+test("when the direct connection between two nodes breaks, the transfer fails instead of running twice, and the next attempt goes through the coordinator", async () => {
   const hosts = new Hosts();
   hosts.way = "breaks";
   await expect(hosts.copy()).rejects.toThrow("no connection");

@@ -76,7 +76,7 @@ test("files that vanish, or are replaced, do not fail a backup", async () => {
   expect(hasForgotten()).toBe(true);
 });
 
-test("an error without a reason fails a backup if the file is still there", async () => {
+test("when restic reports an error without a reason for a file that still exists, the backup fails", async () => {
   const errors = ["_data/gone\nfor good", "_data/a"].map((item) => ({ error: {}, item }));
   await expect(backUp(errors)).rejects.toThrow("cannot read these files on n1: a. ");
 });

@@ -89,7 +89,7 @@ test("a restic repository uses format 2 only if every node can read it", () => {
   for (const other of ["0.12.1", "", "(none)"]) expect(repositoryFormat(["0.14.0", other])).toBe(1);
 });
 
-test("a killed coordinator repeats the interrupted backup or restore with the same password, and never repeats a finished one", async () => {
+test("after the coordinator is killed, it repeats an interrupted volume backup or restore with the same password, but never a finished one", async () => {
   const fates = fc.array(fc.constantFrom<CallOutcome>("works", "dies"), { maxLength: 6 });
   await fc.assert(
     fc.asyncProperty(fates, async (given) => {

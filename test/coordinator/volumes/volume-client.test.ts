@@ -80,12 +80,12 @@ test("a read error fails the sync of a volume replica, and the next sync sends t
   expect(await copies.sync(from.node, to.node, VOLUME, false)).toBe(false);
 });
 
-test("a folder that cannot be listed fails the sync of a volume replica", async () => {
+test("syncing a volume replica fails when a folder cannot be listed", async () => {
   wrap("find", `$real "$@"; echo "find: './a': Input/output error" >&2; exit 1`);
   await expect(copies.sync(from.node, to.node, VOLUME, false)).rejects.toThrow("'./a': Input/output error");
 });
 
-test("a file that vanishes fails only the last pass of a volume move", async () => {
+test("when a file vanishes during a volume move, only the final copy pass treats that as an error", async () => {
   wrap("tar", `rm ${from.root}/${DATA}/brief; exec $real "$@"`);
   from.sh(`touch ${DATA}/brief`);
   await volumes.copy(from.node, to.node, VOLUME, false);
@@ -93,7 +93,7 @@ test("a file that vanishes fails only the last pass of a volume move", async () 
   await expect(volumes.copy(from.node, to.node, VOLUME, true)).rejects.toThrow("brief: Cannot stat");
 });
 
-test("a pass of a volume move fails when tar is killed", async () => {
+test("copying data for a volume move fails when tar is killed", async () => {
   wrap("tar", `$real "$@"; exit 137`);
   await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow("Command failed");
 });

@@ -158,7 +158,7 @@ test("when a volume moves to the node with its replica, the replica moves to the
   story.stop();
 });
 
-test("a volume replica that version 0.2.0 made is synced at once, because it may lack empty volumes", async () => {
+test("a volume replica created by davit 0.2.0 is synced immediately, because it may lack empty volumes", async () => {
   const story = new Scenario();
   await story.wait(30_000);
   const { hasEmptyVolumes: _flag, ...released } = story.record ?? expect.fail("there is no replica");
@@ -198,7 +198,7 @@ test("creating, promoting and removing a volume replica are each retried after t
 });
 
 describe("loss of the node with a volume's data", () => {
-  test("a service whose data is on a lost node waits, starts on the volume replica once that is promoted, and the stale data is kept", async () => {
+  test("when the node with a service's data is lost, the service waits until the volume replica is promoted, and the old data is kept", async () => {
     const story = new Scenario();
     const { shop } = story;
     await story.wait(30_000);

@@ -116,7 +116,7 @@ test("a volume move finishes despite failures and restarts, or is abandoned afte
   );
 });
 
-test("a volume move whose last step keeps failing backs off, is abandoned after three attempts, and leaves no staged data", async () => {
+test("when the last step of a volume move keeps failing, the move is retried with backoff, abandoned after three attempts, and leaves no staged data", async () => {
   const story = new Scenario([]);
   const { shop } = story;
   story.failing.place = new Error("the file system is read-only");
@@ -128,8 +128,8 @@ test("a volume move whose last step keeps failing backs off, is abandoned after 
   expect(third - second).toBeGreaterThan(second - first + 500);
   expect([shop.place, story.hasStagedData]).toEqual([shop.dataNode, false]);
   expect(story.events).toEqual([
-    "volume.transfer_failed: move of volume data: a try failed and will be repeated: the file system is read-only",
-    "volume.transfer_failed: move of volume data: a try failed and will be repeated: the file system is read-only",
+    "volume.transfer_failed: move of volume data: an attempt failed and will be retried: the file system is read-only",
+    "volume.transfer_failed: move of volume data: an attempt failed and will be retried: the file system is read-only",
     "volume.transfer_ended: move of volume data: given up after 3 failures: the file system is read-only",
   ]);
 });

@@ -15,7 +15,7 @@ const base: TaskStatus = {
 };
 
 describe("merging of task status reports", () => {
-  test("the status report with the later attempt wins, and within an attempt the one with the later state", () => {
+  test("of two task status reports, the later attempt wins, and within one attempt the later state wins", () => {
     expect(mergeStatus(base, { ...base, attempt: 1, state: "failed" })).toBeUndefined();
     expect(mergeStatus(base, { ...base, state: "starting" })).toBeUndefined();
     expect(mergeStatus(base, { ...base, attempt: 3, state: "preparing" })?.attempt).toBe(3);
@@ -26,7 +26,7 @@ describe("merging of task status reports", () => {
     expect(mergeStatus(base, { ...base })).toBeUndefined();
   });
 
-  test("a shutdown report from an agent that lost its state marks a failed task as exhausted but keeps its failure", () => {
+  test("when an agent that lost its state reports a failed task as shut down, the task keeps its failure and has no attempts left", () => {
     const failed: TaskStatus = { ...base, state: "failed", exitCode: 2, reason: "exit code 2" };
     const told = mergeStatus(failed, { ...base, state: "shutdown", exhausted: true });
     expect(told).toEqual({ ...failed, exhausted: true });

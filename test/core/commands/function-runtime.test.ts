@@ -45,7 +45,7 @@ test("an agent that does not support functions gets no function tasks", () => {
   expect(tasks().map(({ nodeId }) => nodeId)).toEqual([n1, n1]);
 });
 
-test("only functions are restarted, exactly once, when the last node has the new function runtime", () => {
+test("once every node has the new function runtime, each function is restarted exactly once and other services are not", () => {
   const { world, n1, n2, report, tasks } = cluster();
   const before = tasks().map(({ id }) => id);
   expect(report(n1, "new")).toEqual([]);

@@ -36,7 +36,7 @@ describe("ingress routes", () => {
   test.each([
     [{ host: `${"a".repeat(500)}.com` }, "has 504 characters"],
     [{ host: "2001:db8::1" }, "is an IPv6 address"],
-    [{ host: "*" }, "has a star that stands for more than the first label"],
+    [{ host: "*" }, "has a * that is not exactly the first label"],
     [{ port: 0 }, "port 0 is not from 1 to 65535"],
     [{ path: "/../x" }, "has a dot segment"],
     [{ requestHeaders: { "X-A": "a\r\nb" } }, "X-A has a value with several lines"],
@@ -140,7 +140,7 @@ describe("certificates", () => {
     expect(faults("a.example.com", "mini")).toContain("did you mean mine?");
   });
 
-  test("a certificate that a route uses cannot be removed, or replaced by one that does not cover the host", () => {
+  test("while a route uses a certificate, the certificate cannot be removed or replaced by one that does not cover the route's host", () => {
     const state = stateWith([{ tls: { certificate: "mine" } }]);
     applyChanges(state, putCertificate("mine", sealed)(state, CONTEXT).changes);
     expect(() => putCertificate("mine", { ...sealed, hosts: ["c.example.com"] })(state, CONTEXT)).toThrow(

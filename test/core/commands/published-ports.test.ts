@@ -31,7 +31,7 @@ function published(state: MutableState, name: string): readonly number[] {
 }
 
 describe("published ports", () => {
-  test("a service gets the first free port of its range, the plan reports it, and later deploys keep it", () => {
+  test("a service that publishes a port range gets the first free port, which the deploy plan shows and later deploys keep", () => {
     const state = initialState();
     deploy(state, "one", { web: [port(8_000, 8_002)] });
     const outcome = deploy(state, "two", { web: [port(8_000, 8_002)], api: [port(8_001)] });
@@ -44,7 +44,7 @@ describe("published ports", () => {
     expect(published(state, "two_web")).toEqual([8_002]);
   });
 
-  test("a port that another service publishes is rejected with that service's name, and nothing changes", () => {
+  test("publishing a port that another service already publishes fails, names that service, and changes nothing", () => {
     const state = initialState();
     deploy(state, "one", { web: [port(443)] });
     const before = state.service.size;
@@ -85,7 +85,7 @@ describe("published ports", () => {
     ]);
   });
 
-  test("a port in use on any host is rejected with the node and process named, and port ranges skip it", () => {
+  test("publishing a port that is in use on any host fails and names the node and process, and port ranges skip such a port", () => {
     const state = initialState();
     addNodeWithListeners(state, "n1", { protocol: "tcp", port: 22, process: "sshd (pid 4)" });
     addNodeWithListeners(

@@ -65,7 +65,7 @@ describe("record lookup", () => {
 });
 
 describe("record index", () => {
-  test("a record's index grows by one with each change, is a precondition of the write, and stays the same when nothing changes", () => {
+  test("a record's index increases by one with each change, stays the same otherwise, and is checked when the record is written", () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 4 }), { minLength: 1, maxLength: 10 }), (counts) => {
         const state = initialState();
@@ -108,10 +108,13 @@ describe("services", () => {
       previousVersion: 1,
       isRollback: true,
     });
-    expect(() => run(state, rollbackService({ ref: "shop_web", to: 2 }))).toThrow(withCode("conflict"));
+    expect(() => run(state, rollbackService({ ref: "shop_web", targetVersion: 2 }))).toThrow(withCode("conflict"));
   });
   test("a manual rollback or a restart clears the mark of an earlier automatic rollback", () => {
-    for (const command of [rollbackService({ ref: "shop_web", to: 1 }), restartService({ ref: "shop_web" })]) {
+    for (const command of [
+      rollbackService({ ref: "shop_web", targetVersion: 1 }),
+      restartService({ ref: "shop_web" }),
+    ]) {
       const state = initialState();
       run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
       run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
@@ -165,7 +168,7 @@ describe("nodes and volumes", () => {
       withCode("invalid_input"),
     );
   });
-  test("removing a node also deletes its status and the pins of volumes that have no data on it", () => {
+  test("removing a node also deletes its status and unpins the volumes that have no data on that node", () => {
     const model = new WorldModel();
     const id = model.node("n1");
     model.volume("data");

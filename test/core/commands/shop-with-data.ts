@@ -65,7 +65,7 @@ export class Shop {
 
   remove(id: NodeId, deleted: readonly string[] = []): readonly string[] {
     this.world.presence.delete(id);
-    const { staying } = this.run(removeNode(id, { ...REMOVED, deleted: new Set(deleted) }));
+    const { remainingVolumes: staying } = this.run(removeNode(id, { ...REMOVED, deleted: new Set(deleted) }));
     this.settle();
     return staying.map(({ name }) => name);
   }

@@ -97,7 +97,7 @@ describe("volume of another stack", () => {
     },
   );
 
-  test("a file that repeats the settings of another stack's volume can mount it, with a warning", () => {
+  test("a stack can mount another stack's volume with a warning if its Compose file repeats that volume's settings", () => {
     const cluster = shopWithData();
     const before = cluster.volume("shop_data");
     const { warnings } = cluster.deploy("ci", mounting("shop_data", `${EXTERNAL}, ${SAFE}`));
@@ -110,7 +110,7 @@ describe("volume of another stack", () => {
     expect(() => shopWithData().deploy("ci", mounting("own", "name: shop_data"))).toThrow("belongs to stack shop");
   });
 
-  test("a volume keeps its backup settings after its stack is removed, and another stack can change them until the owner is redeployed", () => {
+  test("a volume keeps its backup settings after its stack is removed, and another stack can change them until the original stack is redeployed", () => {
     const cluster = shopWithData();
     cluster.remove("shop");
     cluster.deploy("store", mounting("shop_data", EXTERNAL));
@@ -212,7 +212,9 @@ describe("network shared by two stacks", () => {
 
   test("a shared network stays internal when its owning stack is removed, and is removed with the last stack that uses it", () => {
     const cluster = shared();
-    expect(stepDescriptions(cluster.remove("shop"), "network")).toEqual(["update it stays, because it is used by ci"]);
+    expect(stepDescriptions(cluster.remove("shop"), "network")).toEqual([
+      "update it is kept, because it is used by ci",
+    ]);
     cluster.deploy("ci", on(EXTERNAL));
     expect(cluster.named("network", "back")).toMatchObject({ internal: true });
     cluster.remove("ci");
@@ -251,7 +253,7 @@ describe("secret of a stack", () => {
     return cluster;
   }
 
-  test("a secret that another stack uses is kept when its own stack drops it or is removed", () => {
+  test("a secret is kept while another stack uses it, even if the owning stack drops the secret or is removed", () => {
     const cluster = shared();
     const stays = ["secret key stays, because it is used by ci_app"];
     expect(cluster.deploy("shop", "services: {app: {image: web}}").warnings).toEqual(stays);

@@ -9,8 +9,8 @@ import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { bindablePorts } from "../../../src/core/model/published-port.ts";
 import type { ContainerSpec, PortSpec, ServiceSpec, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, type MutableState } from "../../../src/core/model/world.ts";
-import { ingressRoutes } from "../../../src/core/routes/ingress-routes.ts";
-import { serviceRoutes } from "../../../src/core/routes/service-routes.ts";
+import { buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
+import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { networkOf, serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { initialState } from "../../fakes/world-model.ts";
@@ -85,7 +85,7 @@ describe("validation of strings that reach nodes", () => {
   });
 });
 
-test("an empty host address, 0.0.0.0 and :: all mean every address of the host, and nodes get :: as 0.0.0.0", () => {
+test("an empty host address, 0.0.0.0 and :: all mean every address of the host, and :: is sent to nodes as 0.0.0.0", () => {
   for (const hostIp of ["", "0.0.0.0", "::"]) expect(deployError(withTemplate({ ports: [port(hostIp)] }))).toBe("");
   expect(bindablePorts([port("::")])).toEqual([port("0.0.0.0")]);
   expect(deployError(withTemplate({ ports: [port("::"), { ...port("127.0.0.1"), target: 81 }] }))).toContain("twice");
@@ -103,17 +103,19 @@ describe("values stored by an earlier release", () => {
     return state;
   }
 
-  test("stored values that would break a node's firewall rules or proxy are left out with a reason, and the rest is sent to nodes", () => {
+  test("when a stored value would break a node's firewall or proxy, it is omitted with a reason and the remaining configuration is still sent", () => {
     const pages = { [INJECTED]: "x", "503": "<p>sorry</p>" };
     const state = stored({ ports: [port("::1"), { ...port("::"), published: { from: 81, to: 81 } }] }, [
       { ...ROUTE, errorPages: pages },
     ]);
     const [service] = state.service.values();
     if (service === undefined) throw new Error("nothing was deployed");
-    expect(serviceRoutes(state, service.id, [])?.ports).toEqual([
+    expect(buildServiceSection(state, service.id, [])?.ports).toEqual([
       { published: 81, target: 80, protocol: "tcp", hostIp: "0.0.0.0" },
     ]);
-    expect(ingressRoutes(state, service.id)?.routes).toEqual([{ ...ROUTE, errorPages: { "503": "<p>sorry</p>" } }]);
+    expect(buildIngressSection(state, service.id)?.routes).toEqual([
+      { ...ROUTE, errorPages: { "503": "<p>sorry</p>" } },
+    ]);
     expect(findIgnoredSettings(state).map(({ service: name, reason }) => `${name}: ${reason.slice(0, 40)}`)).toEqual([
       "shop_web: port 8080: host address '::1' is IPv6, a",
       "shop_web: ingress a.example.com/: '503 content-typ",

@@ -90,7 +90,7 @@ describe("depends_on at the first start", () => {
     expect(progressView(world.world(), "migrate", false).message).toBe(
       "db comes first: none of its tasks is healthy yet",
     );
-    expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run is still to be made");
+    expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run has not started yet");
     world.run(3_000);
     expect(placed(world, "migrate")).toBe(1);
     expect(waitReasons(world, "web")[0]).toBe("migrate comes first: its run 1 is under way");
@@ -119,7 +119,7 @@ describe("depends_on at the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a new service does not wait for a job whose deployed run succeeded, even if a later run failed", () => {
+  test("a new service does not wait for a job dependency that succeeded when it was deployed, even if a later run failed", () => {
     const world = nodes(1);
     deploy(world, "migrate", "m:1", [], job);
     world.run(1_000);
@@ -138,7 +138,7 @@ describe("depends_on at the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a new service waits until all tasks of a one-off dependency complete, and they do not run again when their node is drained or lost", () => {
+  test("a new service waits until all tasks of a one-off dependency complete, and those tasks do not rerun when their node is drained or lost", () => {
     const world = nodes(2);
     deploy(world, "init", "i:1", [], two, { restart: UNTIL_DONE });
     deploy(world, "web", "web:1", [dependencyOn("init", { condition: "service_completed_successfully" })], one);
@@ -253,7 +253,7 @@ describe("depends_on after the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a service is updated immediately if its dependency is unchanged, even if that is unhealthy", () => {
+  test("a service is updated immediately if its dependency is unchanged, even if the dependency is unhealthy", () => {
     const world = running();
     world.status(world.live("db")[0]?.id ?? expect.fail(), { healthy: false });
     deploy(world, "web", "web:2", [dependencyOn("db")]);

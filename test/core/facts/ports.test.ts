@@ -27,7 +27,7 @@ describe("host ports", () => {
     ["10.0.0.7", "10.0.0.7", true],
     ["10.0.0.8", "10.0.0.7", false],
     ["127.0.0.53", "10.0.0.7", false],
-  ])("whether a host port bound at %s conflicts with the same port at %s is %s", (one, other, isTaken) => {
+  ])("the conflict check for one host port bound at both %s and %s returns %s", (one, other, isTaken) => {
     expect(portOwner(place(one), [place(other)]) !== undefined).toBe(isTaken);
     expect(portOwner(place(other), [place(one)]) !== undefined).toBe(isTaken);
   });
@@ -46,7 +46,7 @@ describe("host ports", () => {
   });
 });
 
-test("a free preferred port of a range is chosen, or else the first free port", () => {
+test("from a port range, the preferred port is chosen if it is free, and otherwise the first free port", () => {
   const ips = constantFrom(undefined, "0.0.0.0", "10.0.0.7", "10.0.0.8");
   const claim = record({ published: integer({ min: 1, max: 8 }), protocol: constantFrom("tcp", "udp"), hostIp: ips });
   check(

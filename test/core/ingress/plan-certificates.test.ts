@@ -33,7 +33,7 @@ const sealed = (fromMs: number, days: number) => ({
 });
 
 describe("certificate plan", () => {
-  test("public hosts get ACME certificates, internal hosts get the cluster's, and hosts without TLS or with a user's certificate get none", () => {
+  test("public hosts get ACME certificates, internal hosts get one from the cluster's CA, and hosts without TLS or with a user's certificate get none", () => {
     const state = stateWith([
       { host: "shop.example.com", tls: "auto" },
       { host: "shop.internal", tls: "auto" },
@@ -48,7 +48,7 @@ describe("certificate plan", () => {
     ]);
   });
 
-  test("a certificate is renewed when a third of its lifetime is left, with jitter by name, and not earlier", () => {
+  test("a certificate is renewed once a third of its lifetime is left, with a jitter that depends on its name", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
@@ -73,7 +73,7 @@ describe("certificate plan", () => {
     expect(planCertificates(state, NOW + DAY, half, () => revoked).toObtain).toEqual([need]);
   });
 
-  test("a failed certificate request waits as long as the server asks, but at most one week", () => {
+  test("a failed certificate request is retried after the delay that the server asks for, but after one week at most", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
     applyChanges(state, certificateFailed(state, need, "too many", NOW, 2 * DAY).changes);

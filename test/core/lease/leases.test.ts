@@ -51,7 +51,7 @@ describe("node leases on the coordinator", () => {
     ]);
   });
 
-  test("a node that never sent a heartbeat counts as connecting for one lease only, even if more than half of the nodes are silent", () => {
+  test("before its first heartbeat, a node counts as connecting for only one lease period, even if more than half of the nodes are silent", () => {
     const table = startLeases(all, 0);
     heartbeatReceived(table, n1, 100);
     const at = (bootMs: number) => tickLeases({ ...table, lastTickMs: bootMs }, all, new Set([n3]), bootMs);
@@ -85,7 +85,7 @@ describe("node leases on the coordinator", () => {
     expect(at(LEASE_MS + 1_000)).toBe("lost");
   });
 
-  test("one indirect probe of a silent node starts before its lease expires", () => {
+  test("a silent node is probed once through other nodes before its lease expires", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     let looks = 0;
     let { table } = started;
@@ -105,7 +105,7 @@ describe("node leases on the coordinator", () => {
     expect([presence.get(n2), presence.get(n3)]).toEqual(["silent", "silent"]);
   });
 
-  test("nodes whose last heartbeats were almost an interval apart count as silent together, so none is marked as lost", () => {
+  test("when nodes go silent less than one heartbeat interval apart, they count as failing together, so none is marked as lost", () => {
     let table = startLeases(all, 0);
     table = heartbeatReceived(table, n1, 100);
     table = heartbeatReceived(table, n2, 1_000);

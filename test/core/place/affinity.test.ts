@@ -31,7 +31,7 @@ describe("affinity", () => {
     expectSteadyState(world);
   });
 
-  test("with required affinity to its own service, the first task is placed anywhere and the others on the same node", () => {
+  test("when a service requires affinity to itself, its first task is placed anywhere and the other tasks on the same node", () => {
     const world = nodes(3);
     world.deploy("web", replicated(3), placing(near("web", true)));
     world.run(3_000);
@@ -108,7 +108,7 @@ describe("anti-affinity", () => {
     expectSteadyState(world);
   });
 
-  test("with required anti-affinity to its own service, each node gets one task and the remaining task waits", () => {
+  test("when a service requires anti-affinity to itself, each node gets one task and the extra task waits", () => {
     const world = nodes(2);
     world.deploy("web", replicated(3), placing(apart("web", true)));
     world.run(3_000);
@@ -188,7 +188,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     expectSteadyState(world);
   });
 
-  test("a task that fits nowhere else takes another service's only node, and that service reports the anti-affinity as its wait reason", () => {
+  test("when a task fits only on the one node that another service can use, it is placed there, and the other service reports the anti-affinity", () => {
     const world = nodes(2);
     world.deploy("backup", replicated(1), placing({ ...apart("db", true), constraints: [on("n2")] }));
     world.deploy("db", replicated(1), onSecond);
@@ -200,7 +200,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     expectSteadyState(world);
   });
 
-  test("a rebalance moves a task with anti-affinity off the only node that a later service can use", () => {
+  test("a rebalance moves a task away when its anti-affinity blocks the only node that a newer service can use", () => {
     const world = nodes(2);
     world.deploy("backup", replicated(2), placing(apart("db", true)));
     world.run(10_000);
@@ -208,7 +208,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     world.run(3_000);
     expect(waitReasons(world, "db")).toHaveLength(1);
     const { moves } = planRebalance(world.world(), world.nowMs);
-    expect(moves.map(({ nodeId: to, why }) => [to, why])).toEqual([
+    expect(moves.map(({ nodeId: to, reason: why }) => [to, why])).toEqual([
       ["n1", "services without another node: 1 beside it on n2, 0 on n1"],
     ]);
   });
@@ -227,7 +227,7 @@ describe("x-davit.with", () => {
     expectSteadyState(world);
   });
 
-  test("a co-located task that does not fit names its partner's node and the missing resource", () => {
+  test("when a task does not fit on the node of the task it must run with, the reason names that node and the missing resource", () => {
     const world = nodes(2);
     world.deploy("web", replicated(1), placing({}, { cpus: 3 }));
     world.run(2_000);

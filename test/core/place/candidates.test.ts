@@ -33,7 +33,7 @@ function world(): WorldModel {
 }
 
 describe("cached candidate nodes", () => {
-  test("the cached candidates yield the best of all nodes after any sequence of reservations and releases", () => {
+  test("the scheduler's cache of candidate nodes returns the best node after any sequence of reservations and releases", () => {
     fc.assert(
       fc.property(fc.array(move, { maxLength: 40 }), (moves) => {
         const model = world();

@@ -169,10 +169,10 @@ describe("glob patterns", () => {
   });
 });
 
-test("an unmet constraint is described by the label that the nodes lack or have", () => {
+test("the message for an unmet placement constraint names the label that the nodes lack or have", () => {
   const told = (text: string): string => {
     const parsed = parseConstraint(text);
-    return "problem" in parsed ? parsed.problem : describeUnmet(parsed.constraint).several;
+    return "problem" in parsed ? parsed.problem : describeUnmet(parsed.constraint).plural;
   };
   expect(told("node.labels.disk == ssd")).toBe("lack label disk=ssd");
   expect(told("node.labels.gpu exists")).toBe("lack label gpu");

@@ -51,7 +51,7 @@ describe("IDs of generic resources", () => {
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
   });
 
-  test("a generic resource ID that the user removed stays with its task and is not given to another", () => {
+  test("when the user removes a generic resource ID that is in use, its task keeps the ID and no other task gets it", () => {
     startService({ gpu: ["a", "b"] }, 1);
     setGenericResources(asId("n1"), { gpu: ["b", "c"] });
     world.scale("ml", 2);

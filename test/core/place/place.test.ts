@@ -107,7 +107,7 @@ describe("filters", () => {
     expect(explanation).toMatchObject({ takes: false, reason: why });
   });
 
-  test("a platform requirement matches a node's architecture by its image name as well as its kernel name", () => {
+  test("a platform requirement matches a node's CPU architecture under both Docker's name and the kernel's name for it", () => {
     expect(reason(tryPlace(threeNodes(), placing({ platforms: ["linux/amd64"] })))).toBe("placed on n1");
   });
 
@@ -127,7 +127,7 @@ describe("filters", () => {
       world.run(2_000);
       expect(world.running("web")).toEqual([]);
       expect(world.live("web").map(({ waiting }) => waiting)).toEqual(
-        Array(3).fill("more nodes may connect within 6 s, and the first one would get everything"),
+        Array(3).fill("more nodes may connect within 6 s, and otherwise the first node would get all tasks"),
       );
       expect(world.plan()).toEqual([]);
       for (const name of ["n2", "n3"]) world.presence.set(asId(name), "ready");
@@ -214,7 +214,7 @@ describe("host ports", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a port that a service publishes on every node is not given to any task as a host port", () => {
+  test("when a service publishes a port on every node, no task gets that port as a host port", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 3 }, template({ ports: [{ ...port(80), mode: "ingress" }] }));
@@ -228,7 +228,7 @@ describe("host ports", () => {
     );
   });
 
-  test("a host port can be bound on two different addresses, but not on one address and on all addresses", () => {
+  test("a host port can be bound on two different addresses, but not on a specific address and the wildcard address at once", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("a", { kind: "replicated", replicas: 1 }, template({ ports: [port(80, 80, "10.0.0.1")] }));
@@ -291,7 +291,7 @@ describe("ranking", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a node that a task should avoid is chosen only when no other node is eligible", () => {
+  test("when a task prefers to avoid a node, that node is chosen only if no other node is eligible", () => {
     const world = threeNodes();
     expect(reason(tryPlace(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n2");
     for (const id of ["n2", "n3"]) world.lose(asId(id));

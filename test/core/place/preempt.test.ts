@@ -23,7 +23,7 @@ describe("preemption", () => {
     world.deploy("web", replicated(1), placing(urgent, { cpus: 2 }));
     world.run(6_000);
     expect(placesOf(world, "web")).toEqual(["n1"]);
-    expect(preemptions(world)).toEqual(["remove batch.3: gives way to web.1 of priority 500"]);
+    expect(preemptions(world)).toEqual(["remove batch.3: preempted by web.1 of priority 500"]);
     expect(placesOf(world, "better")).toEqual(["n2", "n2"]);
     expect(placesOf(world, "batch")).toEqual(["n1", "n1"]);
     expect(waitReasons(world, "batch")).toEqual(["1 node lacks 1 CPUs free; 1 node lacks node.hostname=n1"]);
@@ -37,11 +37,11 @@ describe("preemption", () => {
     world.run(3_000);
     world.deploy("web", replicated(1), placing(urgent, { cpus: 2 }));
     world.run(6_000);
-    expect(preemptions(world)).toEqual(["remove large.1: gives way to web.1 of priority 500"]);
+    expect(preemptions(world)).toEqual(["remove large.1: preempted by web.1 of priority 500"]);
     expectSteadyState(world);
   });
 
-  test("a high-priority service without preempt stops no task, but is placed first when resources become free", () => {
+  test("a high-priority service with preemption disabled stops no other task, but is placed first when resources become free", () => {
     const world = nodes(1);
     world.deploy("batch", replicated(4), placing({}, { cpus: 1 }));
     world.run(3_000);
@@ -83,7 +83,7 @@ describe("preemption", () => {
     expectSteadyState(world);
   });
 
-  test("several preempting tasks stop no more tasks than necessary, and wait until those have stopped", () => {
+  test("when several tasks need preemption, no more tasks are stopped than necessary, and the new tasks wait until those have stopped", () => {
     const world = nodes(2);
     world.routesGeneration = 1;
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));
@@ -167,7 +167,7 @@ describe("preemption", () => {
           world.run(20_000);
           expectSteadyState(world);
           for (const line of preemptions(world)) {
-            const [, victim = "", winner = ""] = /remove (s\d)\.\d+: gives way to (s\d)\./.exec(line) ?? [];
+            const [, victim = "", winner = ""] = /remove (s\d)\.\d+: preempted by (s\d)\./.exec(line) ?? [];
             expect(priorities.get(winner) ?? 0).toBeGreaterThan(priorities.get(victim) ?? 999);
           }
           expect(preemptions(world).length).toBeLessThanOrEqual(60);

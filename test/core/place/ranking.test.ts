@@ -73,7 +73,7 @@ describe("strategies", () => {
     expectSteadyState(world);
   });
 
-  test("among otherwise equal nodes, spread chooses the one with the lowest measured CPU load", () => {
+  test("among otherwise equal nodes, the spread strategy chooses the one with the lowest measured CPU load", () => {
     const world = nodes(2);
     const figures = { memoryUsedBytes: 0, diskFreeBytes: 1, diskTotalBytes: 1 };
     world.measured.set(nodeId("n1"), { ...figures, cpuFraction: 0.6 });
@@ -84,7 +84,7 @@ describe("strategies", () => {
   });
 });
 
-test("among otherwise equal nodes, spread chooses the one with the most measured free memory", () => {
+test("among otherwise equal nodes, the spread strategy chooses the one with the most measured free memory", () => {
   const world = nodes(2);
   const figures = { cpuFraction: 0, diskFreeBytes: 1, diskTotalBytes: 1 };
   world.measured.set(nodeId("n1"), { ...figures, memoryUsedBytes: 7_000_000_000 });
@@ -95,7 +95,7 @@ test("among otherwise equal nodes, spread chooses the one with the most measured
 });
 
 describe("flapping nodes", () => {
-  test("a node that was lost twice within ten minutes ranks after stable nodes, and ranks normally ten minutes later", () => {
+  test("when a node is lost twice within ten minutes, the scheduler prefers stable nodes for the next ten minutes", () => {
     const world = nodes(2);
     loseTwice(world, "n1");
     world.deploy("web", replicated(1), template());
@@ -137,7 +137,7 @@ describe("flapping nodes", () => {
   });
 });
 
-test("a node where a version failed several times ranks last for the service's other slots too, until the failures are cleared", () => {
+test("after a service version fails several times on a node, that node is the last choice for all its tasks until the failures are cleared", () => {
   const world = nodes(2);
   world.deploy("web", replicated(1), template());
   world.run(2_000);
@@ -156,7 +156,7 @@ test("a node where a version failed several times ranks last for the service's o
   expectSteadyState(world);
 });
 
-test("a node where a slot's task of the same version just failed ranks last, even with binpack", () => {
+test("when a task has just failed on a node, that node is the last choice for a replacement of the same version, even with binpack", () => {
   const world = nodes(2);
   const binpacked = placing({ strategy: "binpack" });
   world.deploy("web", replicated(1), { ...binpacked, restart: { ...binpacked.restart, maxAttempts: 1 } });

@@ -94,7 +94,7 @@ describe("reuse of task addresses", () => {
     expect(world.state.freedAddress.get("10.210.1.10")?.generation).toBe(world.routesGeneration + 1);
   });
 
-  test("when all addresses are reserved, a new task waits as long as a connected node may still route to them", () => {
+  test("when all task addresses are reserved, a new task waits as long as a connected node may still route to those addresses", () => {
     const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("many", { kind: "replicated", replicas: 241 }, onN1("many"));
     world.run(2_000);

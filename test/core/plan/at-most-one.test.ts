@@ -56,7 +56,7 @@ describe("at-most-one tasks", () => {
     running();
   });
 
-  test("an at-most-one task is not replaced until its lost node has certainly stopped it, and its wait reason says so", () => {
+  test("when the node of an at-most-one task is lost, the replacement waits until the task has certainly stopped, and reports that reason", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     advance(SAFE_REPLACEMENT_DELAY_MS - 7_000);
@@ -85,7 +85,7 @@ describe("at-most-one tasks", () => {
     expect(nodeOf(world.live("db")[0])).not.toBe("");
   });
 
-  test("when a lost node returns after its at-most-one task was given up, the replacement waits until the node reports the task as stopped", () => {
+  test("when a lost node returns after its at-most-one task was abandoned, the replacement waits until the node confirms that the task has stopped", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     world.nowMs += SAFE_REPLACEMENT_DELAY_MS;

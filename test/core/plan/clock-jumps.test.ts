@@ -50,7 +50,7 @@ function withHealthyCanary(holdMs: number): Machine {
 
 describe("wall clock steps", () => {
   test.each([HOUR_MS, -HOUR_MS])(
-    "a wall clock step of %i ms neither shortens nor extends a canary's hold time",
+    "a wall clock jump of %i ms neither shortens nor extends a canary's hold time",
     (byMs) => {
       const machine = withHealthyCanary(60_000);
       machine.step(byMs);
@@ -62,7 +62,7 @@ describe("wall clock steps", () => {
     },
   );
 
-  test("a wall clock step neither triggers a progress deadline nor postpones it", () => {
+  test("a wall clock jump neither triggers nor postpones a rollout's progress deadline", () => {
     const machine = new Machine();
     machine.world.deploy("web", one, template());
     machine.world.run(20_000);
@@ -80,7 +80,7 @@ describe("wall clock steps", () => {
     expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
   });
 
-  test("elapsed time and a small slew of the wall clock are not treated as a clock step", () => {
+  test("normally elapsed time and small wall clock corrections are not treated as a clock jump", () => {
     const machine = withHealthyCanary(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.world.nowMs += 10_000;
@@ -91,7 +91,7 @@ describe("wall clock steps", () => {
     expect(machine.world.plan()).toEqual([]);
   });
 
-  test("a forward clock step across a reboot or a change of machine counts as elapsed time", () => {
+  test("when the clock jumps forward across a reboot or a change of machine, the jump counts as elapsed time", () => {
     const machine = withHealthyCanary(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.bootId = "second";
@@ -104,7 +104,7 @@ describe("wall clock steps", () => {
     expect([machine.world.plan(), machine.recordClocks()]).toEqual([[], 0]);
   });
 
-  test("a backward clock step across a reboot is detected from timestamps in the future, and does not delay a rollout", () => {
+  test("when the clock jumps back across a reboot, the jump is detected from timestamps in the future and does not delay a rollout", () => {
     const machine = withHealthyCanary(60_000);
     machine.bootId = "second";
     machine.step(-HOUR_MS);

@@ -16,7 +16,7 @@ function nodeRows({ nodes: list }: ServiceExplanation): readonly (readonly [stri
 }
 
 describe("service explain", () => {
-  test("service explain ranks the nodes for one more task in the order that the planner then uses", () => {
+  test("`service explain` ranks the nodes for an additional task in the same order as the scheduler", () => {
     const world = nodes(3);
     world.deploy("web", replicated(4), placing({}, { cpus: 0.5 }));
     world.run(3_000);
@@ -51,7 +51,7 @@ describe("service explain", () => {
     ]);
   });
 
-  test("service explain checks each node for its own task of a global service", () => {
+  test("for a global service, `service explain` checks on each node whether that node's task can run", () => {
     const world = nodes(3);
     world.deploy("agent", { kind: "global" }, placing({}));
     world.run(3_000);

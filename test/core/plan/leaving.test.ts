@@ -30,7 +30,7 @@ function untilFree(world: WorldModel, name: string, each: () => void = () => und
 }
 
 describe("host shutdown", () => {
-  test("a host that shuts down waits until its movable tasks run elsewhere, and no service has fewer healthy tasks meanwhile", () => {
+  test("a host shutdown waits until the movable tasks run on other nodes, and no service loses healthy tasks in the meantime", () => {
     const world = nodes(3);
     world.deploy("web", replicated(6), template({ settleMs: 3_000 }));
     world.deploy("one", replicated(1), template({ image: "one:v1" }));
@@ -53,7 +53,7 @@ describe("host shutdown", () => {
     expectSteadyState(world);
   });
 
-  test("a host that shuts down during a drain moves all its remaining tasks at once", () => {
+  test("when a host shuts down during a drain, all its remaining tasks move at once", () => {
     const world = nodes(1);
     world.deploy("web", replicated(3), template({ settleMs: 3_000 }));
     world.run(20_000);
@@ -68,7 +68,7 @@ describe("host shutdown", () => {
     expectSteadyState(world);
   });
 
-  test("a host that shuts down does not wait for tasks with local data, global tasks, or tasks that fit nowhere else", () => {
+  test("a host shutdown does not wait for tasks with local data, global tasks, or tasks that fit nowhere else", () => {
     const world = nodes(2, (at) => (at === 1 ? { disk: "ssd" } : {}));
     world.volume("data");
     const onSsd = { constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] } as const;
@@ -98,7 +98,7 @@ describe("host shutdown", () => {
     expect(placesOf(world, "agent")).toEqual(["n1", "n2"]);
   });
 
-  test("a host that shuts down does not wait for a task whose replacement fails, and that task keeps running", () => {
+  test("when a task's replacement fails during a host shutdown, the shutdown stops waiting for it and the original task keeps running", () => {
     const world = nodes(2);
     world.deploy("web", replicated(2), template());
     world.run(10_000);

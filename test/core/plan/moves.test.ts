@@ -92,7 +92,7 @@ describe("draining", () => {
     expectSteadyState(world);
   });
 
-  test("a drain is not blocked by a slot whose older task is healthy and whose newer task has no node", () => {
+  test("a node drain is not blocked when a replica has a healthy old task and a new task that is not placed yet", () => {
     const world = nodes(2);
     world.deploy("web", replicated(4), placing({ maxPerNode: 2 }), { order: "start-first" });
     world.run(10_000);
@@ -129,7 +129,7 @@ describe("draining", () => {
     expectSteadyState(world);
   });
 
-  test("a drain does not move another slot while the replacement of a task stopped by a drain deadline is not yet healthy", () => {
+  test("after a drain deadline stops a task, the drain moves no other replica until that task's replacement is healthy", () => {
     const world = nodes(2);
     world.deploy("web", replicated(3), template({ settleMs: 20_000 }));
     world.run(90_000);
@@ -207,7 +207,7 @@ describe("a rebalance", () => {
     expectSteadyState(world);
   });
 
-  test("a rebalance spreads single-task services over a node that has joined", () => {
+  test("a rebalance moves some single-task services to a node that has just joined", () => {
     const world = nodes(1);
     for (const name of ["a", "b", "c", "d"]) world.deploy(name, replicated(1), template());
     world.run(10_000);

@@ -85,7 +85,7 @@ describe("planned task stops", () => {
     return world;
   }
 
-  test("a task that is scaled away stops only after every node has applied routes without it", () => {
+  test("on a scale-down, a task stops only after every node has removed it from its routes", () => {
     const world = withRoutes();
     expect(world.tasks("web").filter((task) => task.withdrawal !== undefined)).toHaveLength(1);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
@@ -97,7 +97,7 @@ describe("planned task stops", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task that is scaled away waits at most ten seconds for nodes to apply routes, and the planner sets a timer for that", () => {
+  test("on a scale-down, a task waits at most ten seconds for nodes to update their routes, and the planner sets a timer for that limit", () => {
     const world = withRoutes();
     expect(world.wakeAtMs).toBe(world.nowMs + 10_000);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
@@ -166,7 +166,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task whose volume is on a drained node waits with that reason, and runs there again when the node is activated", () => {
+  test("when a task's volume is on a drained node, the task waits with that reason and runs there again once the node is activated", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2"]) world.node(name);
     world.volume("data");
@@ -182,7 +182,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the task of a service that was removed while its node was lost is deleted when the node returns", () => {
+  test("when a service is removed while its node is lost, its task is deleted once the node returns", () => {
     const world = running();
     world.lose(N2);
     world.state.service.delete("web");
@@ -221,7 +221,7 @@ describe("restart policies", () => {
 });
 
 describe("a slot whose old version never worked", () => {
-  test("all tasks of a version that never worked are removed once a newer version works, also on a draining node", () => {
+  test("once a newer service version works, all tasks of a version that never worked are removed, even on a draining node", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.broken.add("bad");
@@ -293,7 +293,7 @@ describe("a slot whose healthy task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a new task of a paused rollout is removed from a draining node without replacement if the old task still runs", () => {
+  test("when a node is drained during a paused rollout, its new-version task is removed without replacement if the old task still runs", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     const one = { kind: "replicated", replicas: 1 } as const;
@@ -312,7 +312,7 @@ describe("a slot whose healthy task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task created by a forced restart moves off a draining node, and the task that it replaces is stopped", () => {
+  test("when a node is drained during a forced restart, the new task moves to another node and the old task is stopped", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.deploy("web", { kind: "replicated", replicas: 1 }, template(), { order: "start-first" });

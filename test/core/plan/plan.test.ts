@@ -79,7 +79,7 @@ describe("replicated services", () => {
     expect(world.running("store")).toEqual([]);
   });
 
-  test("a task that fits on no node reports the reasons by frequency, and is placed when a matching node joins", () => {
+  test("when a task fits on no node, it reports the most common reasons first, and is placed once a matching node joins", () => {
     const world = threeNodes();
     world.availability(world.node("n3"), "drain");
     world.deploy(

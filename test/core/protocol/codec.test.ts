@@ -13,7 +13,7 @@ type Section = Routes["sections"][string];
 const anySection = fc.record({ hash: fc.string(), content: fc.jsonValue() }) as unknown as fc.Arbitrary<Section>;
 const position = { epoch: 3, generation: 17 };
 
-test("a routes frame decodes to the value that was encoded, for any section content and for sections that were encoded before", () => {
+test("a routes frame survives encoding and decoding unchanged, with any content and with sections that are already encoded", () => {
   const anyPut = fc.dictionary(fc.string({ unit: "grapheme" }), anySection, { maxKeys: 4, noNullPrototype: true });
   const anyDelta = fc.record(
     {

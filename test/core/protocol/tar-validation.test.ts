@@ -55,7 +55,7 @@ async function contentsOf(archive: Uint8Array): Promise<ArchiveContents | undefi
 }
 
 test.each(["gnu -S", "oldgnu -S", "posix -S", "posix -S --sparse-version=0.1", "ustar"])(
-  "the files of a tar archive are counted and its leading folder is detected in the format %s",
+  "for a tar archive in the format %s, the validator counts the files and detects the single top-level folder",
   async (format) => {
     const files = `long=data/$(printf %090d 1)/$(printf %040d 2); mkdir -p $long; touch $long/é; seq 500 > data/a; ln data/a data/b; ln -s a data/c
       for at in $(seq 30); do echo x | dd of=data/sparse bs=16k seek=$at status=none; done`;
@@ -64,7 +64,7 @@ test.each(["gnu -S", "oldgnu -S", "posix -S", "posix -S --sparse-version=0.1", "
   },
 );
 
-test("a tar archive with a single file or with several top-level folders has no leading folder", async () => {
+test("no common top-level folder is reported for a tar archive with a single file or with several top-level folders", async () => {
   expect(await contentsOf(tarOf("touch a", "a"))).toEqual({ files: 1 });
   expect(await contentsOf(tarOf("mkdir a b; touch a/1", "a b"))).toEqual({ files: 1 });
 });

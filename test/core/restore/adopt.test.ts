@@ -7,8 +7,8 @@ import type { NodeStateReport } from "../../../src/core/model/node-state-report.
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
 import { adopt, type Adoption } from "../../../src/core/restore/adopt.ts";
-import { meshRoutes, networkRoutes } from "../../../src/core/routes/cluster-routes.ts";
-import { serviceRoutes } from "../../../src/core/routes/service-routes.ts";
+import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
+import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
 import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
@@ -27,13 +27,13 @@ function clusterOf(nodes: number): WorldModel {
 /** Returns the reports that the nodes of a cluster would send. */
 function reportsOf(state: State, silent: readonly string[] = []): ReadonlyMap<NodeId, NodeStateReport> {
   const tasks = [...state.task.values()];
-  const mesh = meshRoutes(state);
+  const mesh = buildMeshSection(state);
   const routes: readonly RoutesSection[] = [
     ...(mesh === undefined ? [] : [mesh]),
-    ...[...state.network.values()].map(networkRoutes),
+    ...[...state.network.values()].map(buildNetworkSection),
     ...[...state.service.values()].flatMap(
       ({ id }) =>
-        serviceRoutes(
+        buildServiceSection(
           state,
           id,
           tasks.filter(({ serviceId }) => serviceId === id),
@@ -168,7 +168,7 @@ describe("a coordinator that starts from a backup", () => {
     expectUntouched(now, result);
   });
 
-  test("a restored coordinator recovers the placeholders and per-replica volumes of an adopted service, not the values of one slot", () => {
+  test("when a restored coordinator adopts a service, it recovers the placeholders and per-replica volumes instead of one replica's expanded values", () => {
     const now = clusterOf(2);
     const written = template();
     const { container } = written;
@@ -216,7 +216,7 @@ describe("a coordinator that starts from a backup", () => {
   });
 });
 
-test("a restored coordinator ignores routes from a single node that contradict the other nodes", () => {
+test("a restored coordinator ignores one node's routes if they contradict those of the other nodes", () => {
   const now = clusterOf(3);
   now.deploy("web", REPLICATED(3), template());
   now.run(20_000);

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Task } from "../../../src/core/model/records.ts";
 import type { ServiceRoutes } from "../../../src/core/model/routes.ts";
-import { serviceRoutes } from "../../../src/core/routes/service-routes.ts";
+import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
 import { JOB, template, WorldModel } from "../../fakes/world-model.ts";
 
 const web = asId<"service">("web");
@@ -20,7 +20,7 @@ function running(replicas: number, from = template()): WorldModel {
 }
 
 function routesOf(world: WorldModel): ServiceRoutes | undefined {
-  return serviceRoutes(world.state, web, world.tasks("web"));
+  return buildServiceSection(world.state, web, world.tasks("web"));
 }
 
 function standings(world: WorldModel): readonly string[] {
@@ -28,7 +28,7 @@ function standings(world: WorldModel): readonly string[] {
 }
 
 describe("endpoint state", () => {
-  test("an endpoint is 'in' while its task is running and healthy, and 'waiting' otherwise", () => {
+  test("a task's load balancer endpoint has the state 'in' while the task is running and healthy, and 'waiting' otherwise", () => {
     const world = running(2);
     expect(standings(world)).toEqual(["1 in", "2 in"]);
     const [first, second] = world.tasks("web");
@@ -48,7 +48,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 waiting"]);
   });
 
-  test("an endpoint is 'out' once its task is deregistered, and stays listed until the container has stopped", () => {
+  test("a deregistered task's endpoint has the state 'out', and stays listed until the container has stopped", () => {
     const world = running(1);
     world.routesGeneration = 5;
     world.scale("web", 0);
@@ -63,7 +63,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual([]);
   });
 
-  test("an endpoint is 'waiting' while its node is lost, and 'in' again when the node returns", () => {
+  test("a task's endpoint has the state 'waiting' while its node is lost, and 'in' again when the node returns", () => {
     const world = running(2);
     const lost = world.tasks("web")[0]?.nodeId ?? asId<"node">("");
     world.lose(lost);
@@ -72,7 +72,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 in", "2 in"]);
   });
 
-  test("an endpoint on a lost node stays 'in' if it was last reported ready and no task is ready elsewhere", () => {
+  test("a task on a lost node stays in load balancing if it was last reported ready and no task is ready elsewhere", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.status(second?.id ?? asId(""), { healthy: false });
@@ -83,7 +83,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 waiting", "2 in"]);
   });
 
-  test("an endpoint on a lost node is not 'in' if its task had already failed or been deregistered", () => {
+  test("a task on a lost node is not in load balancing if it had already failed or been deregistered", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.status(first?.id ?? asId(""), { state: "failed", attempt: 1 });
@@ -92,7 +92,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 waiting", "2 out"]);
   });
 
-  test("an endpoint on a lost node stays 'in' if the only other ready task has weight 0", () => {
+  test("a task on a lost node stays in load balancing if the only other ready task has weight 0", () => {
     const world = running(2);
     const [first, second] = world.tasks("web");
     world.state.task.set(second?.id ?? "", { ...present(second), weight: 0 });
@@ -106,7 +106,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["2 in"]);
   });
 
-  test("the endpoint of a job task is always 'out', but the job is still a member of its networks", () => {
+  test("a job's task is never in load balancing, but the job is still a member of its networks", () => {
     const world = new WorldModel();
     world.node("n1");
     const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
@@ -119,7 +119,7 @@ describe("endpoint state", () => {
 });
 
 describe("the routes section of a service", () => {
-  test("a service's routes list its named container ports, with each name once per protocol", () => {
+  test("the routes of a service include its named container ports, with each name once per protocol", () => {
     const port = (target: number, protocol: "tcp" | "udp", ...names: readonly string[]) =>
       ({ target, published: { from: target, to: target }, protocol, mode: "ingress", names }) as const;
     const ports = [port(80, "tcp", "web", "http"), port(81, "tcp", "http"), port(53, "udp", "web")];
@@ -130,7 +130,7 @@ describe("the routes section of a service", () => {
     ]);
   });
 
-  test("a service's routes list the networks of every version that still has tasks", () => {
+  test("the routes of a service include the networks of every version that still has tasks", () => {
     const on = (...networks: readonly string[]) =>
       template({
         image: networks.join("+"),

@@ -15,7 +15,7 @@ function usageOf(cpuCores: number, services: readonly string[] = ["web"]): Usage
   return { at: "", nodes, services: used, tasks: [], missing: [] };
 }
 
-test("each step of the usage history is the mean of its recorded minutes, or null if it has none", () => {
+test("each data point of the usage history is the mean of the minutes recorded in its interval, or null if there are none", () => {
   const gap = fc.oneof(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 1_600 }));
   const entries = fc.array(fc.tuple(gap, fc.nat(64)), { maxLength: 30 });
   fc.assert(

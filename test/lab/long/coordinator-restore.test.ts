@@ -121,7 +121,7 @@ async function startRefused(): Promise<void> {
   await waitUntil("it is refused", 30_000, async () => (await refusals()) > before);
 }
 
-test("nodes refuse a coordinator that was reverted to a snapshot, until davit restore makes them accept it", async () => {
+test("when the coordinator is reverted to a disk snapshot, nodes reject it until davit restore is run", async () => {
   const before = await containers();
   await revertToSnapshot();
   await onFirst("davit restore --yes");
@@ -142,7 +142,7 @@ test("after epoch.json is removed by hand, nodes accept a coordinator that was r
   expect(await containers()).toEqual(before);
 });
 
-test("a coordinator that one of two nodes refuses shows a command that repairs that node", async () => {
+test("when one of two nodes rejects the coordinator, the coordinator shows the command to repair that node", async () => {
   const before = await containers();
   await lab.on("n3", `echo '{"epoch":900,"nonce":"other"}' >/var/lib/davit/epoch.json; systemctl restart davit-agent`);
   const refusal = async () => (await nodesOfFirst()).find(({ name }) => name === "n3")?.refusal;

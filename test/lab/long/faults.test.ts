@@ -121,7 +121,7 @@ describe("loss of a host", () => {
     },
   );
 
-  test("a task whose volume is on a lost host waits with a reason, starts nowhere else, and has its data when the host returns", async () => {
+  test("when the host with a task's volume is lost, the task waits with a reason, starts nowhere else, and has its data once the host returns", async () => {
     const stack = new LabStack(cluster, "keep");
     await stack.mustDeploy({ store: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
       "data",
@@ -144,7 +144,7 @@ describe("loss of a host", () => {
     await stack.remove();
   });
 
-  test("when most hosts become unreachable at once no task is replaced, until confirm-dead replaces the tasks of one host", async () => {
+  test("when most hosts become unreachable at once, no task is replaced; running confirm-dead on one host then replaces that host's tasks", async () => {
     const stack = await deployed("valve");
     const before = await stack.containers("web", ["n1"]);
     await lab.cut("n2", "all");
@@ -167,7 +167,7 @@ describe("loss of a host", () => {
 });
 
 describe("network faults", () => {
-  test("a node that is reachable only from other nodes is connected through one of them, is not lost, and keeps its tasks", async () => {
+  test("when only other nodes can reach a node, the coordinator connects through one of them, and the node is not lost and keeps its tasks", async () => {
     const before = await steadyContainers();
     await drop("n2", fromHere(), toHere());
     for (let second = 0; second < 14; second++) {
@@ -180,7 +180,7 @@ describe("network faults", () => {
     expect(await steady.containers("web")).toEqual(before);
   });
 
-  test("a node that receives packets from the coordinator but cannot send any becomes lost, and its tasks are replaced", async () => {
+  test("when a node can receive packets from the coordinator but cannot send any, it is marked as lost and its tasks are replaced", async () => {
     const stack = await deployed("oneway");
     await lab.cut("n2");
     await drop("n2", toHere());
@@ -282,7 +282,7 @@ describe("process failures on a host", () => {
 });
 
 describe("coordinator failures", () => {
-  test("killing and restarting the coordinator restarts and replaces no container", async () => {
+  test("no container is restarted or replaced when the coordinator is killed and restarted", async () => {
     const before = await steadyContainers();
     await cluster.coordinator.kill();
     await cluster.coordinator.start();
@@ -370,7 +370,7 @@ describe("key rotation", () => {
     database.exec("UPDATE issuer_key SET record = json_set(record, '$.createdAtMs', 1)");
     database.close();
     await cluster.coordinator.start();
-    await waitUntil("the keys are rotated", 60_000, () => cluster.coordinator.log.includes("keys were replaced"));
+    await waitUntil("the keys are rotated", 60_000, () => cluster.coordinator.log.includes("rotated the signing keys"));
     await allReady();
     expect(await cluster.coordinator.must(["service", "exec", "steady_web", "--", "echo", "signed"])).toBe("signed");
     expect(await steady.containers("web")).toEqual(before);

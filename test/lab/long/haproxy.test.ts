@@ -57,7 +57,7 @@ describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
   const servers = async () => parseServers(await ask("show servers state"));
   const sweep = async () => planIdleClose(await servers(), parseConnections(await ask("show servers conn")));
 
-  test("HAProxy finishes a request to a deregistered task, and the sweep then closes the connection", async () => {
+  test("HAProxy finishes a request to a deregistered task, and the agent's cleanup then closes the connection", async () => {
     const { promise: asked, resolve } = Promise.withResolvers<Socket>();
     await start(host, resolve);
     const answered = status();
@@ -73,7 +73,7 @@ describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
     });
   });
 
-  test("HAProxy keeps a task that refused a hundred connections, and sends it the next request", async () => {
+  test("after a task has refused a hundred connections, HAProxy still sends it the next request", async () => {
     const { task, port } = await start(host, (socket) => socket.end(ANSWER));
     await waitUntil("the first check has passed", 20_000, async () => (await ask("show stat")).includes("L4OK"));
     await once(task.close(), "close");

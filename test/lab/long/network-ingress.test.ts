@@ -244,7 +244,7 @@ describe("route options", () => {
 });
 
 describe("updates under load", () => {
-  test("rolling, canary and blue-green updates fail no request on any node, for keep-alive and new connections, uploads and WebSockets", async () => {
+  test("no request fails on any node during rolling, canary and blue-green updates, including keep-alive and new connections, uploads and WebSockets", async () => {
     const stack = new LabStack(cluster, "shop");
     const loadClient = new LoadClient();
     for (const node of cluster.nodes) {
@@ -283,7 +283,7 @@ describe("updates under load", () => {
       expect(loadClient.count(kind)).toBeGreaterThan(100);
   });
 
-  test("the ingress fails no request when the agent is killed, recovers when the proxy is killed, and works after a reboot without the coordinator", async () => {
+  test("the ingress serves every request while the agent is killed, recovers when the proxy is killed, and works after a reboot without the coordinator", async () => {
     const loadClient = new LoadClient();
     loadClient.startRequests(target("n2", "shop.test"), "kept", 2, 5);
     await waitUntil("requests are answered", 10_000, () => loadClient.entries.length > 50);
@@ -371,7 +371,7 @@ describe("traffic statistics and access log", () => {
 });
 
 describe("ingress faults on a node", () => {
-  test("a read-only ingress directory or a masked proxy unit blocks neither deploys nor routes, and the node recovers", async () => {
+  test("when the ingress directory is read-only or the proxy's systemd unit is masked, deploys and routes still work, and the node recovers", async () => {
     const stack = new LabStack(cluster, "hurt");
     const trouble = async (node: string): Promise<string> =>
       JSON.stringify(

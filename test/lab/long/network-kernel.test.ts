@@ -39,7 +39,7 @@ async function many(count: number, ask: () => Promise<Answer>): Promise<readonly
 }
 
 describe("service addresses", () => {
-  test("a service address routes containers and hosts to every endpoint, and the endpoint sees the caller's address", async () => {
+  test("connections from containers and hosts to a service address reach every endpoint, and the endpoint sees the caller's address", async () => {
     const answers = await many(24, () => hosts.from("one-n3", "10.210.224.1", 8_080));
     expect(new Set(answers.map(({ host }) => host))).toEqual(new Set(["web-n1", "web-n2", "web-n3"]));
     expect(new Set(answers.map(({ client }) => client))).toEqual(new Set(["10.210.3.12"]));
@@ -98,7 +98,7 @@ describe("isolation", () => {
     ["web-n1", db, "answered"],
     ["one-n3", db, "refused"],
   ] as const)(
-    "isolation treats calls from %s the same for task addresses on every host and for the service address (case %#)",
+    "network isolation applies equally to calls from %s to the service address and to task addresses on any host (case %#)",
     async (from, to, expected) => {
       const addresses = [
         ...to.endpoints.map(({ address }) => address),
@@ -218,7 +218,7 @@ describe("published ports", () => {
     },
   );
 
-  test("containers reach a published port on any node, keep their address on their own node, and can reach themselves through it", async () => {
+  test("a container can reach a published port on any node, including its own service's port, and keeps its source address on its own node", async () => {
     for (const container of ["web-n1", "other-n1", "other-n3"]) {
       const number = container.slice(-1);
       const answer = await hosts.from(container, lab.ip(`n${number}`), 8_003);
@@ -243,7 +243,7 @@ describe("published ports", () => {
     expect((await hosts.from("web-n1", lab.ip("n1"), 5_432)).said).toBe("refused");
   });
 
-  test("a client that calls a published port on two nodes from one source port gets two separate connections to the same container", async () => {
+  test("when a client connects from one source port to a published port on two nodes, both connections reach the same container separately", async () => {
     const [first, second] = [lab.ip("n1"), lab.ip("n2")];
     const script = `
 import socket
@@ -364,7 +364,7 @@ describe("rendered rulesets", () => {
       await expectAccepted(readFileSync(join(golden, `${name}-rules.nft`), "utf8"));
   });
 
-  test("nft accepts the rulesets of random views, and the diffs between them", async () => {
+  test("nft accepts the rulesets of random network configurations, and the diffs between them", async () => {
     const views = fc
       .sample(anyServices, 20)
       .map((services) => viewOf(services, { activations: activationsOf(services) }));

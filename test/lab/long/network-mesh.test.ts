@@ -211,7 +211,7 @@ describe("davit node check", () => {
 });
 
 describe("a path MTU below the link MTU", () => {
-  test("davit node check reports a path that drops large packets, and passes once the MTU is lowered as its hint says", async () => {
+  test("when a network path drops large packets, `davit node check` reports it, and passes once the MTU is lowered as suggested", async () => {
     const link = (await lab.on("n1", `ip -o route get ${lab.ip("n2")}`)).match(/ dev (\S+)/)?.[1] ?? "";
     const before = await lab.on("n1", `cat /sys/class/net/${link}/mtu`);
     await lab.on(

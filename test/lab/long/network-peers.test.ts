@@ -82,7 +82,7 @@ describe("named ports", () => {
 });
 
 describe("an agent that hangs for ten seconds", () => {
-  test("an agent that hangs for ten seconds fails no request to a service that runs only on its node", async () => {
+  test("when an agent hangs for ten seconds, no request fails, even for a service that runs only on that node", async () => {
     const only = new LabStack(cluster, "only");
     const port = PORT + 1;
     await only.mustDeploy({ web: { image: only.image("v1"), ports: [`${port}:8080`], deploy: { replicas: 1 } } });

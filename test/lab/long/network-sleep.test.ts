@@ -107,7 +107,7 @@ describe("scale to zero", () => {
     expect(said.stdout).toContain("version=v1");
   });
 
-  test("a service stays awake while its host name gets requests, even if they are too short to be seen as open connections", async () => {
+  test("a service stays awake while it gets HTTP requests through the ingress, even requests too short to be seen as open connections", async () => {
     const until = Date.now() + 20_000;
     const route = `api.lab.test:80:${lab.ip("n2")}`;
     while (Date.now() < until) {

@@ -155,7 +155,7 @@ test("a node drops the conntrack entry of a closed connection within ten seconds
 });
 
 describe("gRPC through the ingress", () => {
-  test("all gRPC call types pass the ingress with trailers and deadlines; an update fails no call and ends an endless stream cleanly", async () => {
+  test("all gRPC call types work through the ingress with trailers and deadlines; during an update no call fails and an endless stream ends cleanly", async () => {
     const stack = new LabStack(cluster, "rpc");
     const image = await pushTalker(lab, ["v1"]);
     const talker = (version: string) => ({

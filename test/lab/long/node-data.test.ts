@@ -22,7 +22,7 @@ async function hostsWith(volume: string): Promise<readonly string[]> {
   return cluster.nodes.filter((_, at) => lists[at]?.split("\n").includes(volume));
 }
 
-test("after a powered-off node is force-removed, its service waits for its data, the host is cleaned at boot, and the service resumes after a rejoin", async () => {
+test("when a powered-off node is force-removed, its service waits for the data, the host is cleaned at boot, and the service resumes once the host rejoins", async () => {
   const stack = new LabStack(cluster, "bound");
   await stack.mustDeploy({ db: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
     "data",
@@ -52,7 +52,7 @@ test("after a powered-off node is force-removed, its service waits for its data,
   expect(await hostsWith("bound_data")).toEqual([]);
 });
 
-test("removing a stack with --volumes deletes its data on every host, and on a host that is down once it returns", async () => {
+test("removing a stack with --volumes deletes its data on every host, including an offline host once it returns", async () => {
   const stack = new LabStack(cluster, "each");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s", deploy: { mode: "global" } };
   await stack.mustDeploy({ db }, ["data"]);
@@ -75,7 +75,7 @@ test("removing a stack with --volumes deletes its data on every host, and on a h
   await stack.remove();
 });
 
-test("a removed host that rejoins before davit has cleaned it is cleaned by the join, and keeps its volume data", async () => {
+test("when a removed host rejoins before davit has cleaned it up, the join does the cleanup and keeps the volume data", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "early");
   await stack.mustDeploy({ db: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
@@ -111,7 +111,7 @@ test("a host whose cluster no longer exists joins another cluster with --take-ov
     await waitUntil("the host says that nobody drives it", 60_000, async () => {
       const { stderr } = await heir.cli(argv, { timeoutMs: 60_000 });
       expect(stderr).toContain("of another davit cluster");
-      return stderr.includes("has 1 container of it; no coordinator is connected to it now");
+      return stderr.includes("has 1 container of that cluster; no coordinator is connected to it now");
     });
     await heir.must([...argv, "--take-over"], { timeoutMs: 240_000 });
     expect(await lab.containers("n1", "davit.service", true)).toEqual([]);

@@ -116,7 +116,7 @@ test("placement constraints follow Docker engine labels, including labels that c
   await stack.remove();
 });
 
-test("a node that was lost twice within ten minutes still gets its share of a new service, and all tasks constrained to it", async () => {
+test("after being lost twice within ten minutes, a node still gets its share of a new service and all tasks that require that node", async () => {
   const isAt = async (presence: string): Promise<boolean> => {
     const nodes = await cluster.coordinator.get<readonly NodeView[]>("/v1/nodes");
     return nodes.find(({ name }) => name === "n2")?.presence === presence;

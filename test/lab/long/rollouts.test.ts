@@ -175,7 +175,7 @@ describe("failures during a rollout", () => {
     await shop.remove();
   });
 
-  test("a rollout whose tasks never become healthy rolls back after its progress deadline, and names the task that it waited for", async () => {
+  test("when new tasks never become healthy, the rollout rolls back after its progress deadline and names the task it was waiting for", async () => {
     const shop = new RolloutStack("late", {
       deploy: { update_config: { order: "start-first", failure_action: "rollback" } },
       update: { progress_deadline: "10s" },

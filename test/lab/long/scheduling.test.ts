@@ -99,7 +99,7 @@ test("changed resource limits are applied to the running container, and a rollba
   await stack.remove();
 });
 
-test("each device ID of a generic resource is given to one container, and a further task finds none left", async () => {
+test("each device ID of a generic resource is given to only one container, so an extra task gets none", async () => {
   await lab.on("n1", "mknod -m 666 /dev/davit-a c 1 5; mknod -m 666 /dev/davit-b c 1 5");
   await cluster.coordinator.must(["node", "update", "n1", "--generic", "zero=/dev/davit-a,/dev/davit-b"]);
   const stack = new LabStack(cluster, "devices");

@@ -154,7 +154,7 @@ describe("SSH authentication", () => {
 
   test("a join with a wrong SSH key fails with a clear message", async () => {
     const failure = await failureOf(join({ host: address, identities: [makeKey().privateKey] }));
-    expect(failure.message).toContain("the server took none of the 1 keys");
+    expect(failure.message).toContain("the server accepted none of the 1 keys");
   });
 
   test("a join that offers too many SSH keys fails with a hint to use IdentitiesOnly", async () => {
@@ -214,7 +214,7 @@ describe("SSH authentication", () => {
   });
 });
 
-test("a join first finishes an interrupted dpkg run", async () => {
+test("when a host has an interrupted dpkg run, joining the host completes that run first", async () => {
   const address = await newHost("dpkg");
   await lab.on(
     "dpkg",

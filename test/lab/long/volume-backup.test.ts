@@ -73,7 +73,7 @@ test("a schedule backs up a volume without restarting its container, later backu
   expect(await lab.on(home, "docker volume ls -q")).toBe("safe_data");
 }, 900_000);
 
-test("a coordinator that is killed during a backup leaves no application paused, and completes the backup after its restart", async () => {
+test("when the coordinator is killed during a volume backup, no application stays paused, and the backup completes after the restart", async () => {
   const { coordinator } = cluster;
   const before = (await volume()).backup?.lastAt;
   // the pause is short, so poll for it on the host itself
@@ -183,7 +183,7 @@ test("backups and volume moves go through the coordinator when the nodes cannot 
   await coordinator.must(["volume", "prune", "--yes"]);
 }, 400_000);
 
-test("backup and restore scripts that are killed before each of their commands in turn eventually finish, and leave no application paused", async () => {
+test("backup and restore scripts can be killed at any command, finish when run again, and leave no application paused", async () => {
   const result = resultFile("killed", 1);
   const place = { volumeId: "killed", repository: "/srv/killed", connect: "", lockName: "here", label: "data", result };
   const hooks = { before: ["sh", "-c", ": > /data/paused"], after: ["rm", "-f", "/data/paused"] };

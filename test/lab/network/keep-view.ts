@@ -45,7 +45,7 @@ const firewall = new FirewallController({
     new LinuxBridgePorts(runOnHost, new DockerEngine("/var/run/docker.sock"), createLog("resolver")),
     createLog("firewall"),
   ),
-  endpointsOf: (nodes) => finder.find(nodes),
+  endpointsOf: (nodes) => finder.resolveAll(nodes),
 });
 
 async function watchView(): Promise<never> {
@@ -75,7 +75,7 @@ async function applyView(text: string): Promise<void> {
 
 const [verb, argument = ""] = process.argv.slice(2);
 if (verb === "key") process.stdout.write(`${ensureMeshKey(`${DIRECTORY}/mesh.key`)}\n`);
-else if (verb === "open") process.stdout.write(`${await conntrack.openTo(argument)}\n`);
+else if (verb === "open") process.stdout.write(`${await conntrack.countOpenTo(argument)}\n`);
 else if (verb === "remove") for (const part of [firewall, mesh]) await part.remove();
 else await watchView();
 process.exit(0);

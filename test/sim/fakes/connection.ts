@@ -191,7 +191,7 @@ export class Connection {
   transmit(side: Side, bytes: Uint8Array, what: string): void {
     const flow = this.#flows[side];
     if (side === "coordinator" && exceedsQueueLimit([...flow.messages.map((one) => one.bytes), bytes])) {
-      this.#ends.coordinator.close(`stuck: ${flow.bytes} bytes wait to be read by the agent`);
+      this.#ends.coordinator.close(`stuck: ${flow.bytes} bytes are queued and the agent is not reading`);
       return;
     }
     flow.messages.push({ bytes, what, readyMs: this.#network.scheduler.nowMs + this.#network.delayMs(flow.way) });

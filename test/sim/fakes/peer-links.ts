@@ -201,7 +201,7 @@ export class SimPeerLinks implements PeerLinks {
       peerListeners.set(address, { host: this.#host, lifetime: this.#lifetime, accept });
   }
 
-  answers(address: string): Promise<boolean> {
+  isReachable(address: string): Promise<boolean> {
     const { scheduler, network, hosts } = this.#simulation;
     const isThere = (): boolean =>
       hosts.some(

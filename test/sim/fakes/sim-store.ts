@@ -185,11 +185,11 @@ export class SimStore implements Store {
     );
   }
 
-  refused(epoch: number, refusals: readonly Refusal[]): Promise<void> {
+  recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void> {
     const file = this.#file;
     return this.#afterDiskDelay(() => {
       if (epoch !== newestEpoch(file)) throw staleCoordinatorError(epoch, newestEpoch(file));
-      const { gone, entries } = combineRefusals(
+      const { replacedSeqs: gone, entries } = combineRefusals(
         file.audit.filter(({ outcome }) => outcome === "refused"),
         refusals,
       );

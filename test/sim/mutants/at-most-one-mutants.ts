@@ -37,7 +37,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a task's lease starts at the renewal, not at the heartbeat",
     in: "applyRenewal",
-    find: "const renewals = requiredVersion === undefined ? [] : [{ sentMs, work: requiredVersion }];",
+    find: "const renewals = requiredVersion === undefined ? [] : [{ sentMs, requiredVersion }];",
     replace:
       "const renewals = requiredVersion === undefined ? [] : [{ sentMs: (lease.sent.get(lease.nextSeq - 1) ?? sentMs) + 8_000, work: requiredVersion }];",
     faults: PARTITION_FAULTS,

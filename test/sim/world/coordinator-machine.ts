@@ -203,7 +203,7 @@ export class CoordinatorMachine implements NetworkMachine {
   stop(): void {
     const { running } = this;
     if (running === undefined) return;
-    running.runner.stop("the coordinator stops; containers keep running");
+    running.runner.stop("the coordinator is stopping; containers keep running");
     this.#simulation.scheduler.after(20, running.lifetime, () => this.kill());
   }
 

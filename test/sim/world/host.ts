@@ -235,7 +235,7 @@ export class Host implements NetworkMachine {
         clusterId: CLUSTER_ID,
         bootId: this.bootId,
         version: "1.0.0",
-        limits: { look: 8, make: 8, pull: 3, start: 8, hook: 16, stop: 64 },
+        limits: { inspect: 8, change: 8, pull: 3, start: 8, hook: 16, stop: 64 },
       },
     );
     this.#core = core;

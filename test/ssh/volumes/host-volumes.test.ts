@@ -29,7 +29,7 @@ function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string,
 
 const DELETE_REQUEST = { volume: "data", clusterId: "ours" };
 
-test("a volume that a task used is deleted whoever created it, and an unused one only if this cluster created it", async () => {
+test("deleting a Docker volume requires that a task has used it or that this cluster created it", async () => {
   const volumes = new Map([
     ["data", ""],
     ["data-2", "ours"],
@@ -48,12 +48,12 @@ test("deleting a volume that is in use fails with the name of the container that
   await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container backup has it");
 });
 
-test("measuring volume sizes returns the sizes that were complete before the timeout", async () => {
+test("when measuring volume sizes times out, the sizes measured so far are returned", async () => {
   const engine: HostCommands = {
     target: "n1",
     exec: async (argv) => {
       expect(argv.slice(-2)).toEqual(["data", "logs"]);
-      return { exitCode: 124, stdout: "8192 data\n40", stderr: "no end within 8 s" };
+      return { exitCode: 124, stdout: "8192 data\n40", stderr: "timed out after 8 s" };
     },
   };
   expect(await volumeSizes(engine, ["data", "logs"])).toEqual(new Map([["data", 8_192]]));

@@ -34,14 +34,14 @@ const copy = { staging: "growing", volume: "copy" };
 async function pass(nodeId = "n1", isPaused = false): Promise<number> {
   const { run } = { run: host.run.bind(host) };
   const compared = await run(
-    compareReplicaArgv({ volume: "data", work, nodeId, isPaused }),
+    compareReplicaArgv({ volume: "data", workDir: work, nodeId, isPaused }),
     await run(listReplicaArgv(copy)),
   );
   const count = Number(compared.toString());
   if (count === 0) return 0;
   await run(createStagingArgv(copy, "c"));
   await run(removeArgv(copy.staging, "c"), await run(deletedFilesArgv(work)));
-  await run(unpackArgv(copy.staging), await run(sendArgv({ volume: "data", work, isLast: isPaused })));
+  await run(unpackArgv(copy.staging), await run(sendArgv({ volume: "data", workDir: work, isLast: isPaused })));
   await run(saveSyncTimeArgv(copy.staging), await run(syncTimeArgv(work, nodeId)));
   return count;
 }
@@ -86,7 +86,7 @@ test("a replica of an empty volume is created, and follows changes to the mode o
   expect(host.sh("stat -c %a volumes/copy/_data")).toBe("700");
 });
 
-test("a replica sync that is killed midway completes on the next pass, and the previous replica stays intact throughout", async () => {
+test("when a volume replica's sync is killed midway, the previous replica stays intact and the next sync completes", async () => {
   await pass();
   await place("t1", false);
   const earlier = listOf("copy");
@@ -104,7 +104,7 @@ test("a replica sync that is killed midway completes on the next pass, and the p
   }
 });
 
-test("a volume's containers are paused with a timer that always unpauses them, and a container that resumed early is detected", async () => {
+test("pausing a volume's containers sets a timer that always unpauses them, and davit detects a container that resumed too early", async () => {
   host.sh("echo data > running/db; echo logs > running/db2; echo other > running/web");
   await host.run(pauseArgv(work, 10, ["data", "logs"]));
   expect(host.sh("ls running paused; cat timers")).toMatch(

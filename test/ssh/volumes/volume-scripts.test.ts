@@ -31,15 +31,15 @@ const SCRIPTS_OF_PASS = 6;
 const FIRST_SPECIFIC_COMMAND = 5;
 
 async function pass(isLast: boolean, step = run): Promise<void> {
-  const one = { volume: "data", work: join(root, "work"), isLast };
+  const one = { volume: "data", workDir: join(root, "work"), isLast };
   const gone = await step(compareArgv(one), await step(listArgv("incoming", "c")));
   await step(removeArgv("incoming", "c"), gone);
   await step(unpackArgv("incoming"), await step(sendArgv(one)));
   if (isLast) await step(verifyArgv(one), await step(listArgv("incoming", "c")));
-  else await step(completePassArgv(one.work));
+  else await step(completePassArgv(one.workDir));
 }
 
-test("copy passes transfer new, changed, renamed, retyped, linked and deleted files, whatever their names", async () => {
+test("an incremental volume copy handles new, changed, renamed, linked and deleted files and changed file types, whatever the file names", async () => {
   sh(`mkdir -p volumes/data/_data/{a,b}/c; cd volumes/data/_data; echo 1 > a/one; echo 2 > 'b/ two
 lines'; ln a/one a/hard; ln -s nowhere b/link; mkfifo b/pipe; truncate -s 1M sparse; echo x > turns; mkdir becomes; echo y > becomes/file; chmod 700 .`);
   await pass(false);
@@ -56,7 +56,7 @@ lines' "b/it's"; rm -r turns becomes; mkdir turns; echo x > turns/file; echo y >
   expect(readFileSync(join(root, "volumes/incoming/_data/a/three"), "utf8")).toBe("4\n");
 });
 
-test("a copy pass that is killed before any command of its scripts leaves the source unchanged, and the next pass completes", async () => {
+test("when a volume copy is killed at any command, the source stays unchanged and the next copy completes", async () => {
   sh("mkdir -p volumes/data/_data");
   let kills = 0;
   for (let script = 1, at = FIRST_SPECIFIC_COMMAND; script <= SCRIPTS_OF_PASS; at++) {
@@ -75,11 +75,11 @@ test("a copy pass that is killed before any command of its scripts leaves the so
   expect(kills).toBeGreaterThan(20);
 }, 120_000);
 
-test("verification detects copied data that differs from its volume", async () => {
+test("verifying a volume copy detects data that differs from the source volume", async () => {
   sh("mkdir -p volumes/data/_data; cd volumes/data/_data; echo 1 > one; echo 2 > two");
   await pass(true);
   sh("echo more >> volumes/incoming/_data/two");
-  const one = { volume: "data", work: join(root, "work") };
+  const one = { volume: "data", workDir: join(root, "work") };
   await expect(run(verifyArgv(one), await run(listArgv("incoming", "c")))).rejects.toThrow(
     "the copy differs from the volume: ./two",
   );
@@ -88,7 +88,7 @@ test("verification detects copied data that differs from its volume", async () =
 /** The number of the first command that changes anything. */
 const FIRST_CHANGE = 16;
 
-test("putting new volume data in place can be killed before any command and run again without losing data", async () => {
+test("the script that swaps new data into a volume can be killed at any command and run again without losing data", async () => {
   const placing = { incoming: "incoming", volume: "data", transferId: "t1", replaces: true, labels: {} };
   const found: string[] = [];
   for (let at = FIRST_CHANGE; ; at++) {
@@ -115,7 +115,7 @@ test("putting new volume data in place can be killed before any command and run 
   expect(found.some((text) => text.startsWith("none"))).toBe(true);
 });
 
-test("putting new volume data in place fails if the volume has foreign data or the staged data is missing", async () => {
+test("swapping new data into a volume fails if the volume holds unrelated data or the staged data is missing", async () => {
   sh(
     "mkdir -p volumes/{data,incoming}/_data; echo theirs > volumes/data/_data/file; echo new > volumes/incoming/_data/file",
   );
@@ -134,7 +134,7 @@ test("an imported archive is unpacked without the leftovers of an earlier attemp
   expect(existsSync(join(root, "volumes/data"))).toBe(false);
 });
 
-test("a second attempt of a move replaces the data that its first attempt put in place, but a different move does not", async () => {
+test("a retried volume move may overwrite the data from its own first attempt, but a different move may not", async () => {
   const place = (transferId: string, content: string): Promise<Buffer> => {
     sh(`mkdir -p volumes/incoming/_data; echo ${content} > volumes/incoming/_data/file`);
     return run(swapInArgv({ incoming: "incoming", volume: "data", transferId, replaces: false, labels: {} }));
@@ -145,7 +145,7 @@ test("a second attempt of a move replaces the data that its first attempt put in
   expect(sh("cat volumes/data/_data/file")).toBe("second");
 });
 
-test("an import that is killed at any point and run again keeps the replaced data, unless the volume was empty", async () => {
+test("when a volume import is killed at any point and run again, the volume's previous data is kept, unless the volume was empty", async () => {
   const argv = swapInArgv({
     incoming: "incoming",
     volume: "data",

@@ -4,8 +4,8 @@
 const MASQUERADE = "com.docker.network.bridge.enable_ip_masquerade";
 const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";
 /**
- * From this major version on, Docker drops packets to containers that arrive on other interfaces, unless the gateway
- * mode allows them.
+ * The first major version of Docker that drops packets to containers from other interfaces, unless the gateway mode
+ * allows them.
  */
 const FIRST_FILTERING_MAJOR = 28;
 
@@ -28,7 +28,7 @@ export type BridgeMismatch = {
 };
 
 /**
- * Returns the option mismatch of an existing bridge that blocks traffic between nodes, or undefined if there is none. A
+ * Checks an existing bridge for options that block traffic between nodes. Returns undefined if there are none. A
  * different MTU does not count.
  */
 export function findBridgeMismatch(

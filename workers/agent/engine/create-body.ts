@@ -1,7 +1,6 @@
-// Renders a task as the body of Docker's create-container request, and detects options that an old Docker does not
-// support. Old versions silently ignore unknown fields, so such options must be rejected first. Docker's own restart
-// policy is always off, and an init process is added only on request. Has no side effects, so tests see exactly what is
-// sent.
+// Renders a task as the body of Docker's create-container request. Also detects options that an old Docker does not
+// support: it would silently ignore them, so they must be rejected first. Docker's own restart policy is always off,
+// and an init process is added only on request. Has no side effects, so tests see exactly what is sent.
 
 import { invariant } from "../../../src/core/model/invariant.ts";
 import type {
@@ -90,8 +89,8 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
 }
 
 /**
- * Returns the body of POST /containers/{id}/update. Without a swap limit, a container may use as much swap as memory,
- * as at its creation.
+ * Returns the body of POST /containers/{id}/update. Without a swap limit, a container may use as much swap as memory.
+ * That is also the default when it is created.
  */
 export function renderUpdateBody(
   { limits, reservations }: ResourceSpec,
@@ -219,8 +218,8 @@ const API_REQUIREMENTS: readonly ApiRequirement[] = [
 ];
 
 /**
- * Returns a message that names the options of the spec that are too new for this Docker API version ("1.41"), or
- * undefined if all are supported.
+ * Returns a message about the spec's options that this Docker API version ("1.41") does not support. Returns undefined
+ * if it supports all of them.
  */
 export function describeUnsupportedOptions(spec: ContainerSpec, apiVersion: string): string | undefined {
   const minor = Number(apiVersion.split(".")[1]);

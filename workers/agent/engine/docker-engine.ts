@@ -25,7 +25,7 @@ import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuth, splitReference } from "./image-reference.ts";
-import { classifyPullError } from "./pull-faults.ts";
+import { classifyPullError } from "./pull-errors.ts";
 import { checkProgress, LogFrameDecoder, readJsonLines } from "./streams.ts";
 import {
   type EventJson,
@@ -42,13 +42,13 @@ import {
 } from "./wire.ts";
 
 /**
- * Creating waits for the disk, and starting waits for the network and the runtime. With thirty containers at once on a
- * busy host, that takes tens of seconds.
+ * Timeout for creating or starting a container. With thirty containers at once on a busy host, the disk, network and
+ * runtime can take tens of seconds.
  */
 const START_TIMEOUT_MS = 120_000;
 /** Extra time after the grace period for Docker to report that the container has stopped. */
 const STOP_MARGIN_MS = 15_000;
-/** The timeout for a stop whose grace period is set only on the container. */
+/** Timeout for a stop if the caller gives no grace period. Docker then uses the container's own grace period. */
 const UNKNOWN_STOP_TIMEOUT_MS = 660_000;
 /** A pull is aborted if it reports no progress for this long. */
 const PULL_IDLE_TIMEOUT_MS = 120_000;
@@ -71,7 +71,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async info(): Promise<EngineInfo> {
-    const info = (await this.#http.json("/info", { description: "ask the container engine about itself" })) as InfoJson;
+    const info = (await this.#http.json("/info", { description: "read the container engine's info" })) as InfoJson;
     return {
       version: info.ServerVersion,
       labels: Object.fromEntries(
@@ -244,7 +244,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
         timeoutMs: 0,
         signal: idleAbort.signal,
         description,
-        faultOf: (_: number, message: string) => classifyPullError(message),
+        classifyError: (_: number, message: string) => classifyPullError(message),
       } as const;
       const response = await this.#http.open("/images/create", call);
       for await (const line of readJsonLines(bodyOf(response, call))) {
@@ -335,15 +335,17 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 }
 
-/** Resolves with the result, or with undefined if the call fails with one of the given faults (default: not found). */
-async function ignoreNotFound<Answer>(
-  call: Promise<Answer>,
-  faults: readonly string[] = ["not_found", "image_not_found"],
-): Promise<Answer | undefined> {
+/**
+ * Resolves with the result, or with undefined if the call fails with one of the given error kinds (default: not found).
+ */
+async function ignoreNotFound<Result>(
+  call: Promise<Result>,
+  ignoredKinds: readonly string[] = ["not_found", "image_not_found"],
+): Promise<Result | undefined> {
   try {
     return await call;
   } catch (error) {
-    if (error instanceof EngineError && faults.includes(error.fault)) return undefined;
+    if (error instanceof EngineError && ignoredKinds.includes(error.fault)) return undefined;
     throw error;
   }
 }

@@ -7,7 +7,7 @@ import { EngineError, type ExecRequest, type ExecSession } from "../../../src/po
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";
 
-/** Docker records the exit code shortly after it closes the connection, so the exit code is polled. */
+/** How often the exit code is polled. Docker records it shortly after it closes the connection. */
 const EXIT_CODE_POLL_ATTEMPTS = 50;
 const EXIT_CODE_POLL_INTERVAL_MS = 20;
 
@@ -89,7 +89,7 @@ function createExecBody(request: ExecRequest): Record<string, unknown> {
  * shell running.
  */
 async function hangUp(http: EngineHttp, execId: string): Promise<void> {
-  const state = (await http.json(`/exec/${execId}/json`, { description: "end a terminal" })) as {
+  const state = (await http.json(`/exec/${execId}/json`, { description: "close a terminal" })) as {
     readonly Running: boolean;
     readonly Pid?: number;
   };
@@ -155,5 +155,5 @@ async function pollExitCode(http: EngineHttp, execId: string, description: strin
     if (!state.Running && state.ExitCode !== null) return state.ExitCode;
     await Bun.sleep(EXIT_CODE_POLL_INTERVAL_MS);
   }
-  throw new EngineError("timeout", `${description}: it went on without its connection`);
+  throw new EngineError("timeout", `${description}: the command is still running after its connection closed`);
 }

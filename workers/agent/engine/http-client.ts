@@ -9,7 +9,7 @@ const NEWEST_API = [1, 53] as const;
 const OLDEST_API = [1, 41] as const;
 /** The timeout for quick calls. Docker responds to them within milliseconds unless it is stuck. */
 export const CALL_TIMEOUT_MS = 30_000;
-/** Short, so that a node whose engine hangs can report it within 10 s. */
+/** Timeout for a ping. It is short so that a node can report a hung engine within 10 s. */
 const PING_TIMEOUT_MS = 4_000;
 
 export type EngineCall = {
@@ -25,7 +25,7 @@ export type EngineCall = {
   /** Describes the call in error messages: "create container web.1". */
   readonly description: string;
   /** Classifies an error response, for calls that have their own error messages. */
-  readonly faultOf?: (status: number, message: string) => EngineErrorKind;
+  readonly classifyError?: (status: number, message: string) => EngineErrorKind;
 };
 
 export class EngineHttp {
@@ -41,7 +41,8 @@ export class EngineHttp {
     const call = { description: "reach the container engine", timeoutMs: PING_TIMEOUT_MS };
     const response = await this.#fetch("/_ping", call);
     await wrapErrors(call, response.arrayBuffer());
-    if (!response.ok) throw new EngineError("unreachable", `reach the container engine: it answers ${response.status}`);
+    if (!response.ok)
+      throw new EngineError("unreachable", `reach the container engine: it responded with status ${response.status}`);
     this.#version = negotiatedVersion(response.headers.get("api-version") ?? "1.41");
   }
 
@@ -64,7 +65,7 @@ export class EngineHttp {
     const text = await wrapErrors(call, response.text());
     const message = parseErrorMessage(text.slice(0, 4096));
     throw new EngineError(
-      (call.faultOf ?? faultOf)(response.status, message),
+      (call.classifyError ?? classifyError)(response.status, message),
       `${call.description}: ${message.trim()}`,
     );
   }
@@ -103,7 +104,7 @@ export async function* bodyOf(response: Response, call: EngineCall): AsyncGenera
     if (call.signal?.aborted === true) throw cause;
     throw new EngineError(
       "unreachable",
-      `${call.description}: the container engine's answer was cut off (${reasonOf(cause)})`,
+      `${call.description}: the container engine's response was truncated (${reasonOf(cause)})`,
       { cause },
     );
   }
@@ -114,7 +115,7 @@ function timeoutOf({ timeoutMs = CALL_TIMEOUT_MS }: EngineCall): number {
 }
 
 /** Awaits a response or its body, and converts a failure into an EngineError that names the call. */
-async function wrapErrors<Answer>(call: EngineCall, pending: Promise<Answer>): Promise<Answer> {
+async function wrapErrors<Result>(call: EngineCall, pending: Promise<Result>): Promise<Result> {
   try {
     return await pending;
   } catch (cause) {
@@ -162,24 +163,23 @@ function parseErrorMessage(text: string): string {
   }
 }
 
-/** The first match wins. The messages are those of Docker 20.10 to 29. */
-const FAULT_PATTERNS: readonly { readonly fault: EngineErrorKind; readonly status?: number; readonly text: RegExp }[] =
-  [
-    { fault: "image_not_found", text: /no such image/i },
-    {
-      fault: "port_taken",
-      text: /port is already allocated|bind: address already in use|failed to bind host port|listen (tcp|udp)/i,
-    },
-    { fault: "name_taken", text: /container name .* is already in use/i },
-    { fault: "not_found", status: 404, text: /(?:)/ },
-    { fault: "conflict", status: 409, text: /(?:)/ },
-    { fault: "invalid", status: 400, text: /(?:)/ },
-  ];
+/** Patterns that classify the error messages of Docker 20.10 to 29. The first match wins. */
+const ERROR_PATTERNS: readonly { readonly kind: EngineErrorKind; readonly status?: number; readonly text: RegExp }[] = [
+  { kind: "image_not_found", text: /no such image/i },
+  {
+    kind: "port_taken",
+    text: /port is already allocated|bind: address already in use|failed to bind host port|listen (tcp|udp)/i,
+  },
+  { kind: "name_taken", text: /container name .* is already in use/i },
+  { kind: "not_found", status: 404, text: /(?:)/ },
+  { kind: "conflict", status: 409, text: /(?:)/ },
+  { kind: "invalid", status: 400, text: /(?:)/ },
+];
 
 /** Classifies an error response from Docker. */
-export function faultOf(status: number, message: string): EngineErrorKind {
-  for (const rule of FAULT_PATTERNS) {
-    if ((rule.status === undefined || rule.status === status) && rule.text.test(message)) return rule.fault;
+export function classifyError(status: number, message: string): EngineErrorKind {
+  for (const rule of ERROR_PATTERNS) {
+    if ((rule.status === undefined || rule.status === status) && rule.text.test(message)) return rule.kind;
   }
   return "failed";
 }

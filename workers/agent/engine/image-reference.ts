@@ -15,8 +15,8 @@ export function registryOf(reference: string): string {
 
 /**
  * Returns the value of the X-Registry-Auth header. Docker requires padded base64url, and silently pulls without a login
- * if it cannot decode the value. With the containerd image store, it sends the login only to the registry in
- * `serveraddress`, where Docker Hub needs its legacy address.
+ * if it cannot decode the value. With the containerd image store, Docker sends the login only to the registry in
+ * `serveraddress`. For Docker Hub, that must be the legacy address.
  */
 export function registryAuth(reference: string, { username, password }: RegistryLogin): string {
   const registry = registryOf(reference);
@@ -29,10 +29,10 @@ export function registryAuth(reference: string, { username, password }: Registry
  * Splits a reference into the repository and the tag or digest (default: "latest"). If it has both, the tag is dropped.
  */
 export function splitReference(reference: string): { readonly repository: string; readonly tag: string } {
-  const at = reference.indexOf("@");
-  if (at !== -1) return { ...splitReference(reference.slice(0, at)), tag: reference.slice(at + 1) };
-  const colon = reference.lastIndexOf(":");
-  return colon > reference.lastIndexOf("/")
-    ? { repository: reference.slice(0, colon), tag: reference.slice(colon + 1) }
+  const atIndex = reference.indexOf("@");
+  if (atIndex !== -1) return { ...splitReference(reference.slice(0, atIndex)), tag: reference.slice(atIndex + 1) };
+  const colonIndex = reference.lastIndexOf(":");
+  return colonIndex > reference.lastIndexOf("/")
+    ? { repository: reference.slice(0, colonIndex), tag: reference.slice(colonIndex + 1) }
     : { repository: reference, tag: "latest" };
 }

@@ -1,5 +1,5 @@
-// Captures a limited amount of container output: from a probe's or hook's command, or the last log lines of a failed
-// container. Docker cannot kill an exec, so a command that times out keeps running until its container stops.
+// Captures a limited amount of container output: the output of a probe or hook, or the last log lines of a failed
+// container. Docker cannot kill an exec, so a timed-out command keeps running until its container stops.
 
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError, type ExecRequest } from "../../../src/ports/container-engine.ts";
@@ -37,14 +37,15 @@ export async function runCommand(
 
 /** Describes a command that failed or timed out: "curl -f localhost: exit code 7: refused". */
 export function describeCommandFailure(command: string, result: ContainerCommandResult, timeoutMs: number): string {
-  const cause = result.exitCode === undefined ? `no end within ${timeoutMs / 1_000} s` : `exit code ${result.exitCode}`;
+  const cause =
+    result.exitCode === undefined ? `timed out after ${timeoutMs / 1_000} s` : `exit code ${result.exitCode}`;
   return `${command}: ${cause}${result.output === "" ? "" : `: ${result.output}`}`;
 }
 
 const MAX_LOG_LINES = 20;
 /** The limit for output in a task status, which is sent over the control stream. It is about one screen of text. */
 export const MAX_OUTPUT_BYTES = 4 * 1024;
-/** Limits the bytes read, because log lines can be very long. */
+/** Maximum number of log bytes to read. Log lines can be very long. */
 const MAX_READ_BYTES = 64 * 1024;
 
 /**

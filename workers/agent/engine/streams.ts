@@ -8,7 +8,10 @@ const HEADER_BYTES = 8;
 /** The stream type of Docker's own errors, for example about damaged logs. */
 const ENGINE_ERROR_STREAM = 3;
 const ENGINE_ERROR_PREFIX = new TextEncoder().encode("davit: the container engine says: ");
-/** Docker splits payloads at 16 KiB, so a far larger length means that the data is not in this format. */
+/**
+ * Maximum payload length. Docker splits payloads at 16 KiB, so a far larger length means that the data is not in this
+ * format.
+ */
 const MAX_PAYLOAD_BYTES = 64 * 1024 * 1024;
 
 export class LogFrameDecoder {
@@ -43,7 +46,7 @@ function concatBytes(a: Uint8Array, b: Uint8Array): Uint8Array {
   joined.set(b, a.length);
   return joined;
 }
-/** No known Docker version sends longer lines. */
+/** Maximum length of a JSON line. No known Docker version sends longer lines. */
 const MAX_LINE_CHARS = 4 * 1024 * 1024;
 
 /** Yields the parsed value of each line as it arrives. Throws on a line that is not JSON. */
@@ -71,8 +74,8 @@ type ProgressLine = {
 };
 
 /**
- * Returns the status in a progress line of a pull, import or load. Throws if the line reports a failure, which Docker
- * does despite HTTP status 200.
+ * Returns the status in a progress line of a pull, import or load. Throws if the line reports a failure. Docker reports
+ * such failures with HTTP status 200.
  */
 export function checkProgress(
   line: unknown,

@@ -143,13 +143,13 @@ function readHealth(json: InspectJson): EngineContainer["engineHealth"] {
   const health = json.State.Health;
   if (health === undefined || !["starting", "healthy", "unhealthy"].includes(health.Status)) return undefined;
   const lastCheck = health.Log?.at(-1);
-  const answer =
+  const checkOutput =
     lastCheck === undefined
       ? ""
       : [`HEALTHCHECK: exit code ${lastCheck.ExitCode}`, lastCheck.Output.trim()]
           .filter((part) => part !== "")
           .join(": ");
-  return { status: health.Status as "starting" | "healthy" | "unhealthy", answer };
+  return { status: health.Status as "starting" | "healthy" | "unhealthy", answer: checkOutput };
 }
 
 /** Converts the response of GET /images/{name}/json. */

@@ -1,5 +1,5 @@
-// Calls a function's `fetch` handler for one request. If the handler throws, times out or returns something other than
-// a Response, the client gets an error status without details, and the details are logged.
+// Calls a function's `fetch` handler for one request. The handler may throw, time out or return something other than a
+// Response. The client then gets an error status without details, and the details are logged.
 
 import type { CallContext, Handlers } from "./bundle.ts";
 
@@ -15,7 +15,7 @@ export type HandlerInput = {
   readonly after: (delayMs: number, run: () => void) => () => void;
 };
 
-const TIMED_OUT = Symbol("late");
+const TIMED_OUT = Symbol("timed out");
 
 /**
  * Creates the request handler. It never rejects, and resolves with undefined if the request was upgraded to a

@@ -7,13 +7,16 @@ import { type Handlers, loadHandlers, unpackBundle } from "./bundle.ts";
 import { BackgroundTasks, createHandler, type Report } from "./handler.ts";
 import { Vitals } from "./vitals.ts";
 
-/** Shorter than the one minute after which a task counts as ready even if it does not listen. */
+/**
+ * Timeout for loading the bundle. It must be under one minute: after that, a task counts as ready even if it does not
+ * listen.
+ */
 const LOAD_TIMEOUT_MS = 30_000;
 /** Options of Bun.serve that a default export may contain. davit ignores them and uses its own values. */
 const SERVER_OPTIONS = ["port", "hostname", "tls", "unix", "routes", "error", "idleTimeout", "maxRequestBodySize"];
 /**
- * Matches the lines to remove from an error's text: the code excerpt, whose line numbers refer to the bundle, and stack
- * frames inside davit.
+ * Matches the lines to remove from an error's text: stack frames inside davit, and the code excerpt (its line numbers
+ * refer to the bundle).
  */
 const INTERNAL_ERROR_LINES = /^(?: *\d+ \|.*| *\^| +at .*workers\/agent\/function\/.*)\n/gm;
 const SIGTERM_EXIT_CODE = 143;
@@ -71,10 +74,10 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   if (!checkHandlers(handlers, hasSchedule, report)) return 1;
   if (handlers.scheduled !== undefined && !hasSchedule) report("scheduled is not called: there is no schedule");
   // arrays are not options: a Hono app has its own `routes` array
-  const ignored = Object.entries(handlers).filter(
+  const ignoredOptions = Object.entries(handlers).filter(
     ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),
   );
-  for (const [key] of ignored) report(`'${key}' of the default export has no effect`);
+  for (const [key] of ignoredOptions) report(`'${key}' of the default export has no effect`);
   // one unhandled error must not abort the requests of other clients
   process.on("unhandledRejection", (error) => report("a promise was rejected and not handled", error));
   process.on("uncaughtException", (error) => report("an error was not caught", error));

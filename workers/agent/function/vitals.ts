@@ -5,7 +5,10 @@ export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number
 export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffer };
 export type Caller = { readonly address: string; readonly port: number };
 
-/** The first cells are indexed by client port. Each holds the IPv4 address of the waiting client. */
+/**
+ * The number of cells at the start of the shared memory that are indexed by client port. Each holds the IPv4 address of
+ * the waiting client.
+ */
 const PORT_CELLS = 65_536;
 const HEARTBEAT_CELL = PORT_CELLS;
 const REQUEST_COUNT_CELL = PORT_CELLS + 1;
@@ -43,7 +46,7 @@ export class Vitals {
   }
 
   /** Marks the caller as waiting while `respond` runs. */
-  async trackRequest<Answer>(caller: Caller | null, respond: () => Promise<Answer>): Promise<Answer> {
+  async trackRequest<Result>(caller: Caller | null, respond: () => Promise<Result>): Promise<Result> {
     const { address, port } = caller ?? { address: "", port: 0 };
     Atomics.store(this.#cells, port, ipv4ToNumber(address));
     if (Atomics.add(this.#cells, REQUEST_COUNT_CELL, 1) === 0) Atomics.notify(this.#cells, REQUEST_COUNT_CELL);

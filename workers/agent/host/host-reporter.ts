@@ -1,4 +1,5 @@
-// Reports to the connected coordinator the node's metrics (every 5 s) and any change of its facts (every 30 s).
+// Reports the node's metrics (every 5 s, as "measured" frames) and any change of its facts (every 30 s) to the
+// connected coordinator.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { AgentCore } from "../agent-core.ts";

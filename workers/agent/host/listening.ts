@@ -72,8 +72,8 @@ export function readListenersOfProcess(pid: number): readonly ListeningSocket[] 
 }
 
 /**
- * Reads only the start of a table. The kernel lists listening sockets before connections, so a busy container costs no
- * more than an idle one.
+ * Reads only the start of a table. The kernel lists listening sockets before connections, so this is just as fast for a
+ * busy container.
  */
 function readTableHead(path: string): string {
   const bytes = Buffer.allocUnsafe(TABLE_HEAD_BYTES);
@@ -147,8 +147,8 @@ function toPortBinding(port: string, address: string | undefined): HostPortBindi
 }
 
 /**
- * Reads the listening sockets once. Returns a function that names the process using a port, or returns undefined if the
- * port is free.
+ * Reads the listening sockets once and returns a lookup function. For a given port, that function returns the name of
+ * the process using it, or undefined if the port is free.
  */
 export function createPortOwnerLookup(): (port: string, hostIp?: string) => string | undefined {
   const listeners = readListeners().map(({ port, address, inode }) => ({ ...toPortBinding(port, address), inode }));

@@ -1,25 +1,28 @@
-// Finds out from /proc which containers have a process, without the container engine. Engines name a container's cgroup after its id. So no
-// process id has to be stored, and a reused one misleads nobody.
+// Finds the containers that have a process, by reading /proc instead of querying the container engine. A container's
+// cgroup name contains its ID. No process IDs are stored, so PID reuse cannot cause a wrong result.
 
 import { readdirSync, readFileSync } from "node:fs";
 
-const CONTAINER_ID = /[0-9a-f]{64}/g;
+const CONTAINER_ID_PATTERN = /[0-9a-f]{64}/g;
 /** Position of `num_threads` among the fields of /proc/PID/stat that follow the program's name. */
 const THREADS_FIELD = 17;
 
-/** Ids of the containers that have at least one process. */
+/** Returns the IDs of the containers that have at least one process. */
 export function liveContainers(procDir: string = "/proc"): ReadonlySet<string> {
-  const live = new Set<string>();
+  const liveIds = new Set<string>();
   for (const pid of readdirSync(procDir)) {
     if (!/^\d+$/.test(pid)) continue;
-    const ids = readIfAlive(`${procDir}/${pid}/cgroup`).match(CONTAINER_ID) ?? [];
-    if (ids.every((id) => live.has(id)) || hasExited(readIfAlive(`${procDir}/${pid}/stat`))) continue;
-    for (const id of ids) live.add(id);
+    const ids = readIfAlive(`${procDir}/${pid}/cgroup`).match(CONTAINER_ID_PATTERN) ?? [];
+    if (ids.every((id) => liveIds.has(id)) || hasExited(readIfAlive(`${procDir}/${pid}/stat`))) continue;
+    for (const id of ids) liveIds.add(id);
   }
-  return live;
+  return liveIds;
 }
 
-/** A hanging engine may leave zombies. A process whose first thread has ended looks like one too, but has further threads. */
+/**
+ * True if the process is gone or is a zombie, which a hung engine may leave behind. A process also shows as a zombie if
+ * only its main thread has exited, so the thread count is checked too.
+ */
 function hasExited(stat: string): boolean {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return stat === "" || (fields[0] === "Z" && Number(fields[THREADS_FIELD]) <= 1);

@@ -8,30 +8,33 @@ import type { ContainerEngine, EngineInfo } from "../../../src/ports/container-e
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
 
-/** The opening of a session waits for the facts. It must end well within a lease, or a hanging engine would make the node lost. */
-const PING_WAIT_MS = 1_000;
+/**
+ * Timeout for the engine's ping. The session handshake waits for the facts and must finish well within a lease.
+ * Otherwise a hung engine would cause the node to be marked as lost.
+ */
+const PING_TIMEOUT_MS = 1_000;
 
 export class NodeFactsReader {
   readonly #engine: ContainerEngine;
   readonly #clock: Clock;
-  readonly #fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">;
+  readonly #staticFacts: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">;
   readonly #ownPorts: () => ReadonlySet<string>;
   readonly #listeners = new ListenerReader();
   #info: EngineInfo | undefined;
 
   /**
-   * `fixed` holds the facts that do not change while the agent runs. `ownPorts` returns the host ports ("8080/tcp") of
-   * davit's running containers.
+   * `staticFacts` do not change while the agent runs. `ownPorts` returns the host ports ("8080/tcp") of davit's running
+   * containers.
    */
   constructor(
     engine: ContainerEngine,
     clock: Clock,
-    fixed: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">,
+    staticFacts: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">,
     ownPorts: () => ReadonlySet<string>,
   ) {
     this.#engine = engine;
     this.#clock = clock;
-    this.#fixed = fixed;
+    this.#staticFacts = staticFacts;
     this.#ownPorts = ownPorts;
   }
 
@@ -48,14 +51,17 @@ export class NodeFactsReader {
     this.#info = (await this.#fetchEngineInfo()) ?? this.#info;
   }
 
-  /** The engine's facts are empty until it has responded once. No task can be placed on such a node. */
+  /**
+   * Returns the node's facts. The engine's facts are empty until the engine has responded once, and no task can be
+   * placed on the node until then.
+   */
   async read(): Promise<Welcome["node"]> {
-    if (this.#info === undefined && (await this.#answersSoon())) await this.refresh();
+    if (this.#info === undefined && (await this.#isEngineResponsive())) await this.refresh();
     const info = this.#info;
     const ownPorts = this.#ownPorts();
     const sockets = readListeners();
     return {
-      ...this.#fixed,
+      ...this.#staticFacts,
       engineVersion: info?.version ?? "",
       engineLabels: info?.labels ?? {},
       platform: { os: info?.os ?? process.platform, arch: platformArch(info?.arch ?? process.arch) },
@@ -66,12 +72,12 @@ export class NodeFactsReader {
     };
   }
 
-  #answersSoon(): Promise<boolean> {
-    const answers = this.#engine.ping().then(
+  #isEngineResponsive(): Promise<boolean> {
+    const pingSucceeded = this.#engine.ping().then(
       () => true,
       () => false,
     );
-    return Promise.race([answers, this.#clock.sleep(PING_WAIT_MS).then(() => false)]);
+    return Promise.race([pingSucceeded, this.#clock.sleep(PING_TIMEOUT_MS).then(() => false)]);
   }
 
   async #fetchEngineInfo(): Promise<EngineInfo | undefined> {

@@ -58,7 +58,7 @@ export function containerCounters(
 
 /**
  * Returns the container's folders below /sys/fs/cgroup, by controller; cgroup v2 has the key "". Each path is cut after
- * the container's id, because an init system in the container moves itself into a subgroup. Paths without the id are
+ * the container's ID, because an init system in the container moves itself into a subgroup. Paths without the ID are
  * ignored, because the PID then belongs to another process.
  */
 function parseCgroups(text: string, containerId: string): ReadonlyMap<string, string> {

@@ -7,7 +7,7 @@ import { readAccessLog } from "../network/ingress/access-log.ts";
 import { startJsonLines, writeWithBackpressure } from "./logs.ts";
 
 const DEFAULT_TAIL = 1_000;
-/** Limits memory use: the lines are buffered until the oldest one is found. */
+/** Maximum number of past lines. It limits memory use, because the lines are buffered until the oldest is found. */
 const MAX_TAIL = 100_000;
 
 /** Streams until the end of the log or, with `follow`, until the client disconnects. Throws `invalid_input`. */

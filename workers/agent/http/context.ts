@@ -9,5 +9,5 @@ export type BulkContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
   readonly engine: ContainerEngine;
-  readonly ingress: { figures(): Promise<NodeTrafficStats> };
+  readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
 };

@@ -54,13 +54,13 @@ export async function serveExec(
   isUpgraded = true;
   for (const [type, bytes] of bufferedOutput) send(type, bytes);
   forwardInput(session, socket, head);
-  const disconnected = new Promise<"gone">((resolve) => {
-    socket.on("close", () => resolve("gone"));
-    socket.on("end", () => resolve("gone"));
+  const disconnected = new Promise<"disconnected">((resolve) => {
+    socket.on("close", () => resolve("disconnected"));
+    socket.on("end", () => resolve("disconnected"));
   });
   try {
     const result = await Promise.race([session.exited, disconnected]);
-    if (result !== "gone") send(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: result })));
+    if (result !== "disconnected") send(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: result })));
   } catch (error) {
     send(EXEC_FRAME.error, Buffer.from(JSON.stringify({ message: reasonOf(error) })));
   } finally {
@@ -122,5 +122,5 @@ export function readArgv(text: string | null): readonly string[] {
   } catch {
     // Invalid JSON is reported below.
   }
-  throw new DavitError("invalid_input", "exec: argv must be a JSON array of texts with at least one");
+  throw new DavitError("invalid_input", "exec: argv must be a non-empty JSON array of strings");
 }

@@ -1,5 +1,5 @@
-// Binds each endpoint of the agent's HTTP API to its handler. The types come from the contract, so a missing handler, an unknown query
-// parameter or a wrong response does not compile.
+// Binds each endpoint of the agent's HTTP API to its handler. The types come from the contract. A missing handler, an
+// unknown query parameter or a wrong response is therefore a compile error.
 
 import type { ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -58,6 +58,7 @@ export type Handler =
   | LinesHandler<ReceivedRequest>
   | FramesHandler<ReceivedRequest>;
 
+/** The handlers by endpoint name. `ingressFigures` returns the traffic statistics of the ingress. */
 const HANDLERS: {
   readonly [Name in AgentEndpoint]: Name extends EndpointWith<"json">
     ? JsonHandler<RequestOf<Name>, AgentResponse<Name>>
@@ -76,7 +77,7 @@ const HANDLERS: {
   },
   state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },
-  ingressFigures: { format: "json", handle: ({ ingress }) => ingress.figures() },
+  ingressFigures: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },
   usage: { format: "json", handle: readUsage },
   hostCommand: { format: "json", isLong: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
   hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },
@@ -98,7 +99,7 @@ export function handlerOf(name: AgentEndpoint): Handler {
 
 /**
  * Returns the agent's state for debugging. It contains no secrets: tasks are only summarised, and registry logins are
- * omitted.
+ * omitted. `position` is the version of the assignments, and `underWay` lists the operations in progress.
  */
 function debugState(core: AgentCore): object {
   return {

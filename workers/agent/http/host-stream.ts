@@ -13,7 +13,8 @@ import { readArgv, UPGRADE_RESPONSE } from "./exec.ts";
 const MAX_STDERR_CHARS = 4_096;
 
 /**
- * Runs until the program exits or the connection closes. If the request names no program, throws before the upgrade.
+ * Runs until the program exits or the connection closes. The exit frame has the end of the program's error output in
+ * its `said` field. If the request names no program, throws before the upgrade.
  */
 export async function serveHostStream(
   query: QueryReader<"hostStream">,

@@ -2,7 +2,10 @@
 
 import type { BulkContext } from "./context.ts";
 
-/** If no data arrives for this long, the coordinator counts as gone, and the image is requested from other nodes. */
+/**
+ * Timeout without new data. After it, the coordinator counts as disconnected, and the image is requested from other
+ * nodes.
+ */
 const IDLE_TIMEOUT_MS = 30_000;
 
 export async function loadImage(
@@ -10,6 +13,6 @@ export async function loadImage(
   reference: string,
   compressed: AsyncIterable<Uint8Array>,
 ): Promise<void> {
-  const { decompressed, withIdleTimeout: unlessSilent } = await import("../../../src/images/streams.ts");
-  await images.load(reference, decompressed(unlessSilent(compressed, core.clock, IDLE_TIMEOUT_MS)));
+  const { decompressed, withIdleTimeout } = await import("../../../src/images/streams.ts");
+  await images.load(reference, decompressed(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS)));
 }

@@ -1,5 +1,5 @@
-// Streams a task's logs as JSON lines {stream, at, text, attempt}. Sends either one requested attempt, or the newest
-// attempt and, with `follow`, every later one.
+// Streams a task's logs as JSON lines {stream, at, text, attempt}. Sends the requested attempt, or by default the
+// newest attempt. With `follow`, the default also includes all later attempts.
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
@@ -53,9 +53,9 @@ export async function sendLogs(
     requestedAttempt === undefined &&
     functionAssignmentOf(context, taskId) !== undefined
   ) {
-    const previous = containerOf(context, taskId, attemptOf(container) - 1);
-    if (previous !== undefined)
-      await streamContainerLogs(context, previous, { ...options, follow: false }, response, signal);
+    const previousContainer = containerOf(context, taskId, attemptOf(container) - 1);
+    if (previousContainer !== undefined)
+      await streamContainerLogs(context, previousContainer, { ...options, follow: false }, response, signal);
   }
   let lastAttempt = 0;
   while (!signal.aborted) {
@@ -66,8 +66,8 @@ export async function sendLogs(
     }
     if (!follow || requestedAttempt !== undefined || !isAssignedToRun(context, taskId)) break;
     await context.core.clock.sleep(NEXT_ATTEMPT_POLL_MS);
-    const newest = containerOf(context, taskId, undefined);
-    container = newest !== undefined && attemptOf(newest) > lastAttempt ? newest : undefined;
+    const newestContainer = containerOf(context, taskId, undefined);
+    container = newestContainer !== undefined && attemptOf(newestContainer) > lastAttempt ? newestContainer : undefined;
   }
   response.end();
 }
@@ -102,7 +102,7 @@ async function streamContainerLogs(
   await writeLines(response, [...lines.end(), ...(await oomKillLine(context, container, options.sinceMs))], attempt);
 }
 
-/** Returns an extra log line for a function that the OOM killer ended, because it could not log the reason itself. */
+/** Returns an extra log line if the OOM killer ended a function. The function cannot log that reason itself. */
 async function oomKillLine(
   context: BulkContext,
   { id, labels }: ObservedContainer,
@@ -138,11 +138,11 @@ async function writeLines(response: ServerResponse, lines: readonly LogLine[], a
 
 /** Starts a JSON lines response. The returned signal aborts when the client disconnects. */
 export function startJsonLines(response: ServerResponse): AbortSignal {
-  const signal = new AbortController();
-  response.on("close", () => signal.abort());
+  const abortController = new AbortController();
+  response.on("close", () => abortController.abort());
   response.writeHead(200, { "content-type": "application/x-ndjson" });
   response.flushHeaders();
-  return signal.signal;
+  return abortController.signal;
 }
 
 /**

@@ -75,11 +75,12 @@ async function handleRequest(
   withStreamLimit: StreamLimiter,
 ): Promise<void> {
   try {
-    const { handler, received } = await routeAndAuthorize(context, request);
+    const { handler, receivedRequest } = await routeAndAuthorize(context, request);
     if (handler.format === "frames")
       throw new DavitError("invalid_input", `the request must ask for an upgrade to ${EXEC_PROTOCOL}`);
-    if (handler.format === "lines") return await withStreamLimit(() => handler.handle(context, received, response));
-    const respond = async (): Promise<void> => sendJson(response, 200, await handler.handle(context, received));
+    if (handler.format === "lines")
+      return await withStreamLimit(() => handler.handle(context, receivedRequest, response));
+    const respond = async (): Promise<void> => sendJson(response, 200, await handler.handle(context, receivedRequest));
     await (handler.isLong ? withStreamLimit(respond) : respond());
   } catch (error) {
     if (response.headersSent) return void response.destroy();
@@ -97,9 +98,9 @@ async function handleUpgrade(
 ): Promise<void> {
   socket.on("error", () => socket.destroy());
   try {
-    const { handler, received } = await routeAndAuthorize(context, request);
+    const { handler, receivedRequest } = await routeAndAuthorize(context, request);
     if (handler.format !== "frames") throw new DavitError("invalid_input", "this request cannot be upgraded");
-    await withStreamLimit(() => handler.handle(context, received, socket, head));
+    await withStreamLimit(() => handler.handle(context, receivedRequest, socket, head));
   } catch (error) {
     const problem = toProblemDetails(error);
     const body = JSON.stringify(problem);
@@ -119,26 +120,27 @@ async function handleUpgrade(
 async function routeAndAuthorize(
   context: BulkContext,
   request: IncomingMessage,
-): Promise<{ readonly handler: Handler; readonly received: ReceivedRequest }> {
+): Promise<{ readonly handler: Handler; readonly receivedRequest: ReceivedRequest }> {
   const method = request.method ?? "GET";
   const url = new URL(request.url ?? "/", "http://agent");
   const route = matchAgentRoute(method, url.pathname);
-  if (route === undefined) throw new DavitError("not_found", `${method} ${url.pathname}: the agent has no such thing`);
+  if (route === undefined)
+    throw new DavitError("not_found", `${method} ${url.pathname}: the agent has no such endpoint`);
   await authorize(context, request, AGENT_ROUTES[route.name].scope);
   const json = async (): Promise<unknown> =>
     JSON.parse(Buffer.concat(await Array.fromAsync<Uint8Array>(request)).toString());
   return {
     handler: handlerOf(route.name),
-    received: { taskId: route.taskId, query: url.searchParams, bytes: request, json },
+    receivedRequest: { taskId: route.taskId, query: url.searchParams, bytes: request, json },
   };
 }
 
 async function authorize(context: BulkContext, request: IncomingMessage, scope: AgentScope): Promise<void> {
   const token = /^Bearer (\S+)$/.exec(request.headers.authorization ?? "")?.[1];
-  if (token === undefined) throw new DavitError("unauthenticated", "check token: there is none");
+  if (token === undefined) throw new DavitError("unauthenticated", "check token: the request has no token");
   const { core } = context;
   const { verifier, nodeId, issuerTime, epochs } = core;
-  await checkRequest({ verifier, nodeId, issuerTime, newest: epochs.newest }, token, scope);
+  await checkRequest({ verifier, nodeId, issuerTime, newestEpoch: epochs.newest }, token, scope);
 }
 
 function toProblemDetails(error: unknown): {

@@ -6,15 +6,19 @@ import type { TaskCounters, UsageReading } from "../../../src/core/model/usage-c
 import { containerCounters, hostCounters } from "../host/usage.ts";
 import type { BulkContext } from "./context.ts";
 
-/** If the proxy hangs, the CPU and memory counters must still be returned. */
+/** Timeout for the proxy's statistics. If the proxy hangs, the CPU and memory counters must still be returned. */
 const PROXY_TIMEOUT_MS = 2_000;
 
+/**
+ * Reads all counters. In a service's traffic statistics (`figures`), `answers` counts the responses by status class, so
+ * "5" means 5xx.
+ */
 export async function readUsage({ core, ingress }: BulkContext): Promise<UsageReading> {
-  const trafficStats = await Promise.race([ingress.figures(), setTimeout(PROXY_TIMEOUT_MS, [], { ref: false })]);
+  const trafficStats = await Promise.race([ingress.trafficStats(), setTimeout(PROXY_TIMEOUT_MS, [], { ref: false })]);
   const services = Object.fromEntries(
-    trafficStats.map(({ serviceId, figures }) => [
+    trafficStats.map(({ serviceId, figures: stats }) => [
       serviceId,
-      { requests: figures.requests, errors: figures.answers["5"] },
+      { requests: stats.requests, errors: stats.answers["5"] },
     ]),
   );
   const host = { bootId: core.clock.bootId(), bootMs: core.clock.bootMs(), node: hostCounters("") };

@@ -1,5 +1,5 @@
-// Assembles the node's handling of the cluster's stored images. The node listens for peers only once it has such an
-// image, so clusters without stored images have no open port for it.
+// Creates the components that handle the cluster's stored images on this node. The node starts listening for peers only
+// when it has a stored image. Clusters without stored images therefore open no extra port.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
@@ -10,7 +10,7 @@ import type { AgentCore } from "../agent-core.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
 
-/** Listening is retried, because after a boot the engine and the mesh start later than the agent. */
+/** Delay before listening is retried. After a boot, the engine and the mesh start later than the agent. */
 const RETRY_MS = 3_000;
 
 type CreateImagesInput = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {
@@ -43,9 +43,9 @@ export function createImages(core: AgentCore, input: CreateImagesInput): NodeIma
     engine: input.engine,
     clock,
     log,
-    isInContact: () => core.lease.isHeld,
-    assigned: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
-    fromPeers: (reference, load) => peers.fetch(reference, load),
+    isCoordinatorConnected: () => core.lease.isHeld,
+    assignedImages: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
+    fetchFromPeers: (reference, load) => peers.fetch(reference, load),
     onLoaded: () => listenLoop.wake(),
   });
   listenLoop.wake();

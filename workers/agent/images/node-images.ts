@@ -1,5 +1,5 @@
-// Manages the cluster's stored images on this node, which exist only in the engine. A task that needs one waits until
-// the coordinator has sent it. If the coordinator is disconnected or lacks the image, the node fetches it from other
+// Manages the cluster's stored images on this node. They are kept only in the container engine. A task waits until the
+// coordinator has sent its image. If the coordinator is disconnected or lacks the image, the node fetches it from other
 // nodes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -15,9 +15,15 @@ import { type ContainerEngine, EngineError, type ImageArchives } from "../../../
 import type { Log } from "../../../src/ports/log.ts";
 
 const POLL_INTERVAL_MS = 3_000;
-/** A connected coordinator starts sending within one or two seconds. */
+/**
+ * How long to wait for a connected coordinator before trying peers. It normally starts sending within one or two
+ * seconds.
+ */
 export const PEER_FALLBACK_DELAY_MS = 15_000;
-/** Longer than a restart of the coordinator, so that a restart does not make an update fail. */
+/**
+ * How long a task waits for its image. This is longer than a restart of the coordinator, so that a restart does not
+ * make an update fail.
+ */
 export const FETCH_TIMEOUT_MS = 120_000;
 const MAX_FAILED_LOADS = 3;
 
@@ -28,12 +34,12 @@ export type NodeImagesInput = {
     Pick<ImageArchives, "loadImage">;
   readonly clock: Clock;
   readonly log: Log;
-  readonly isInContact: () => boolean;
+  readonly isCoordinatorConnected: () => boolean;
   /** Returns the images of this node's tasks. */
-  readonly assigned: () => readonly string[];
+  readonly assignedImages: () => readonly string[];
   /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
-  readonly fromPeers: (reference: string, load: (archive: Archive) => Promise<void>) => Promise<void>;
-  /** Called after an image was loaded, which the node can now offer to its peers. */
+  readonly fetchFromPeers: (reference: string, load: (archive: Archive) => Promise<void>) => Promise<void>;
+  /** Called after an image was loaded. The node can then offer it to its peers. */
   readonly onLoaded: () => void;
 };
 
@@ -56,16 +62,16 @@ export class NodeImages {
     this.#pendingImages.set(reference, pending);
     try {
       for (let waitStartMs = clock.bootMs(); ;) {
-        const woken = new Promise<void>((resolve) => (pending.wake = resolve));
+        const wakeUp = new Promise<void>((resolve) => (pending.wake = resolve));
         if (this.#loads.has(reference)) {
-          await woken;
+          await wakeUp;
           waitStartMs = clock.bootMs();
           continue;
         }
         if ((await engine.inspectImage(reference)) !== undefined) return;
         if (await this.#tryPeers(reference, pending, clock.bootMs() - waitStartMs)) return;
         const timer = clock.after(POLL_INTERVAL_MS, pending.wake);
-        await woken;
+        await wakeUp;
         timer.cancel();
       }
     } finally {
@@ -73,6 +79,10 @@ export class NodeImages {
     }
   }
 
+  /**
+   * Responds to the coordinator's offer of an image. An offer without `layers` means that the coordinator does not have
+   * the image.
+   */
   async offer({ reference, layers }: ImageOffer): Promise<ImageOfferResponse> {
     const { engine } = this.#input;
     const pending = this.#pendingImages.get(reference);
@@ -84,8 +94,8 @@ export class NodeImages {
     // after a failed load, request all layers: the engine may lack some that it seemed to have
     if (hasImage || layers === undefined || (pending?.failures.length ?? 0) > 0) return { hasImage, knownLayers: 0 };
     let knownLayers = 0;
-    for (const other of await this.list()) {
-      const otherLayers = (await engine.inspectImage(other))?.layers ?? [];
+    for (const otherImage of await this.list()) {
+      const otherLayers = (await engine.inspectImage(otherImage))?.layers ?? [];
       const firstDifference = layers.findIndex((layer, index) => layer !== otherLayers[index]);
       knownLayers = Math.max(knownLayers, firstDifference === -1 ? layers.length : firstDifference);
     }
@@ -104,20 +114,21 @@ export class NodeImages {
     return loading;
   }
 
+  /** Removes all stored images except the listed ones. `isDone` is false if an image cannot be removed yet. */
   async keep({ references }: KeepImagesRequest): Promise<KeepImagesResponse> {
-    const { engine, log, assigned } = this.#input;
-    const kept = new Set(references);
-    // remove nothing during a load: the new image may depend on the layers of one that is to be removed
+    const { engine, log, assignedImages: assigned } = this.#input;
+    const referencesToKeep = new Set(references);
+    // Remove nothing during a load, because the new image may share layers with an image that is to be removed.
     if (this.#loads.size > 0) return { isDone: false };
     let isDone = true;
-    for (const image of (await this.list()).filter((reference) => !kept.has(reference))) {
+    for (const image of (await this.list()).filter((reference) => !referencesToKeep.has(reference))) {
       const isRemoved =
         !assigned().includes(image) &&
         (await engine.removeImage(image).then(
           () => true,
           () => false,
         ));
-      if (isRemoved) log.info("image removed: no kept version needs it", { image });
+      if (isRemoved) log.info("removed an image that no stored service version needs", { image });
       else isDone = false;
     }
     return { isDone };
@@ -147,7 +158,7 @@ export class NodeImages {
     { isMissingOnCoordinator, failures }: PendingImage,
     waitedMs: number,
   ): Promise<boolean> {
-    const { isInContact, fromPeers } = this.#input;
+    const { isCoordinatorConnected: isInContact, fetchFromPeers: fromPeers } = this.#input;
     const image = shortReference(reference);
     if (failures.length >= MAX_FAILED_LOADS) throw new EngineError("failed", `image ${image}: ${failures.at(-1)}`);
     if (!isMissingOnCoordinator && isInContact() && waitedMs < PEER_FALLBACK_DELAY_MS) return false;

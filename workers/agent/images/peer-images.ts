@@ -15,11 +15,14 @@ import type { Signer, Verifier } from "../../../src/ports/signer.ts";
 const SCOPE = "peer:images";
 const CHALLENGE_HEADER = "davit-challenge";
 const CHALLENGE_TIMEOUT_MS = 3_000;
-/** Long, because Docker's classic image store copies all layers before it sends the first byte. */
+/**
+ * Timeout without new data. It is long because Docker's classic image store copies all layers before it sends the first
+ * byte.
+ */
 const IDLE_TIMEOUT_MS = 300_000;
-/** Several challenges can be pending, because an agent fetches three images at a time. */
+/** Maximum number of pending challenges per peer. An agent fetches three images at a time. */
 const MAX_CHALLENGES_PER_PEER = 8;
-/** The challenge already prevents reuse of a token, but the token gets an expiry time anyway. */
+/** Lifetime of a token. The challenge already prevents reuse, so this is only an extra precaution. */
 const TOKEN_LIFETIME_SECONDS = 60;
 
 type Peer = Pick<MeshNode, "nodeId" | "name" | "meshAddress" | "agentKey">;
@@ -73,18 +76,18 @@ export class PeerImages {
     for (const peer of nodes().filter((node) => node.nodeId !== nodeId)) {
       try {
         await this.#fetchFrom(peer, reference, load);
-        return log.info("image taken from another node", { image: reference, peer: peer.name });
+        return log.info("fetched an image from another node", { image: reference, peer: peer.name });
       } catch (error) {
         errors.push(`${peer.name}: ${reasonOf(error)}`);
       }
     }
-    throw new Error(errors.join("; ") || "there are none");
+    throw new Error(errors.join("; ") || "there are no other nodes");
   }
 
   async #fetchFrom(peer: Peer, reference: string, load: LoadArchive): Promise<void> {
     const { clock, folder } = this.#input;
     // imported on demand, because few agents ever need these modules
-    const [{ readArchive }, { manifestDigest, writeArchive }, { withIdleTimeout: unlessSilent }] = await Promise.all([
+    const [{ readArchive }, { manifestDigest, writeArchive }, { withIdleTimeout }] = await Promise.all([
       import("../../../src/images/read-archive.ts"),
       import("../../../src/images/write-archive.ts"),
       import("../../../src/images/streams.ts"),
@@ -92,7 +95,7 @@ export class PeerImages {
     const abortController = new AbortController();
     try {
       const body = await this.#requestImage(peer, reference, abortController);
-      await using archive = await readArchive(unlessSilent(body, clock, IDLE_TIMEOUT_MS), folder);
+      await using archive = await readArchive(withIdleTimeout(body, clock, IDLE_TIMEOUT_MS), folder);
       const image = archive.images.find((candidate) => isDigestOf(reference, manifestDigest(candidate)));
       if (image === undefined) throw new Error("it has another image under this name");
       await load(writeArchive(reference, image, archive, 0));

@@ -15,16 +15,16 @@ const PUBLIC_PREFIX_BYTES = 12;
  * `wg` expects.
  */
 export function ensureMeshKey(path: string): string {
-  const existing = readKey(path);
-  if (existing !== undefined) return publicKeyOf(existing, path);
+  const existingKey = readKey(path);
+  if (existingKey !== undefined) return publicKeyOf(existingKey, path);
   const { privateKey } = generateKeyPairSync("x25519");
-  const generated = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
+  const generatedKey = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
   const file = openSync(`${path}.new`, "w", 0o600);
-  writeSync(file, `${generated}\n`);
+  writeSync(file, `${generatedKey}\n`);
   fsyncSync(file);
   closeSync(file);
   renameSync(`${path}.new`, path);
-  return publicKeyOf(generated, path);
+  return publicKeyOf(generatedKey, path);
 }
 
 function readKey(path: string): string | undefined {

@@ -1,6 +1,6 @@
 // Applies the routes on this node. It passes the newest view to each network controller in turn, repeats on every
-// change, and retries failures with backoff. The first stage sets up what containers need before they start. The second
-// stage (ingress) serves external clients, using the view that the first has processed. A slow or failing ingress
+// change, and retries failures with backoff. There are two stages. The base stage sets up what containers need before
+// they start. The ingress stage follows with the same view and serves external clients. A slow or failing ingress
 // therefore delays no container and no firewall rule. It does delay the report that the routes are applied, because it
 // may still route to a deregistered task.
 
@@ -15,7 +15,8 @@ import { tasksWithNetwork } from "./network-view.ts";
 
 const FIRST_RETRY_MS = 500;
 /**
- * The backoff limit is low, because the node may route to removed tasks until a retry succeeds, and a retry is cheap.
+ * Maximum retry delay. It is low because the node may route to removed tasks until a retry succeeds, and a retry is
+ * cheap.
  */
 const MAX_RETRY_MS = 4_000;
 /** Interval for reconciling without a change, because another program may have changed the host's rules. */
@@ -36,14 +37,14 @@ type NetworkDriverContext = {
   /** Called when one controller has applied a view, whether or not the others succeed. */
   readonly onControllerApplied: (controller: NetworkController, view: NetworkView) => void;
   /** Called when every controller has been given this input or a newer one, even if some failed. */
-  readonly onRound: (input: NetworkInput) => void;
+  readonly onPassFinished: (input: NetworkInput) => void;
 };
 
 class NetworkDriver {
   readonly #context: NetworkDriverContext;
   readonly #loop: Loop;
   #retryMs = FIRST_RETRY_MS;
-  #applied: DocumentVersion | undefined;
+  #appliedVersion: DocumentVersion | undefined;
   #readyTasks: ReadonlySet<TaskId> = new Set();
   readonly #problems = new Map<string, string>();
 
@@ -52,14 +53,14 @@ class NetworkDriver {
     this.#loop = new Loop({
       clock: context.clock,
       run: () => this.#run(),
-      onError: (error) => context.log.error("set up the network", { reason: reasonOf(error) }),
+      onError: (error) => context.log.error("cannot set up the network", { reason: reasonOf(error) }),
       retryMs: MAX_RETRY_MS,
     });
   }
 
   /** The newest version of the routes that this agent process has applied. */
-  get applied(): DocumentVersion | undefined {
-    return this.#applied;
+  get appliedVersion(): DocumentVersion | undefined {
+    return this.#appliedVersion;
   }
 
   /** Describes the current problems, or is undefined if there are none. */
@@ -71,11 +72,11 @@ class NetworkDriver {
 
   get state(): NetworkState {
     // Without controllers, tasks have nothing to wait for.
-    if (this.#context.controllers.length === 0) return { isInForceFor: () => true, reason: "" };
+    if (this.#context.controllers.length === 0) return { isConfiguredFor: () => true, reason: "" };
     const readyTasks = this.#readyTasks;
     const waitReason =
       this.#context.input() === undefined ? "its routes have not arrived from the coordinator yet" : "being set up";
-    return { isInForceFor: (taskId) => readyTasks.has(taskId), reason: this.problem ?? waitReason };
+    return { isConfiguredFor: (taskId) => readyTasks.has(taskId), reason: this.problem ?? waitReason };
   }
 
   /** Requests a reconcile. Calls made before it starts are merged into one. */
@@ -83,8 +84,8 @@ class NetworkDriver {
     if (this.#context.controllers.length === 0) {
       const input = this.#context.input();
       if (input === undefined) return;
-      this.#applied = input.version;
-      this.#context.onRound(input);
+      this.#appliedVersion = input.version;
+      this.#context.onPassFinished(input);
       return;
     }
     this.#loop.wake();
@@ -98,7 +99,7 @@ class NetworkDriver {
     const input = this.#context.input();
     if (input !== undefined) {
       if (await this.#applyAll(input)) this.#markApplied(input);
-      this.#context.onRound(input);
+      this.#context.onPassFinished(input);
     }
     // Problems that a controller reports after a successful apply are also retried with backoff.
     const isHealthy = this.#problems.size === 0;
@@ -108,11 +109,11 @@ class NetworkDriver {
   }
 
   /** Runs every controller. Returns true if all of them applied this view or a newer one. */
-  async #applyAll(first: NetworkInput): Promise<boolean> {
+  async #applyAll(initialInput: NetworkInput): Promise<boolean> {
     let areAllApplied = true;
     for (const controller of this.#context.controllers) {
       if (this.#loop.isStopped) return false;
-      const { view } = this.#context.input() ?? first;
+      const { view } = this.#context.input() ?? initialInput;
       areAllApplied = (await this.#apply(controller, view)) && areAllApplied;
     }
     return areAllApplied;
@@ -148,7 +149,7 @@ class NetworkDriver {
   }
 
   #markApplied({ view, version }: NetworkInput): void {
-    this.#applied = version;
+    this.#appliedVersion = version;
     this.#readyTasks = tasksWithNetwork(view);
     this.#context.onChange();
   }
@@ -160,8 +161,8 @@ export class NetworkStages {
   /** The input for the ingress stage. */
   #ingressInput: NetworkInput | undefined;
 
-  constructor(context: Omit<NetworkDriverContext, "onRound">) {
-    const isIngress = ({ isForCallers }: NetworkController): boolean => isForCallers === true;
+  constructor(context: Omit<NetworkDriverContext, "onPassFinished">) {
+    const isIngress = ({ isExternalOnly }: NetworkController): boolean => isExternalOnly === true;
     const ingress = context.controllers.filter(isIngress);
     this.#ingressStage =
       ingress.length === 0
@@ -170,20 +171,20 @@ export class NetworkStages {
             ...context,
             controllers: ingress,
             input: () => this.#ingressInput,
-            onRound: () => undefined,
+            onPassFinished: () => undefined,
           });
     this.#baseStage = new NetworkDriver({
       ...context,
       controllers: context.controllers.filter((controller) => !isIngress(controller)),
-      onRound: (input) => this.#startIngressStage(input),
+      onPassFinished: (input) => this.#startIngressStage(input),
     });
   }
 
   /** The newest version of the routes that both stages of this agent process have applied. */
-  get applied(): DocumentVersion | undefined {
-    const base = this.#baseStage.applied;
+  get appliedVersion(): DocumentVersion | undefined {
+    const base = this.#baseStage.appliedVersion;
     if (this.#ingressStage === undefined || base === undefined) return base;
-    const ingress = this.#ingressStage.applied;
+    const ingress = this.#ingressStage.appliedVersion;
     return ingress !== undefined && compareDocumentVersions(ingress, base) > 0 ? base : ingress;
   }
 

@@ -71,8 +71,8 @@ export function endpointsOf(routes: Routes["sections"]): readonly Endpoint[] {
 }
 
 /**
- * Returns the view with each endpoint's state replaced by `stateOf`, which adds local knowledge such as peers' health
- * reports.
+ * Returns the view with each endpoint's state (`standing`) replaced by the result of `stateOf`. That function adds
+ * local knowledge, such as peers' health reports.
  */
 export function withEndpointStates(view: NetworkView, stateOf: (endpoint: Endpoint) => EndpointState): NetworkView {
   const services = view.services.map((service) => ({
@@ -87,7 +87,9 @@ export function withEndpointStates(view: NetworkView, stateOf: (endpoint: Endpoi
  * do not use davit's network.
  */
 export function tasksWithNetwork(view: NetworkView): ReadonlySet<TaskId> {
-  const listed = new Set(view.services.flatMap(({ endpoints }) => endpoints.map(({ taskId }) => taskId)));
-  const ready = view.tasks.filter((task) => task.container.networkMode !== undefined || listed.has(task.taskId));
-  return new Set(ready.map((task) => task.taskId));
+  const endpointTaskIds = new Set(view.services.flatMap(({ endpoints }) => endpoints.map(({ taskId }) => taskId)));
+  const readyTasks = view.tasks.filter(
+    (task) => task.container.networkMode !== undefined || endpointTaskIds.has(task.taskId),
+  );
+  return new Set(readyTasks.map((task) => task.taskId));
 }

@@ -43,7 +43,7 @@ export const runOnHost: HostCommand = ([program = "", ...args], options = {}) =>
       // close.
       child.stdout.destroy();
       child.stderr.destroy();
-      resolve({ exitCode: 124, stdout: output.stdout, stderr: `no end within ${timeoutMs / 1_000} s` });
+      resolve({ exitCode: 124, stdout: output.stdout, stderr: `timed out after ${timeoutMs / 1_000} s` });
     }, timeoutMs);
     child.on("error", (error) => {
       clearTimeout(timer);
@@ -71,7 +71,7 @@ async function writeInput(stdin: Writable, input: AsyncIterable<Uint8Array>): Pr
 
 /**
  * Runs a command and returns its standard output. Rejects with `unavailable` and the program's output unless it exits
- * with 0. `action` starts the error message, such as "make the mesh".
+ * with 0. `action` starts the error message, such as "set up the mesh".
  */
 export async function mustRun(
   run: HostCommand,

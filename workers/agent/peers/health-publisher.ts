@@ -1,5 +1,6 @@
-// Sends this node's ready tasks to the other agents. It keeps one stream to each peer and reconnects when it closes or
-// stops responding. The full list is sent immediately on a change, and also at every interval.
+// Sends this node's ready tasks to the other agents. It keeps one stream to each peer and reconnects when the stream
+// closes or stops responding. The full list is sent immediately on a change, and also at every interval. In the
+// protocol, a "speak" frame authenticates this node, and "heard" is the peer's acknowledgement.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -11,7 +12,7 @@ import type { PeerStream } from "../../../src/ports/peer-links.ts";
 
 const FIRST_RECONNECT_MS = 200;
 const MAX_RECONNECT_MS = 2_000;
-/** The minimum time between reports, so that a burst of changes causes only a few. */
+/** The minimum time between reports, so that a burst of changes causes only a few reports. */
 const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many intervals without a response. */
 const TIMEOUT_INTERVALS = 6;
@@ -22,12 +23,12 @@ export type HealthPublisherContext = {
   /** The time between two periodic reports. */
   readonly intervalMs: number;
   /** Returns a random number between 0 and 1, for jitter. */
-  readonly fraction: () => number;
+  readonly randomFraction: () => number;
   readonly dial: (address: string) => Promise<PeerStream>;
   /** Returns the signed token that answers a peer's challenge. */
   readonly sign: (to: NodeId, challenge: string) => Promise<string>;
   /** Returns the ids of the ready tasks, or undefined while they are unknown. */
-  readonly ready: () => readonly string[] | undefined;
+  readonly readyTaskIds: () => readonly string[] | undefined;
 };
 
 export class HealthPublisher {
@@ -97,7 +98,7 @@ class PeerConnection {
   #isStopped = false;
   #lastResponseMs = 0;
   /** The number of reports that the peer has not acknowledged yet. */
-  #unacknowledged = 0;
+  #unacknowledgedCount = 0;
   #reconnectDelayMs = FIRST_RECONNECT_MS;
   #reconnectTimer: Timer | undefined;
 
@@ -110,10 +111,10 @@ class PeerConnection {
     const { dial, clock } = this.#context;
     dial(this.#peer.meshAddress).then(
       (stream) => {
-        if (this.#isStopped) return stream.close("the agent stops");
+        if (this.#isStopped) return stream.close("the agent is stopping");
         this.#stream = stream;
         this.#isAuthenticated = false;
-        this.#unacknowledged = 0;
+        this.#unacknowledgedCount = 0;
         this.#lastResponseMs = clock.bootMs();
         stream.onClose((reason) => this.#handleClose(stream, reason));
         stream.onFrame((frame) => this.#handleFrame(stream, frame));
@@ -123,26 +124,26 @@ class PeerConnection {
   }
 
   publish(): void {
-    const { ready, clock, intervalMs } = this.#context;
+    const { readyTaskIds: ready, clock, intervalMs } = this.#context;
     const stream = this.#stream;
     if (stream === undefined) return;
     if (clock.bootMs() - this.#lastResponseMs > intervalMs * TIMEOUT_INTERVALS)
       return stream.close("the peer does not answer");
     const tasks = this.#isAuthenticated ? ready() : undefined;
     if (tasks === undefined) return;
-    this.#unacknowledged += 1;
+    this.#unacknowledgedCount += 1;
     stream.send({ type: "ready", tasks });
   }
 
   /** Also true while there is no stream to the peer. */
   get isAcknowledged(): boolean {
-    return this.#stream === undefined || this.#unacknowledged === 0;
+    return this.#stream === undefined || this.#unacknowledgedCount === 0;
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#reconnectTimer?.cancel();
-    this.#stream?.close("the agent stops");
+    this.#stream?.close("the agent is stopping");
   }
 
   #handleFrame(stream: PeerStream, frame: { readonly type: string }): void {
@@ -151,7 +152,7 @@ class PeerConnection {
     if (frame.type === "heard") {
       this.#reconnectDelayMs = FIRST_RECONNECT_MS;
       if (this.#isAuthenticated) {
-        this.#unacknowledged -= 1;
+        this.#unacknowledgedCount -= 1;
         return;
       }
       this.#isAuthenticated = true;
@@ -175,7 +176,7 @@ class PeerConnection {
 
   #scheduleReconnect(reason: string): void {
     if (this.#isStopped) return;
-    const { log, clock, fraction } = this.#context;
+    const { log, clock, randomFraction: fraction } = this.#context;
     log.debug("no stream to a peer", { peer: this.#peer.name, reason });
     this.#reconnectTimer = clock.after(this.#reconnectDelayMs * (0.5 + fraction() / 2), () => this.open());
     this.#reconnectDelayMs = Math.min(this.#reconnectDelayMs * 2, MAX_RECONNECT_MS);

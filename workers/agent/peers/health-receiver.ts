@@ -1,6 +1,6 @@
-// Receives task readiness reports from other agents. A peer must authenticate as its node, and only one message format
-// is accepted. Streams, message sizes and rates are limited, so a compromised peer can do little more than send false
-// reports about its own tasks.
+// Receives task readiness reports from other agents. A peer must authenticate as its node with a "speak" frame, and
+// each accepted frame is acknowledged with "heard". Only one report format is accepted. Streams, message sizes and
+// rates are limited, so a compromised peer can do little more than send false reports about its own tasks.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -12,7 +12,7 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
 import type { Verifier } from "../../../src/ports/signer.ts";
 
-/** Allows one stream in use, one that replaces it, and two that are half closed. */
+/** Maximum number of streams per peer: one in use, one that replaces it, and two that are half closed. */
 const MAX_STREAMS_PER_PEER = 4;
 const AUTH_TIMEOUT_MS = 5_000;
 /** The limit on reports per stream and second. A davit agent sends at most 22. */
@@ -65,9 +65,9 @@ export class HealthReceiver {
   }
 
   #activate(nodeId: NodeId, stream: PeerStream): void {
-    const previous = this.#activeStreams.get(nodeId);
+    const previousStream = this.#activeStreams.get(nodeId);
     this.#activeStreams.set(nodeId, stream);
-    if (previous !== stream) previous?.close("a newer stream took its place");
+    if (previousStream !== stream) previousStream?.close("replaced by a newer stream");
   }
 }
 
@@ -78,7 +78,7 @@ class IncomingStream {
   readonly #stream: PeerStream;
   readonly #events: { readonly onAuthenticated: () => void; readonly onClosed: () => void };
   readonly #nonce: string;
-  #state: "unproved" | "proving" | "proved" | "ended" = "unproved";
+  #state: "unauthenticated" | "authenticating" | "authenticated" | "closed" = "unauthenticated";
   #reportCount = 0;
   #windowStartMs = 0;
 
@@ -97,10 +97,10 @@ class IncomingStream {
 
   start(): void {
     const timer = this.#context.clock.after(AUTH_TIMEOUT_MS, () => {
-      if (this.#state !== "proved") this.#disconnect("no proof in time");
+      if (this.#state !== "authenticated") this.#disconnect("authentication timed out");
     });
     this.#stream.onClose(() => {
-      this.#state = "ended";
+      this.#state = "closed";
       timer.cancel();
       this.#events.onClosed();
     });
@@ -109,15 +109,15 @@ class IncomingStream {
   }
 
   #handleFrame(frame: { readonly type: string }): void {
-    if (this.#state === "ended") return;
-    if (this.#state === "unproved" && frame.type === "speak") {
-      this.#state = "proving";
+    if (this.#state === "closed") return;
+    if (this.#state === "unauthenticated" && frame.type === "speak") {
+      this.#state = "authenticating";
       this.#authenticate(readTextField(frame, "token") ?? "").catch((error: unknown) =>
         this.#disconnect(reasonOf(error)),
       );
       return;
     }
-    const tasks = this.#state === "proved" ? parseReadyTasks(frame) : undefined;
+    const tasks = this.#state === "authenticated" ? parseReadyTasks(frame) : undefined;
     if (tasks === undefined) return this.#disconnect(`unknown message: ${JSON.stringify(frame.type).slice(0, 40)}`);
     if (this.#exceedsRateLimit()) return this.#disconnect("too many messages");
     this.#context.onReport(this.#peer.nodeId, tasks);
@@ -130,11 +130,11 @@ class IncomingStream {
     if (agentKey === undefined) throw new Error("its key is not in the routes");
     const claims = await verifierOf(agentKey).verify(token);
     checkClaims(claims, { audience: nodeId, issuer: peerId, scope: PEER_SCOPE, challenge: this.#nonce });
-    if (this.#state !== "proving") return;
+    if (this.#state !== "authenticating") return;
     // The peer may have left the cluster, or rejoined with another key, while its token was being verified.
     const isStillPeer = this.#context.peers().some((node) => node.nodeId === peerId && node.agentKey === agentKey);
     if (!isStillPeer) throw new Error("not a peer any more");
-    this.#state = "proved";
+    this.#state = "authenticated";
     this.#events.onAuthenticated();
     this.#stream.send({ type: "heard" });
   }
@@ -150,8 +150,8 @@ class IncomingStream {
   }
 
   #disconnect(reason: string): void {
-    if (this.#state === "ended") return;
-    this.#context.log.warn("peer cut", { peer: this.#peer.name, reason });
+    if (this.#state === "closed") return;
+    this.#context.log.warn("disconnected a peer", { peer: this.#peer.name, reason });
     this.#stream.close(reason);
   }
 }

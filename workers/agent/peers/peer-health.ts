@@ -1,6 +1,6 @@
 // Tracks each peer's last report of its ready tasks, and probe results for the endpoints of silent peers. From these it
-// derives whether an endpoint is ready. It can override the readiness of endpoints that the routes list, but never adds
-// one. Does no I/O; times are milliseconds since this node's boot.
+// derives whether an endpoint is ready. It can override the readiness of the endpoints in the routes, but never adds an
+// endpoint. Does no I/O; times are milliseconds since this node's boot.
 
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts";
@@ -11,8 +11,8 @@ import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts"
  */
 const SILENCE_INTERVALS = 2.5;
 /**
- * How long a silent peer's report that a task is not ready stays valid while the coordinator is connected and can
- * provide newer state.
+ * How long a silent peer's last report can keep a task marked as not ready. The limit applies only while the
+ * coordinator is connected and can provide newer state.
  */
 export const STALE_REPORT_TTL_MS = 10_000;
 /** This many failed probes in a row mark an endpoint as unreachable. */
@@ -34,9 +34,11 @@ export class PeerHealth {
 
   /** Records a peer's report. Returns true if it differs from the previous one or ends a silence. */
   recordReport(nodeId: NodeId, tasks: ReadonlySet<string>, nowMs: number): boolean {
-    const previous = this.#reports.get(nodeId);
+    const previousReport = this.#reports.get(nodeId);
     const hasChanged =
-      !this.isLive(nodeId, nowMs) || previous === undefined || previous.tasks.symmetricDifference(tasks).size > 0;
+      !this.isLive(nodeId, nowMs) ||
+      previousReport === undefined ||
+      previousReport.tasks.symmetricDifference(tasks).size > 0;
     this.#reports.set(nodeId, { tasks, receivedAtMs: nowMs });
     return hasChanged;
   }
@@ -60,9 +62,9 @@ export class PeerHealth {
   }
 
   /** Records the result of a probe. Returns true if the endpoint's reachability changed. */
-  recordProbe(address: string, answered: boolean): boolean {
+  recordProbe(address: string, isReachable: boolean): boolean {
     const wasUnreachable = this.isUnreachable(address);
-    if (answered) this.#failures.delete(address);
+    if (isReachable) this.#failures.delete(address);
     else this.#failures.set(address, Math.min(FAILURE_THRESHOLD, (this.#failures.get(address) ?? 0) + 1));
     return this.isUnreachable(address) !== wasUnreachable;
   }
@@ -77,15 +79,15 @@ export class PeerHealth {
   }
 
   /**
-   * Returns an endpoint's state from the routes, reports and probes. `hasLease` means that this node is in contact with
-   * a coordinator.
+   * Returns an endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining). It combines the state in the
+   * routes (`standing`) with reports and probes. `hasLease` means that this node is in contact with a coordinator.
    */
   stateOf(endpoint: Endpoint, nowMs: number, hasLease: boolean): EndpointState {
-    const { standing, nodeId, taskId, address } = endpoint;
-    if (standing === "out") return "out";
+    const { standing: routedState, nodeId, taskId, address } = endpoint;
+    if (routedState === "out") return "out";
     const report = this.#reports.get(nodeId);
     if (report !== undefined && this.isLive(nodeId, nowMs)) return report.tasks.has(taskId) ? "in" : "waiting";
-    if (standing === "waiting" || this.isUnreachable(address)) return "waiting";
+    if (routedState === "waiting" || this.isUnreachable(address)) return "waiting";
     const isReportValid = report !== undefined && (!hasLease || nowMs - report.receivedAtMs < STALE_REPORT_TTL_MS);
     return isReportValid && !report.tasks.has(taskId) ? "waiting" : "in";
   }

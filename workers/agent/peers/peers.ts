@@ -1,6 +1,6 @@
 // Exchanges task readiness directly with the other agents, in addition to the coordinator's routes. It receives and
-// sends reports, and probes the endpoints of silent peers. It decides whether each endpoint gets new connections, and
-// calls `onChange` when that may have changed.
+// sends reports, and probes the endpoints of silent peers. From these it derives each endpoint's state: "in" (ready),
+// "waiting" (not ready) or "out" (draining). An endpoint's `standing` field is its state according to the routes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -20,7 +20,8 @@ const ACK_POLL_MS = 50;
 /** The limit on concurrent probes. */
 const MAX_CONCURRENT_PROBES = 64;
 /**
- * The lifetime of an agent's token. The challenge already proves that it is fresh, but it has an expiry time anyway.
+ * The lifetime of an agent's token. The challenge already proves that the token is fresh, so this is only an extra
+ * precaution.
  */
 const TOKEN_LIFETIME_SECONDS = 60;
 
@@ -38,10 +39,10 @@ export type PeersContext = PeerDeps & {
   readonly log: Log;
   readonly signer: Signer;
   readonly newNonce: () => string;
-  readonly fraction: () => number;
+  readonly randomFraction: () => number;
   readonly hasLease: () => boolean;
   /** Returns the ids of this node's ready tasks, or undefined while they are unknown. */
-  readonly ready: () => ReadonlySet<string> | undefined;
+  readonly readyTaskIds: () => ReadonlySet<string> | undefined;
   /** Returns the endpoints in the current routes. */
   readonly endpoints: () => readonly Endpoint[];
   /** Called when an endpoint's state has changed. */
@@ -58,13 +59,23 @@ export class Peers {
   #timer: Timer | undefined;
   #isStopped = false;
   readonly #probing = new Set<string>();
-  /** The ids of the tasks whose state differs from the routes, as of the last comparison, joined by commas. */
+  /** The IDs of the tasks whose state differed from the routes at the last comparison, joined by commas. */
   #overriddenTasks = "";
   /** Where the next round of probes starts, if there are more endpoints than can be probed at once. */
   #probeOffset = 0;
 
   constructor(context: PeersContext) {
-    const { nodeId, clock, log, verifierOf, newNonce, links, signer, ready, fraction } = context;
+    const {
+      nodeId,
+      clock,
+      log,
+      verifierOf,
+      newNonce,
+      links,
+      signer,
+      readyTaskIds: ready,
+      randomFraction: fraction,
+    } = context;
     this.#context = context;
     this.#intervalMs = context.intervalMs ?? PEER_INTERVAL_MS;
     this.#health = new PeerHealth(this.#intervalMs);
@@ -84,10 +95,10 @@ export class Peers {
       clock,
       log,
       intervalMs: this.#intervalMs,
-      fraction,
+      randomFraction: fraction,
       dial: (address) => links.dial(address),
       sign: (to, challenge) => signer.sign(claimsFor(nodeId, to, challenge, clock.nowMs())),
-      ready: () => {
+      readyTaskIds: () => {
         const tasks = ready();
         return tasks === undefined ? undefined : [...tasks];
       },
@@ -140,7 +151,7 @@ export class Peers {
 
   /** Returns an endpoint's state, which decides whether it gets new connections from this node. */
   stateOf(endpoint: Endpoint): EndpointState {
-    const { clock, hasLease, nodeId, ready } = this.#context;
+    const { clock, hasLease, nodeId, readyTaskIds: ready } = this.#context;
     if (endpoint.nodeId === nodeId) {
       const readyTasks = endpoint.standing === "out" ? undefined : ready();
       return readyTasks === undefined ? endpoint.standing : readyTasks.has(endpoint.taskId) ? "in" : "waiting";
@@ -172,46 +183,46 @@ export class Peers {
   #probeSilentPeers(): void {
     const { clock, endpoints } = this.#context;
     const nowMs = clock.bootMs();
-    const silent = new Set(
+    const silentPeers = new Set(
       this.#peers().flatMap((peer) => (this.#health.isSilent(peer.nodeId, nowMs) ? [peer.nodeId] : [])),
     );
     const candidates =
-      silent.size === 0
+      silentPeers.size === 0
         ? []
-        : endpoints().filter((endpoint) => endpoint.standing === "in" && silent.has(endpoint.nodeId));
+        : endpoints().filter((endpoint) => endpoint.standing === "in" && silentPeers.has(endpoint.nodeId));
     this.#health.retainProbes(new Set(candidates.map(({ address }) => address)));
-    const first = candidates.length === 0 ? 0 : this.#probeOffset % candidates.length;
-    const batch = [...candidates.slice(first), ...candidates.slice(0, first)].slice(
+    const startIndex = candidates.length === 0 ? 0 : this.#probeOffset % candidates.length;
+    const batch = [...candidates.slice(startIndex), ...candidates.slice(0, startIndex)].slice(
       0,
       MAX_CONCURRENT_PROBES - this.#probing.size,
     );
-    this.#probeOffset = first + batch.length;
+    this.#probeOffset = startIndex + batch.length;
     for (const { address } of batch) this.#probe(address);
     // Reports expire, so states can change without any event.
-    if (silent.size > 0 || this.#overriddenTasks !== "") this.#notifyIfChanged();
+    if (silentPeers.size > 0 || this.#overriddenTasks !== "") this.#notifyIfChanged();
   }
 
   #probe(address: string): void {
     if (this.#probing.has(address)) return;
     this.#probing.add(address);
     this.#isReachable(address)
-      .then((answered) => {
+      .then((isReachable) => {
         this.#probing.delete(address);
-        if (this.#health.recordProbe(address, answered)) this.#notifyIfChanged();
+        if (this.#health.recordProbe(address, isReachable)) this.#notifyIfChanged();
         return undefined;
       })
-      .catch((error: unknown) => this.#context.log.error("cannot judge an endpoint", { reason: reasonOf(error) }));
+      .catch((error: unknown) => this.#context.log.error("cannot probe an endpoint", { reason: reasonOf(error) }));
   }
 
   #isReachable(address: string): Promise<boolean> {
-    return this.#context.links.answers(address).catch(() => false);
+    return this.#context.links.isReachable(address).catch(() => false);
   }
 
   #notifyIfChanged(): void {
     if (this.#isStopped) return;
-    const previous = this.#overriddenTasks;
+    const previousOverrides = this.#overriddenTasks;
     this.routesChanged();
-    if (this.#overriddenTasks !== previous) this.#context.onChange();
+    if (this.#overriddenTasks !== previousOverrides) this.#context.onChange();
   }
 }
 

@@ -16,18 +16,18 @@ const PROBE_PORT = 9;
 const MAX_STREAMS = 1_024;
 
 type SocketHandler = {
-  opened(socket: Socket<SocketHandler | undefined>): void;
+  onOpened(socket: Socket<SocketHandler | undefined>): void;
   receive(bytes: Uint8Array): void;
   drain(): void;
-  ended(reason: string): void;
+  onEnded(reason: string): void;
 };
 
 const HANDLERS = {
   data: (socket: Socket<SocketHandler | undefined>, bytes: Uint8Array) => socket.data?.receive(bytes),
   drain: (socket: Socket<SocketHandler | undefined>) => socket.data?.drain(),
-  close: (socket: Socket<SocketHandler | undefined>) => socket.data?.ended("the connection ended"),
-  end: (socket: Socket<SocketHandler | undefined>) => socket.data?.ended("the peer ended the connection"),
-  error: (socket: Socket<SocketHandler | undefined>, error: Error) => socket.data?.ended(error.message),
+  close: (socket: Socket<SocketHandler | undefined>) => socket.data?.onEnded("the connection ended"),
+  end: (socket: Socket<SocketHandler | undefined>) => socket.data?.onEnded("the peer ended the connection"),
+  error: (socket: Socket<SocketHandler | undefined>, error: Error) => socket.data?.onEnded(error.message),
 };
 
 /**
@@ -52,11 +52,11 @@ export class TcpLinks implements PeerLinks {
       hostname: address,
       port: this.#port,
       data: stream,
-      socket: { ...HANDLERS, open: (socket) => stream.opened(socket) },
+      socket: { ...HANDLERS, open: (socket) => stream.onOpened(socket) },
     });
     const { promise: timeout, reject } = Promise.withResolvers<never>();
     const timer = setTimeout(() => {
-      stream.close("too late");
+      stream.close("connection timed out");
       reject(new Error(`no connection to ${address} within ${DIAL_TIMEOUT_MS} ms`));
     }, DIAL_TIMEOUT_MS);
     try {
@@ -83,7 +83,7 @@ export class TcpLinks implements PeerLinks {
             return;
           }
           const stream = new TcpStream();
-          stream.opened(socket);
+          stream.onOpened(socket);
           socket.data = stream;
           accept(stream, socket.remoteAddress);
         },
@@ -96,7 +96,8 @@ export class TcpLinks implements PeerLinks {
     this.#address = address;
   }
 
-  answers(address: string): Promise<boolean> {
+  /** Probes an address and resolves with true if it is reachable. */
+  isReachable(address: string): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const socket = connect({ host: address, port: this.#probePort });
     socket.setTimeout(PROBE_TIMEOUT_MS, () => resolve(false));
@@ -121,17 +122,17 @@ class TcpStream implements PeerStream, SocketHandler {
   #onClose: ((reason: string) => void) | undefined;
   #closeReason: string | undefined;
 
-  opened(socket: Socket<SocketHandler | undefined>): void {
+  onOpened(socket: Socket<SocketHandler | undefined>): void {
     this.#socket = socket;
     if (this.#closeReason !== undefined) socket.terminate();
   }
 
   send(frame: PeerFrame): void {
     if (this.#closeReason !== undefined) return;
-    // Every report is a full list, so the buffer needs room for only a few. A peer that lets more pile up is
+    // Every report is a full list, so the buffer needs room for only a few reports. If more pile up, the peer is
     // disconnected.
     this.#writeBuffer = Buffer.concat([this.#writeBuffer, Buffer.from(`${JSON.stringify(frame)}\n`)]);
-    if (this.#writeBuffer.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer does not read");
+    if (this.#writeBuffer.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer is not reading");
     this.drain();
   }
 
@@ -163,10 +164,10 @@ class TcpStream implements PeerStream, SocketHandler {
 
   close(reason: string): void {
     this.#socket?.terminate();
-    this.ended(reason);
+    this.onEnded(reason);
   }
 
-  ended(reason: string): void {
+  onEnded(reason: string): void {
     if (this.#closeReason !== undefined) return;
     this.#closeReason = reason;
     this.#pendingFrames = [];

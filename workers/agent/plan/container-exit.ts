@@ -36,7 +36,7 @@ export function endAttemptOnExit(
   }
   const rebooted = run.bootId !== input.bootId;
   const isExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
-  if (exitCode === 0 && (assignment.isJob || !(rebooted || container.endedUnseen === true))) {
+  if (exitCode === 0 && (assignment.isJob || !(rebooted || container.isExitUnobserved === true))) {
     return endAttempt(
       run,
       assignment,
@@ -49,7 +49,7 @@ export function endAttemptOnExit(
       input.nowMs,
     );
   }
-  if (isExternalStop && (rebooted || container.endedUnseen === true)) {
+  if (isExternalStop && (rebooted || container.isExitUnobserved === true)) {
     const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
     return endAttempt(run, assignment, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
   }

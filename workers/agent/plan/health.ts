@@ -6,8 +6,8 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
- * Listen probes are cheap. They run often at first, then once a second, until the task listens or its time limit has
- * passed (tasks/probe-listening.ts).
+ * The timing of listen probes. They are cheap, so they run often at first and then once a second, until the task
+ * listens or its time limit has passed (tasks/probe-listening.ts).
  */
 const LISTEN_CHECK = {
   intervalMs: 1_000,
@@ -47,7 +47,11 @@ function agentCheckOf(assignment: TaskAssignment, container: ObservedContainer):
   return probe === undefined ? undefined : { ...LISTEN_CHECK, probe };
 }
 
-/** Returns undefined if the container has a real health check, or if it has no known ports. */
+/**
+ * Returns the probe that checks whether the container listens. `awaits` holds the task's ports: `called` are the
+ * published or routed ports, and `declared` the merely declared ports. Returns undefined if the container has a real
+ * health check, or if it has no known ports.
+ */
 function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): ListenProbe | undefined {
   const { pid, engineHealth, declaredPorts = [] } = container;
   if (awaits === undefined || engineHealth !== undefined || pid === undefined) return undefined;
@@ -58,12 +62,12 @@ function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): 
 
 type Health =
   /**
-   * `warning` describes a problem for the user, although the task receives connections. The kind `open` means that the
-   * result is still pending.
+   * `warning` describes a problem for the user, although the task receives connections. `answer` is the output of the
+   * failed probe.
    */
-  | { readonly kind: "good"; readonly warning?: string }
-  | { readonly kind: "bad"; readonly answer: string }
-  | { readonly kind: "open"; readonly reason?: string; readonly wakeAtMs?: number };
+  | { readonly kind: "healthy"; readonly warning?: string }
+  | { readonly kind: "unhealthy"; readonly answer: string }
+  | { readonly kind: "pending"; readonly reason?: string; readonly wakeAtMs?: number };
 
 /**
  * Returns the container's health. A task without a health check is healthy when it listens. If it has no known ports,
@@ -77,16 +81,16 @@ export function evaluateHealth(
 ): Health {
   if (isAgentProbe(assignment)) {
     const verdict = input.verdicts.get(container.id);
-    if (verdict === undefined) return { kind: "open" };
-    return verdict.healthy ? { kind: "good" } : { kind: "bad", answer: verdict.answer };
+    if (verdict === undefined) return { kind: "pending" };
+    return verdict.healthy ? { kind: "healthy" } : { kind: "unhealthy", answer: verdict.answer };
   }
   const { kind } = assignment.health.probe;
   if (kind !== "image" && kind !== "none")
-    return { kind: "open", reason: `this node's agent does not know ${kind} health checks: run davit upgrade` };
+    return { kind: "pending", reason: `this node's agent does not know ${kind} health checks: run davit upgrade` };
   const engineHealth = kind === "image" ? container.engineHealth : undefined;
   if (engineHealth !== undefined) {
-    if (engineHealth.status === "starting") return { kind: "open" };
-    return engineHealth.status === "healthy" ? { kind: "good" } : { kind: "bad", answer: engineHealth.answer };
+    if (engineHealth.status === "starting") return { kind: "pending" };
+    return engineHealth.status === "healthy" ? { kind: "healthy" } : { kind: "unhealthy", answer: engineHealth.answer };
   }
   const probe = listenProbe(assignment, container);
   return probe === undefined
@@ -103,20 +107,20 @@ function healthFromListening(
 ): Health {
   const verdict = verdicts.get(id);
   if (verdict !== undefined)
-    return verdict.answer === "" ? { kind: "good" } : { kind: "good", warning: verdict.answer };
-  // A restarted agent probes tasks again that were already ready.
-  if (run.status.healthy === true) return { kind: "open" };
-  return { kind: "open", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}` };
+    return verdict.answer === "" ? { kind: "healthy" } : { kind: "healthy", warning: verdict.answer };
+  // After an agent restart, a task that was already ready is probed again. It needs no wait reason.
+  if (run.status.healthy === true) return { kind: "pending" };
+  return { kind: "pending", reason: `waits until it listens on ${formatPorts(awaitedPorts(probe))}` };
 }
 
 function healthFromUptime(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Health {
   const readyAtMs = (run.status.startedAtMs ?? input.nowMs) + assignment.settleMs;
   // If the wall clock was set back, the task must not stay pending for long.
-  if (input.nowMs >= readyAtMs || readyAtMs > input.nowMs + assignment.settleMs) return { kind: "good" };
-  return { kind: "open", wakeAtMs: readyAtMs };
+  if (input.nowMs >= readyAtMs || readyAtMs > input.nowMs + assignment.settleMs) return { kind: "healthy" };
+  return { kind: "pending", wakeAtMs: readyAtMs };
 }
 
-/** Returns the ports to wait for: the published or routed ones, or the declared ones if there are none. */
+/** Returns the ports to wait for: the published or routed ports (`called`), or the declared ports if there are none. */
 export function awaitedPorts({ called, declared }: ListenProbe): readonly number[] {
   return called.length > 0 ? called : declared;
 }
@@ -128,8 +132,8 @@ export function formatPorts(ports: readonly number[]): string {
 }
 
 /**
- * Returns whether the agent runs the health check itself. Docker runs the image's check, and a kind that is too new for
- * this agent does not run at all.
+ * Returns whether the agent runs the health check itself. Docker runs the image's own check. If a kind of check is too
+ * new for this agent, it does not run at all.
  */
 function isAgentProbe({ health }: TaskAssignment): boolean {
   const { kind } = health.probe;

@@ -38,7 +38,8 @@ export function applyOutcome(
   // The container was removed between create and start. The next planning pass detects that.
   if (operation.kind === "start" && outcome.fault === "not_found" && /no such container/i.test(outcome.reason))
     return run;
-  // The container may be running, so a new attempt could result in two. It is inspected before the start is retried.
+  // The container may be running, so a new attempt could leave two containers running. It is inspected before the start
+  // is retried.
   if (operation.kind === "start" && outcome.fault === "timeout")
     return advance(run, "starting", context.nowMs, { reason: outcome.reason });
   const reason = startFailureReason(outcome.fault, outcome.reason, assignment, context.nodeName, context.portOwner);
@@ -50,15 +51,15 @@ export function applyOutcome(
  * used.
  */
 export function imageAfterFailure(
-  previous: ImageFact | undefined,
+  previousFact: ImageFact | undefined,
   image: string,
   outcome: Extract<Outcome, { ok: false }>,
   nodeName: string,
   nowMs: number,
 ): ImageFact | undefined {
   if (outcome.fault === "unreachable") return undefined;
-  if (previous?.kind === "present" && (outcome.fault === "registry_unreachable" || outcome.fault === "timeout"))
-    return { ...previous, pulledAtMs: nowMs };
+  if (previousFact?.kind === "present" && (outcome.fault === "registry_unreachable" || outcome.fault === "timeout"))
+    return { ...previousFact, pulledAtMs: nowMs };
   return { kind: "failed", reason: pullFailureReason(image, outcome, nodeName), atMs: nowMs };
 }
 

@@ -5,7 +5,9 @@ import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
 import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
-/** Plans every assigned task, and the removal of this cluster's containers that belong to no assigned task. */
+/**
+ * Plans every assigned task. Also plans the removal of this cluster's containers if their task is no longer assigned.
+ */
 export function planAgent(input: PlanInput): AgentPlan {
   const byTask = groupByTask(input);
   const operations = new Map<string, Operation>();
@@ -23,7 +25,7 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (!plan.settled) unsettled.add(taskId);
     // Two tasks can need the same image or volume, so operations are deduplicated by subject.
     for (const operation of plan.operations)
-      if (!input.busy.has(operation.subject)) operations.set(operation.subject, operation);
+      if (!input.busySubjects.has(operation.subject)) operations.set(operation.subject, operation);
     wakeAtMs = Math.min(wakeAtMs, plan.wakeAtMs ?? Infinity);
   }
   return {

@@ -10,12 +10,12 @@ import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } 
  * arrive within this time, even on a slow link or a busy host.
  */
 const IN_FLIGHT_MS = 250;
-/** The maximum interval between counts. A connection that outlives the first counts is likely to be long-lived. */
+/** The maximum interval between counts. If a connection outlives the first counts, it is probably long-lived. */
 const MAX_POLL_INTERVAL_MS = 1_000;
 
 export type DrainPlan =
   /** Draining is not needed or has finished. */
-  | { readonly kind: "over" }
+  | { readonly kind: "done" }
   | {
       readonly kind: "draining";
       readonly run: TaskRun;
@@ -23,7 +23,7 @@ export type DrainPlan =
       readonly wakeAtMs: number;
     };
 
-/** Plans the draining that precedes the stop of a task's container. */
+/** Plans the draining before a task's container is stopped. A failed attempt (`condemned`) is not drained. */
 export function planDrain(
   input: PlanInput,
   assignment: TaskAssignment,
@@ -32,7 +32,7 @@ export function planDrain(
 ): DrainPlan {
   const drainMs = assignment.drainMs ?? 0;
   if (drainMs === 0 || !input.canCountConnections || container.state !== "running" || run.condemned !== undefined)
-    return { kind: "over" };
+    return { kind: "done" };
   const { nowMs } = input;
   // A wall clock that was set back must not extend the drain time.
   const sinceMs = Math.min(run.drainSinceMs ?? nowMs, nowMs);
@@ -40,23 +40,23 @@ export function planDrain(
   const lastCount = input.connections.get(assignment.taskId);
   const firstCountAtMs = sinceMs + IN_FLIGHT_MS;
   if (nowMs >= endsAtMs || (lastCount !== undefined && lastCount.open === 0 && lastCount.atMs >= firstCountAtMs))
-    return { kind: "over" };
-  const draining = { ...run, drainSinceMs: sinceMs, status: { ...run.status, reason: drainReason(drainMs) } };
+    return { kind: "done" };
+  const drainingRun = { ...run, drainSinceMs: sinceMs, status: { ...run.status, reason: drainReason(drainMs) } };
   const dueAtMs =
     lastCount === undefined || lastCount.atMs < firstCountAtMs
       ? firstCountAtMs
       : lastCount.atMs + pollIntervalMs(lastCount.atMs - sinceMs);
   if (dueAtMs > nowMs && dueAtMs <= nowMs + MAX_POLL_INTERVAL_MS)
-    return { kind: "draining", run: draining, operations: [], wakeAtMs: Math.min(dueAtMs, endsAtMs) };
+    return { kind: "draining", run: drainingRun, operations: [], wakeAtMs: Math.min(dueAtMs, endsAtMs) };
   const { taskId, address } = assignment;
   const countOperation: Operation = {
     kind: "countConnections",
-    pool: "look",
+    pool: "inspect",
     subject: `drain/${taskId}`,
     taskId,
     address,
   };
-  return { kind: "draining", run: draining, operations: [countOperation], wakeAtMs: endsAtMs };
+  return { kind: "draining", run: drainingRun, operations: [countOperation], wakeAtMs: endsAtMs };
 }
 
 /** The interval between counts grows with the time spent draining. */

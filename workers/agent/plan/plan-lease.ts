@@ -1,14 +1,14 @@
 // Enforces the leases of tasks that must never run twice. When a task's lease expires, its container is stopped, even
-// if another operation for the task is in progress. It is not started without a lease, or shortly before the lease
-// expires. Has no side effects.
+// if another operation for the task is in progress. A container is not started without a lease, or shortly before the
+// lease expires. Has no side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { stop } from "./task-operations.ts";
 import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
- * A container is started only if more than this is left of its lease. Docker is slow, so it would otherwise be stopped
- * right after or even during its start.
+ * The minimum remaining lease time for starting a container. Docker is slow, so with less time the container would be
+ * stopped right after or even during its start.
  */
 const START_MARGIN_MS = 5_000;
 
@@ -24,7 +24,7 @@ export function stopsOnLeaseExpiry(
   const { taskId, leaseMs } = assignment;
   if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > 0) return [];
   return containers
-    .filter((container) => isUp(container) && !input.stopping.has(container.id))
+    .filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))
     .map((container) => ({
       ...stop(taskId, container, leaseExpiredReason(leaseMs), assignment.container),
       subject: `lease/${container.id}`,
@@ -52,12 +52,12 @@ export function leaseExpiresAtMs(input: PlanInput, { leaseMs }: TaskAssignment):
 
 /** Returns the status reason for a task that was stopped because its lease expired. */
 export function leaseExpiredReason(leaseMs: number): string {
-  return `its lease is over: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
+  return `its lease has expired: no coordinator has confirmed it for ${leaseMs / 1_000} s`;
 }
 
 /**
- * Clears the `unleased` flag if the lease was renewed before the container was stopped. A later exit is then treated as
- * the task's own.
+ * Clears the `unleased` flag (stopping because the lease expired) if the lease was renewed before the container was
+ * stopped. A later exit then counts as an ordinary exit of the task.
  */
 export function afterLeaseRenewal(
   input: PlanInput,
@@ -66,7 +66,7 @@ export function afterLeaseRenewal(
   containers: readonly ObservedContainer[],
 ): TaskRun | undefined {
   if (run?.unleased === undefined || input.leaseLeftMs(leaseMs) <= 0) return run;
-  if (!containers.some((container) => isUp(container) && !input.stopping.has(container.id))) return run;
+  if (!containers.some((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))) return run;
   const { unleased: _unleased, ...rest } = run;
   return rest;
 }

@@ -17,9 +17,12 @@ export type OutagePlan = {
   readonly probes: readonly ProbeTarget[];
 };
 
-/** Never ends an attempt, because only Docker has the exit code that shows whether the task failed. */
+/**
+ * Plans the status updates and probes. Never ends an attempt, because only Docker has the exit code that shows whether
+ * the task failed.
+ */
 export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInput): OutagePlan {
-  const changed: TaskRun[] = [];
+  const changedRuns: TaskRun[] = [];
   const probes: ProbeTarget[] = [];
   for (const run of runs.values()) {
     const { id, state, containerId } = run.status;
@@ -28,14 +31,18 @@ export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInpu
     const isLive = liveContainers.has(containerId);
     const probe = isLive ? networkProbeOf(assignment, containerId) : undefined;
     if (probe !== undefined) probes.push(probe);
-    const next = isLive
+    const updatedRun = isLive
       ? applyHealthVerdict(run, probe === undefined ? undefined : verdicts.get(containerId))
       : markDown(run, "exited", "its process is gone");
-    if (next !== run) changed.push(next);
+    if (updatedRun !== run) changedRuns.push(updatedRun);
   }
-  return { runs: changed, probes };
+  return { runs: changedRuns, probes };
 }
 
+/**
+ * Applies a probe's verdict. `condemned` is the reason why the attempt is already being stopped as failed, and `answer`
+ * is the output of the failed probe.
+ */
 function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): TaskRun {
   if (run.condemned !== undefined) return markDown(run, "unhealthy", run.condemned);
   if (verdict === undefined) return run;

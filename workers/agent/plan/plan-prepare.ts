@@ -24,9 +24,9 @@ const HOLDER_RETRY_MS = 1_000;
 
 export type Preparation =
   | { readonly kind: "ready" }
-  | { readonly kind: "working"; readonly operations: readonly Operation[] }
+  | { readonly kind: "needsOperations"; readonly operations: readonly Operation[] }
   | { readonly kind: "waiting"; readonly reason: string; readonly wakeAtMs: number }
-  | { readonly kind: "refused"; readonly reason: string };
+  | { readonly kind: "rejected"; readonly reason: string };
 
 /**
  * Checks all prerequisites. A rejection takes precedence over operations, and operations take precedence over waiting.
@@ -44,28 +44,28 @@ export function planPrepare(input: PlanInput, assignment: TaskAssignment, run: T
     // Ports are checked only when the task may start. Until then, the task that it replaces uses them.
     ...(mayStartNow(input, assignment) ? [preparePorts(input, assignment)] : []),
   ];
-  const refused = results.find((result) => result.kind === "refused");
-  if (refused !== undefined) return refused;
-  const operations = results.flatMap((result) => (result.kind === "working" ? result.operations : []));
-  if (operations.length > 0) return { kind: "working", operations };
+  const rejection = results.find((result) => result.kind === "rejected");
+  if (rejection !== undefined) return rejection;
+  const operations = results.flatMap((result) => (result.kind === "needsOperations" ? result.operations : []));
+  if (operations.length > 0) return { kind: "needsOperations", operations };
   return results.find((result) => result.kind === "waiting") ?? { kind: "ready" };
 }
 
-/** Returns whether the bridge may be inspected again. A wall clock that was set back must not delay that. */
+/** Returns whether the bridge may be inspected again. Also true if the wall clock was set back. */
 function isBridgeRetryDue(atMs: number, nowMs: number): boolean {
   return nowMs >= atMs + BRIDGE_RETRY_MS || nowMs < atMs;
 }
 
 /**
- * Returns whether a fact was recorded during this attempt. A time in the future dates from before the wall clock was
- * set back.
+ * Returns whether a fact was recorded during this attempt. A timestamp in the future is stale: it was recorded before
+ * the wall clock was set back.
  */
 function isFromThisAttempt(atMs: number, run: TaskRun, nowMs: number): boolean {
   return atMs >= run.attemptAtMs && atMs <= nowMs;
 }
 
 function needsOperation(operation: Operation): Preparation {
-  return { kind: "working", operations: [operation] };
+  return { kind: "needsOperations", operations: [operation] };
 }
 
 function prepareBridge(input: PlanInput): Preparation {
@@ -73,12 +73,13 @@ function prepareBridge(input: PlanInput): Preparation {
   const subject = "bridge";
   if (node === undefined)
     return { kind: "waiting", reason: "the node has no subnet yet", wakeAtMs: nowMs + BRIDGE_RETRY_MS };
-  if (bridge === undefined) return needsOperation({ kind: "inspectBridge", pool: "look", subject });
+  if (bridge === undefined) return needsOperation({ kind: "inspectBridge", pool: "inspect", subject });
   switch (bridge.kind) {
     case "missing":
-      return needsOperation({ kind: "createBridge", pool: "make", subject, subnet: node.subnet });
+      return needsOperation({ kind: "createBridge", pool: "change", subject, subnet: node.subnet });
     case "failed":
-      if (isBridgeRetryDue(bridge.atMs, nowMs)) return needsOperation({ kind: "inspectBridge", pool: "look", subject });
+      if (isBridgeRetryDue(bridge.atMs, nowMs))
+        return needsOperation({ kind: "inspectBridge", pool: "inspect", subject });
       return {
         kind: "waiting",
         reason: `network ${BRIDGE}: ${bridge.reason}`,
@@ -88,13 +89,14 @@ function prepareBridge(input: PlanInput): Preparation {
       if (bridge.subnet === node.subnet && (bridge.fault === undefined || isMismatchTolerated(bridge)))
         return { kind: "ready" };
       if (bridge.containers === 0)
-        return needsOperation({ kind: "removeBridge", pool: "make", subject, subnet: bridge.subnet });
-      if (isBridgeRetryDue(bridge.atMs, nowMs)) return needsOperation({ kind: "inspectBridge", pool: "look", subject });
+        return needsOperation({ kind: "removeBridge", pool: "change", subject, subnet: bridge.subnet });
+      if (isBridgeRetryDue(bridge.atMs, nowMs))
+        return needsOperation({ kind: "inspectBridge", pool: "inspect", subject });
       return {
         kind: "waiting",
         reason:
           bridge.subnet === node.subnet
-            ? `network ${BRIDGE} on ${node.nodeName} was not made for a mesh (${bridge.fault?.reason}), and has ${bridge.containers} containers: once none is on it, it is made anew (davit node drain ${node.nodeName})`
+            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.fault?.reason}), and has ${bridge.containers} containers: once none is on it, it is recreated (davit node drain ${node.nodeName})`
             : `network ${BRIDGE} on ${node.nodeName} has ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containers} containers: remove them and the network`,
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
@@ -102,8 +104,8 @@ function prepareBridge(input: PlanInput): Preparation {
 }
 
 /**
- * After a Docker upgrade, containers remain on the old bridge. A tolerable mismatch is accepted until they are gone,
- * and the bridge is then recreated.
+ * Whether a bridge with the wrong options may stay in use. After a Docker upgrade, containers remain on the old bridge.
+ * A tolerable mismatch is accepted until they are gone, and the bridge is then recreated.
  */
 function isMismatchTolerated({
   fault,
@@ -117,12 +119,15 @@ function isMismatchTolerated({
 
 /** Needs no timer: applying the network configuration wakes the planner. */
 function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskAssignment): Preparation {
-  if (network.isInForceFor(taskId)) return { kind: "ready" };
+  if (network.isConfiguredFor(taskId)) return { kind: "ready" };
   const reason = `waits for its network on ${node?.nodeName ?? "this node"}: ${network.reason}`;
   return { kind: "waiting", reason, wakeAtMs: Infinity };
 }
 
-/** A node that was wrongly marked as dead can return with containers whose addresses have since been reassigned. */
+/**
+ * Waits while another container has the task's address. That can happen if a node was wrongly marked as dead and
+ * returns with its old containers.
+ */
 function prepareAddress(input: PlanInput, { address, taskId }: TaskAssignment): Preparation {
   const holder = input.containers.find(
     (container) =>
@@ -138,14 +143,14 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
   const fact = input.images.get(image);
   const subject = `image/${image}`;
   const nodeName = input.node?.nodeName ?? "this node";
-  if (fact === undefined) return needsOperation({ kind: "inspectImage", pool: "look", subject, image });
+  if (fact === undefined) return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
   switch (fact.kind) {
     case "failed":
-      if (isFromThisAttempt(fact.atMs, run, input.nowMs)) return { kind: "refused", reason: fact.reason };
-      return needsOperation({ kind: "inspectImage", pool: "look", subject, image });
+      if (isFromThisAttempt(fact.atMs, run, input.nowMs)) return { kind: "rejected", reason: fact.reason };
+      return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
     case "missing":
       if (pullPolicy === "never" && !isClusterImage(image))
-        return { kind: "refused", reason: `image ${image} is not on ${nodeName}, and its pull policy is never` };
+        return { kind: "rejected", reason: `image ${image} is not on ${nodeName}, and its pull policy is never` };
       return needsOperation({ kind: "pull", pool: "pull", subject, image });
     case "present":
       // Only a task's first attempt pulls again, because later attempts must run the same image.
@@ -161,22 +166,22 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
   const subject = `volume/${name}`;
   const fact = input.volumes.get(name);
   if (fact === undefined || !isFromThisAttempt(fact.atMs, run, input.nowMs))
-    return needsOperation({ kind: "inspectVolume", pool: "look", subject, volume: name });
+    return needsOperation({ kind: "inspectVolume", pool: "inspect", subject, volume: name });
   switch (fact.kind) {
     case "present":
       return { kind: "ready" };
     case "failed":
-      return { kind: "refused", reason: fact.reason };
+      return { kind: "rejected", reason: fact.reason };
     case "missing": {
       const nodeName = input.node?.nodeName ?? "this node";
       if (volume.external)
         return {
-          kind: "refused",
+          kind: "rejected",
           reason: `external volume ${name} is not on ${nodeName}: create it there with \`docker volume create ${name}\``,
         };
       if (volume.mustExist) {
         return {
-          kind: "refused",
+          kind: "rejected",
           reason: `volume ${name} is gone from ${nodeName}, where its data was: restore it, or start with an empty one: davit volume forget ${name} --node ${nodeName}`,
         };
       }
@@ -184,7 +189,7 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
       const files = (volume.parts ?? []).map((config) => prepareConfig(input, { config, name }, run));
       return (
         files.find(({ kind }) => kind !== "ready") ??
-        needsOperation({ kind: "createVolume", pool: "make", subject, volume: withClusterLabel(input, volume) })
+        needsOperation({ kind: "createVolume", pool: "change", subject, volume: withClusterLabel(input, volume) })
       );
     }
   }
@@ -212,7 +217,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   if (input.storedConfigs.has(config)) return { kind: "ready" };
   const fact = input.configs.get(config);
   if (fact !== undefined && isFromThisAttempt(fact.atMs, run, input.nowMs))
-    return { kind: "refused", reason: fact.reason };
+    return { kind: "rejected", reason: fact.reason };
   if (!input.isConnected) {
     // Needs no timer: a new session wakes the planner.
     const reason = `${isSecret === true ? "secret" : "config"} ${name} has not arrived on ${input.node?.nodeName ?? "this node"}, and no coordinator is connected that could send it`;
@@ -221,7 +226,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   const secretField = isSecret === true ? { isSecret } : {};
   return needsOperation({
     kind: "fetchConfig",
-    pool: "make",
+    pool: "change",
     subject: `config/${config}`,
     config,
     name,
@@ -236,13 +241,13 @@ function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation
     if (holder !== undefined)
       return {
         kind: "waiting",
-        reason: `waits for port ${portKey}, still held by ${holder.by}`,
+        reason: `waits for port ${portKey}, still held by ${holder.containerName}`,
         wakeAtMs: input.nowMs + HOLDER_RETRY_MS,
       };
     const owner = input.portOwner(portKey, port.hostIp);
     if (owner !== undefined) {
       return {
-        kind: "refused",
+        kind: "rejected",
         reason: `port ${portKey} is taken on ${input.node?.nodeName ?? "this node"} by ${owner}: free it, or publish another port`,
       };
     }
@@ -251,20 +256,20 @@ function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation
 }
 
 /**
- * Yields the ports that the running containers of other tasks publish, with the container's name. The ports come from
+ * Yields the published ports of other tasks' running containers, each with the container's name. The ports come from
  * the labels, and their host addresses from the assignments.
  */
 function* portsOfOtherTasks(
   input: PlanInput,
   assignment: TaskAssignment,
-): Iterable<HostPortBinding & { readonly by: string }> {
+): Iterable<HostPortBinding & { readonly containerName: string }> {
   for (const { labels, name, state } of input.containers) {
     const taskId = labels["davit.task"];
     if (state !== "running" || taskId === assignment.taskId) continue;
     const assignedPorts = input.tasks.get(asId<"task">(taskId ?? ""))?.hostPorts ?? [];
     for (const portKey of (labels["davit.ports"] ?? "").split(",")) {
       const ports = assignedPorts.filter(({ published, protocol }) => `${published}/${protocol}` === portKey);
-      for (const port of ports.length > 0 ? ports : [parsePort(portKey)]) yield { ...port, by: name };
+      for (const port of ports.length > 0 ? ports : [parsePort(portKey)]) yield { ...port, containerName: name };
     }
   }
 }

@@ -34,7 +34,9 @@ export type TaskPlan = {
   readonly operations: readonly Operation[];
   readonly probe?: ProbeTarget;
   readonly wakeAtMs?: number;
+  /** True if the task matches its assignment, or has reported why it cannot. */
   readonly settled: boolean;
+  /** True if the task is completely removed, so that its run record can be deleted. */
   readonly forget?: true;
 };
 
@@ -52,8 +54,12 @@ export function planTask(
 ): TaskPlan {
   const operations = stopsOnLeaseExpiry(input, assignment, containers);
   if (operations.length > 0) {
-    const previous = run ?? initialRun(input, assignment.taskId, containers);
-    return { run: previous.unleased === true ? previous : { ...previous, unleased: true }, operations, settled: false };
+    const previousRun = run ?? initialRun(input, assignment.taskId, containers);
+    return {
+      run: previousRun.unleased === true ? previousRun : { ...previousRun, unleased: true },
+      operations,
+      settled: false,
+    };
   }
   const plan = planDesired(input, assignment, afterLeaseRenewal(input, assignment, run, containers), containers);
   const wakeAtMs = Math.min(plan.wakeAtMs ?? Infinity, leaseExpiresAtMs(input, assignment) ?? Infinity);
@@ -66,7 +72,7 @@ function planDesired(
   run: TaskRun | undefined,
   containers: readonly ObservedContainer[],
 ): TaskPlan {
-  if (input.busy.has(taskSubject(assignment.taskId))) return { operations: [], settled: false };
+  if (input.busySubjects.has(taskSubject(assignment.taskId))) return { operations: [], settled: false };
   switch (assignment.desired) {
     case "remove":
       return planRemoval(input, assignment.taskId, run, containers, assignment.container);
@@ -88,8 +94,8 @@ export function planRemoval(
   containers: readonly ObservedContainer[],
   spec?: ContainerSpec,
 ): TaskPlan {
-  if (input.busy.has(taskSubject(taskId))) return { operations: [], settled: false };
-  const operation = nextRemoval(taskId, containers, "it is no longer in the node's work", spec);
+  if (input.busySubjects.has(taskSubject(taskId))) return { operations: [], settled: false };
+  const operation = nextRemoval(taskId, containers, "it is no longer assigned to this node", spec);
   if (operation !== undefined) return { operations: [operation], settled: false };
   return run === undefined ? SETTLED : { operations: [], settled: true, forget: true };
 }
@@ -100,8 +106,8 @@ function nextRemoval(
   reason: string,
   spec: ContainerSpec | undefined,
 ): Operation | undefined {
-  const running = containers.find(isUp);
-  if (running !== undefined) return stop(taskId, running, reason, spec);
+  const runningContainer = containers.find(isUp);
+  if (runningContainer !== undefined) return stop(taskId, runningContainer, reason, spec);
   const [first] = containers;
   return first === undefined ? undefined : remove(taskId, first, reason);
 }
@@ -113,29 +119,29 @@ function planShutdown(
   containers: readonly ObservedContainer[],
 ): TaskPlan {
   const { taskId } = assignment;
-  const running = containers.find(isUp);
-  if (running !== undefined) {
-    const drain = planDrain(input, assignment, run, running);
+  const runningContainer = containers.find(isUp);
+  if (runningContainer !== undefined) {
+    const drain = planDrain(input, assignment, run, runningContainer);
     if (drain.kind === "draining") return { ...drain, settled: false };
     return {
       run,
-      operations: [stop(taskId, running, "the task is to shut down", assignment.container)],
+      operations: [stop(taskId, runningContainer, "the task is shutting down", assignment.container)],
       settled: false,
     };
   }
-  const unstarted = containers.find((container) => container.state === "created");
-  if (unstarted !== undefined)
-    return { run, operations: [remove(taskId, unstarted, "it was never started")], settled: false };
+  const unstartedContainer = containers.find((container) => container.state === "created");
+  if (unstartedContainer !== undefined)
+    return { run, operations: [remove(taskId, unstartedContainer, "it was never started")], settled: false };
   const current = currentContainer(run, containers);
-  // Report that no further attempt follows, so that a task that waits for this one (the next writer of a volume) can
-  // start.
+  // Report that no further attempt follows (`exhausted`). Another task may be waiting for that, such as the next writer
+  // of a volume.
   if (isEnded(run.status.state))
     return {
       run: run.status.exhausted ? run : { ...run, status: { ...run.status, exhausted: true } },
       operations: [],
       settled: true,
     };
-  if (current !== undefined && current.examined === undefined)
+  if (current !== undefined && current.exitInfo === undefined)
     return { run, operations: [collectExitInfo(taskId, current)], settled: false };
   const { healthy: _, ...status } = run.status;
   const changes = current?.exitCode === undefined ? { reason: "" } : { reason: "", exitCode: current.exitCode };
@@ -145,11 +151,11 @@ function planShutdown(
 function planRunning(
   input: PlanInput,
   assignment: TaskAssignment,
-  previous: TaskRun,
+  previousRun: TaskRun,
   containers: readonly ObservedContainer[],
 ): TaskPlan {
   const { taskId } = assignment;
-  let run = previous;
+  let run = previousRun;
   if (isEnded(run.status.state)) {
     if (!isRetryDue(run, input.nowMs)) {
       const oldContainer = oldContainers(run, containers, 1)[0];
@@ -163,11 +169,13 @@ function planRunning(
     }
     run = nextAttempt(run, input.bootId, input.nowMs);
   }
-  const outdated = containers.find((container) => attemptOf(container) !== run.status.attempt && isUp(container));
-  if (outdated !== undefined)
+  const outdatedContainer = containers.find(
+    (container) => attemptOf(container) !== run.status.attempt && isUp(container),
+  );
+  if (outdatedContainer !== undefined)
     return {
       run,
-      operations: [stop(taskId, outdated, "a later attempt takes its place", assignment.container)],
+      operations: [stop(taskId, outdatedContainer, "a later attempt replaces it", assignment.container)],
       settled: false,
     };
   const plan = planAttempt(input, assignment, run, currentContainer(run, containers));
@@ -178,7 +186,7 @@ function planRunning(
     : { ...plan, operations: [remove(taskId, oldContainer, "only the last ended attempt is kept")] };
 }
 
-/** If the wall clock was set back to before the attempt ended, the retry must not be delayed. */
+/** Whether the next attempt is due. It is also due if the wall clock was set back to before the last attempt ended. */
 function isRetryDue(run: TaskRun, nowMs: number): boolean {
   if (run.status.exhausted || run.retryAtMs === undefined) return false;
   return nowMs >= run.retryAtMs || nowMs < run.status.stateAtMs;
@@ -193,9 +201,9 @@ function planAttempt(
   const { taskId } = assignment;
   if (container === undefined) {
     if (run.status.containerId === undefined) return planCreate(input, assignment, run);
-    // The loss of a container that was only prepared and never started does not count as a failure of the task.
+    // If a container was only prepared and never started, its loss does not count as a failure of the task.
     const interrupted = assignment.onlyPrepare === true && run.status.state === "ready";
-    const end = { state: "failed", reason: "its container was removed by somebody else", interrupted } as const;
+    const end = { state: "failed", reason: "its container was removed outside davit", interrupted } as const;
     return {
       run: endAttempt(run, assignment, end, input.nowMs),
       operations: [],
@@ -217,10 +225,10 @@ function planAttempt(
       return { run, operations: [], settled: false };
     case "exited":
     case "dead":
-      if (container.examined === undefined)
+      if (container.exitInfo === undefined)
         return { run, operations: [collectExitInfo(taskId, container)], settled: false };
       return {
-        run: endAttemptOnExit(input, assignment, run, container, container.examined.lastOutput),
+        run: endAttemptOnExit(input, assignment, run, container, container.exitInfo.lastOutput),
         operations: [],
         settled: false,
         wakeAtMs: input.nowMs,
@@ -231,11 +239,11 @@ function planAttempt(
 function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun): TaskPlan {
   // Facts are compared with the attempt's start time. If the wall clock was set back, move that time back too, or the
   // inspections would repeat forever.
-  const clamped = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
-  const preparing = advance(clamped, "preparing", input.nowMs);
+  const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
+  const preparing = advance(clampedRun, "preparing", input.nowMs);
   const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
-    case "refused": {
+    case "rejected": {
       const end = { state: "rejected", reason: preparation.reason, interrupted: false } as const;
       return {
         run: endAttempt(preparing, assignment, end, input.nowMs),
@@ -251,10 +259,10 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
         settled: false,
         wakeAtMs: preparation.wakeAtMs,
       };
-    case "working":
+    case "needsOperations":
       return {
         run: preparing,
-        operations: preparation.operations.filter((operation) => !input.busy.has(operation.subject)),
+        operations: preparation.operations.filter((operation) => !input.busySubjects.has(operation.subject)),
         settled: false,
       };
     case "ready": {
@@ -284,7 +292,7 @@ function planCreatedContainer(
     return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
   // The container may have been created before a reboot. That reboot must not be blamed if it exits later.
   const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
-  // The wait is over, so clear its reason. Later attempts keep the reason why the previous one ended.
+  // The wait is over, so clear its reason. Later attempts keep the reason why the previous attempt ended.
   const clearedReason = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
   const starting = advance(withCurrentBootId, "starting", input.nowMs, {
     containerId: container.id,
@@ -300,34 +308,34 @@ function planCreatedContainer(
 function planRunningContainer(
   input: PlanInput,
   assignment: TaskAssignment,
-  previous: TaskRun,
+  previousRun: TaskRun,
   container: ObservedContainer,
 ): TaskPlan {
-  const started: Partial<TaskStatus> = {
+  const startFields: Partial<TaskStatus> = {
     containerId: container.id,
-    startedAtMs: container.startedAtMs ?? previous.status.startedAtMs ?? input.nowMs,
+    startedAtMs: container.startedAtMs ?? previousRun.status.startedAtMs ?? input.nowMs,
   };
-  const isNew = previous.status.state !== "running";
-  if (previous.condemned !== undefined) {
+  const isNew = previousRun.status.state !== "running";
+  if (previousRun.condemned !== undefined) {
     return {
-      run: previous,
-      operations: [stop(assignment.taskId, container, previous.condemned, assignment.container)],
+      run: previousRun,
+      operations: [stop(assignment.taskId, container, previousRun.condemned, assignment.container)],
       settled: false,
     };
   }
-  if (isNew && previous.postStarted !== true && (assignment.container.postStart ?? []).length > 0) {
+  if (isNew && previousRun.postStarted !== true && (assignment.container.postStart ?? []).length > 0) {
     return {
-      run: advance(previous, "starting", input.nowMs, started),
+      run: advance(previousRun, "starting", input.nowMs, startFields),
       operations:
         container.state === "running"
-          ? [postStart(assignment.taskId, container, previous.status.attempt, assignment.container)]
+          ? [postStart(assignment.taskId, container, previousRun.status.attempt, assignment.container)]
           : [],
       settled: false,
     };
   }
   const resize = planResize(
     assignment,
-    advance(previous, "running", input.nowMs, isNew ? { ...started, reason: "" } : started),
+    advance(previousRun, "running", input.nowMs, isNew ? { ...startFields, reason: "" } : startFields),
     container,
     input.nowMs,
   );
@@ -343,7 +351,7 @@ function planHealth(
   container: ObservedContainer,
 ): TaskPlan {
   const health = evaluateHealth(input, assignment, run, container);
-  if (health.kind === "bad") {
+  if (health.kind === "unhealthy") {
     const markedFailed = markFailed(
       run,
       `unhealthy: ${health.answer === "" ? "its probe failed" : health.answer}`,
@@ -356,7 +364,7 @@ function planHealth(
     };
   }
   const basePlan = { operations: [], settled: true, ...probeOf(assignment, container) };
-  if (health.kind === "good")
+  if (health.kind === "healthy")
     return {
       ...basePlan,
       run: advance(run, "running", input.nowMs, {
@@ -368,7 +376,10 @@ function planHealth(
   return { ...basePlan, run: pending, ...(health.wakeAtMs === undefined ? {} : { wakeAtMs: health.wakeAtMs }) };
 }
 
-/** Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits. */
+/**
+ * Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits
+ * (`unresizedTo` holds their spec version).
+ */
 function remainingReason(assignment: TaskAssignment, { status }: TaskRun): string {
   return status.unresizedTo === assignment.specVersion ? status.reason : "";
 }

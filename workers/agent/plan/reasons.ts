@@ -21,10 +21,7 @@ const SIGNALS: Readonly<Record<number, string>> = {
 /** The time after the grace period within which Docker kills a container and reports it. */
 const KILL_MARGIN_MS = 10_000;
 
-/**
- * Returns a message if the container was stopped outside davit. davit's own stops have their own reasons, which callers
- * check first.
- */
+/** Returns a message if the container was stopped outside davit. Callers must first rule out a stop by davit itself. */
 export function externalStopReason(
   { signal, finishedAtMs, exitCode = 0 }: ObservedContainer,
   assignment: TaskAssignment,
@@ -59,13 +56,13 @@ export function exitReason(container: ObservedContainer, assignment: TaskAssignm
  * port.
  */
 export function startFailureReason(
-  fault: string,
+  errorKind: string,
   message: string,
   assignment: TaskAssignment,
   nodeName: string,
   portOwner: PortOwner,
 ): string {
-  switch (fault) {
+  switch (errorKind) {
     case "port_taken": {
       const port = takenPort(message, assignment);
       if (port === undefined) return `a host port is taken on ${nodeName}: ${message}`;
@@ -83,8 +80,10 @@ export function takenPort(message: string, assignment: TaskAssignment): string |
     const port = assignment.hostPorts.find((candidate) => String(candidate.published) === match[1]);
     if (port !== undefined) return `${port.published}/${port.protocol}`;
   }
-  const [only, ...others] = assignment.hostPorts;
-  return only !== undefined && others.length === 0 ? `${only.published}/${only.protocol}` : undefined;
+  const [firstPort, ...otherPorts] = assignment.hostPorts;
+  return firstPort !== undefined && otherPorts.length === 0
+    ? `${firstPort.published}/${firstPort.protocol}`
+    : undefined;
 }
 
 export function formatBytes(bytes: number): string {

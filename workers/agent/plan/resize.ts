@@ -1,5 +1,6 @@
 // Changes the resource limits of a running container in place when they differ from its assignment, and records the
-// result. Has no side effects.
+// result. In the task's status, `limitsOf` is the spec version whose limits apply, and `unresizedTo` is a version whose
+// limits Docker refused. Has no side effects.
 
 import { canonicalJson } from "../../../src/core/model/canonical.ts";
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
@@ -7,7 +8,7 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { advance } from "./transitions.ts";
 import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskSubject } from "./types.ts";
 
-/** The container label that holds the limits it was created with. */
+/** The label that holds the limits with which a container was created. */
 export const LIMITS_LABEL = "davit.limits";
 
 /** Marks the limits as unknown: an update was sent to Docker, and its result has not arrived. */
@@ -28,21 +29,22 @@ export function planResize(
   container: ObservedContainer,
   nowMs: number,
 ): { readonly run: TaskRun; readonly operation?: Operation } {
-  const desired = limitsKey(assignment.resources);
-  const current = run.limits ?? container.labels[LIMITS_LABEL] ?? desired;
-  if (current === desired) return { run: advance(run, "running", nowMs, { limitsOf: assignment.specVersion }) };
-  if (run.refusedLimits === desired) return { run };
+  const desiredLimits = limitsKey(assignment.resources);
+  const currentLimits = run.limits ?? container.labels[LIMITS_LABEL] ?? desiredLimits;
+  if (currentLimits === desiredLimits)
+    return { run: advance(run, "running", nowMs, { limitsOf: assignment.specVersion }) };
+  if (run.refusedLimits === desiredLimits) return { run };
   const { memorySwapBytes } = assignment.container.runtime;
   const operation: Operation = {
     kind: "resize",
-    pool: "make",
+    pool: "change",
     subject: taskSubject(assignment.taskId),
     taskId: assignment.taskId,
     containerId: container.id,
     version: assignment.specVersion,
     resources: assignment.resources,
-    before: current,
-    ...(run.status.limitsOf === undefined ? {} : { versionBefore: run.status.limitsOf }),
+    previousLimits: currentLimits,
+    ...(run.status.limitsOf === undefined ? {} : { previousVersion: run.status.limitsOf }),
     ...(memorySwapBytes === undefined ? {} : { memorySwapBytes }),
   };
   // The container's limits are unknown until Docker has responded.
@@ -68,9 +70,9 @@ export function afterResize(
   }
   if (outcome.fault === "unreachable" || outcome.fault === "timeout" || outcome.fault === "not_found") return run;
   const reason = `its limits could not be changed in place: ${outcome.reason}`;
-  return advance({ ...run, limits: operation.before, refusedLimits: key }, run.status.state, nowMs, {
+  return advance({ ...run, limits: operation.previousLimits, refusedLimits: key }, run.status.state, nowMs, {
     unresizedTo: operation.version,
     reason,
-    ...(operation.versionBefore === undefined ? {} : { limitsOf: operation.versionBefore }),
+    ...(operation.previousVersion === undefined ? {} : { limitsOf: operation.previousVersion }),
   });
 }

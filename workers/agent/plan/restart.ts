@@ -26,11 +26,14 @@ export type RetryDecision =
   | { readonly retryAtMs: number; readonly streak: number }
   | { readonly exhausted: true; readonly reason: string };
 
-/** Decides whether and when an ended attempt is retried. */
-export function decideRetry(run: TaskRun, ended: EndedAttempt): RetryDecision {
-  const { policy, nowMs } = ended;
-  if (ended.succeeded && (ended.isJob || policy.condition === "on-failure")) return { exhausted: true, reason: "" };
-  if (ended.interrupted && !(ended.isJob && policy.condition === "none")) return { retryAtMs: nowMs, streak: 0 };
+/**
+ * Decides whether and when an ended attempt is retried. `streak` counts consecutive short attempts, and `exhausted`
+ * means that no attempt follows.
+ */
+export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision {
+  const { policy, nowMs } = attempt;
+  if (attempt.succeeded && (attempt.isJob || policy.condition === "on-failure")) return { exhausted: true, reason: "" };
+  if (attempt.interrupted && !(attempt.isJob && policy.condition === "none")) return { retryAtMs: nowMs, streak: 0 };
   if (policy.condition === "none") return { exhausted: true, reason: "restart condition is none" };
   const recentRetries =
     policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);

@@ -7,7 +7,7 @@ import type { PlanInput, ObservedContainer } from "./types.ts";
 
 /**
  * Returns whether a task may be started instead of only prepared: either the coordinator allows it, or all its
- * predecessors on this node have ended.
+ * predecessors (`after`) on this node have ended.
  */
 export function mayStartNow(
   input: Pick<PlanInput, "tasks" | "containers">,
@@ -27,8 +27,8 @@ function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">
 }
 
 /**
- * A container shows as exited only after Docker has released its ports. For one without ports, the `die` event is
- * enough.
+ * Whether the container has exited and released its ports. Docker shows it as exited only after releasing them. If it
+ * has no ports, the `die` event is enough.
  */
 function isDown({ state, labels, hasDied }: ObservedContainer): boolean {
   return state === "exited" || state === "dead" || (hasDied === true && (labels["davit.ports"] ?? "") === "");

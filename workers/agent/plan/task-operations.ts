@@ -27,25 +27,27 @@ export function stop(
 }
 
 export function remove(taskId: TaskId, container: ObservedContainer, reason: string): Operation {
-  return { kind: "remove", pool: "make", subject: taskSubject(taskId), taskId, containerId: container.id, reason };
+  return { kind: "remove", pool: "change", subject: taskSubject(taskId), taskId, containerId: container.id, reason };
 }
 
 export function collectExitInfo(taskId: TaskId, container: ObservedContainer): Operation {
-  return { kind: "examine", pool: "look", subject: taskSubject(taskId), taskId, containerId: container.id };
+  return { kind: "examine", pool: "inspect", subject: taskSubject(taskId), taskId, containerId: container.id };
 }
 
-export function start(taskId: TaskId, container: ObservedContainer, isRepeat: boolean): Operation {
+export function start(taskId: TaskId, container: ObservedContainer, isRetry: boolean): Operation {
   return {
     kind: "start",
     pool: "start",
     subject: taskSubject(taskId),
     taskId,
     containerId: container.id,
-    isRetry: isRepeat,
+    isRetry,
   };
 }
 
-/** Has its own subject, so that a task whose hook hangs can still be stopped. */
+/**
+ * Runs the post_start hooks. This operation has its own subject, so that the task can still be stopped if a hook hangs.
+ */
 export function postStart(
   taskId: TaskId,
   container: ObservedContainer,

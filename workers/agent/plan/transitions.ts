@@ -1,5 +1,6 @@
 // Defines the state transitions of a task's run record. Within an attempt, the state only moves forward. A new attempt
-// starts over with a higher number. Has no side effects.
+// starts over with a higher number. In the record, `condemned` is the reason why a running attempt must be stopped as
+// failed, and `streak` counts consecutive short attempts. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
@@ -28,7 +29,7 @@ export function firstRun(taskId: TaskId, bootId: string, nowMs: number): TaskRun
   return { status, bootId, attemptAtMs: nowMs, streak: 0, retriedAtMs: [] };
 }
 
-/** Returns the run record for the next attempt, after one has ended. */
+/** Returns the run record for the attempt that follows an ended attempt. */
 export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRun {
   const status: TaskStatus = {
     id: run.status.id,
@@ -44,8 +45,8 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
 }
 
 /**
- * Advances a run record to a state and applies `changes`. Returns the same object if the state is an earlier one or
- * nothing changes, so that no update is reported.
+ * Advances a run record to a state and applies `changes`. Returns the same object if that would move the state
+ * backwards or change nothing, so that no update is reported.
  */
 export function advance(run: TaskRun, state: TaskState, nowMs: number, changes: Partial<TaskStatus> = {}): TaskRun {
   const { status } = run;
@@ -94,12 +95,15 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
   return { ...rest, status, streak: decision.streak, retryAtMs: decision.retryAtMs };
 }
 
-/** Marks an attempt as failed whose container runs but could not finish its startup. The planner then stops it. */
+/**
+ * Marks an attempt as failed because its running container could not finish its startup. The planner then stops the
+ * container.
+ */
 export function markStartFailed(run: TaskRun, reason: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, reason } };
 }
 
 /** Marks an unhealthy attempt as failed. The planner then stops it. */
-export function markFailed(run: TaskRun, reason: string, probeAnswer: string): TaskRun {
-  return { ...run, condemned: reason, status: { ...run.status, healthy: false, reason, probeAnswer } };
+export function markFailed(run: TaskRun, reason: string, probeOutput: string): TaskRun {
+  return { ...run, condemned: reason, status: { ...run.status, healthy: false, reason, probeAnswer: probeOutput } };
 }

@@ -21,7 +21,10 @@ export const BRIDGE = "davit0";
  */
 export type TaskRun = {
   readonly status: TaskStatus;
-  /** The ID of the host boot in which this attempt started. An attempt from an earlier boot was ended by the reboot. */
+  /**
+   * The ID of the host boot in which this attempt started. If it differs from the current boot, a reboot has ended the
+   * attempt.
+   */
   readonly bootId: string;
   /** The wall clock time at which this attempt started. */
   readonly attemptAtMs: number;
@@ -56,14 +59,14 @@ export type ExitInfo = { readonly lastOutput: string };
 
 export type ObservedContainer = EngineContainer & {
   /** Set once the exit details have been collected. */
-  readonly examined?: ExitInfo;
+  readonly exitInfo?: ExitInfo;
   /**
    * Docker has sent a `die` event, but may not have released the ports yet. The inspection that follows clears this
    * flag.
    */
   readonly hasDied?: true;
   /** The container exited while Docker or the agent was down, so the exit was not observed. */
-  readonly endedUnseen?: boolean;
+  readonly isExitUnobserved?: boolean;
   /** The last signal that was sent to the container through Docker. */
   readonly signal?: SentSignal;
 };
@@ -88,8 +91,8 @@ export type ImageFact =
     }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
 /**
- * Volumes are inspected again for each attempt, because Docker would silently recreate a deleted volume as an empty
- * one.
+ * The result of inspecting a volume. Volumes are inspected again for each attempt, because Docker would silently
+ * replace a deleted volume with an empty one.
  */
 export type VolumeFact =
   | { readonly kind: "missing"; readonly atMs: number }
@@ -141,7 +144,7 @@ export type PlanInput = {
    * A container starts only after the node's network has been configured for its task. `reason` explains what the other
    * tasks are waiting for.
    */
-  readonly network: { readonly isInForceFor: (taskId: TaskId) => boolean; readonly reason: string };
+  readonly network: { readonly isConfiguredFor: (taskId: TaskId) => boolean; readonly reason: string };
   readonly storedConfigs: ReadonlySet<string>;
   readonly configs: ReadonlyMap<string, ConfigFact>;
   /** A coordinator is connected. */
@@ -156,9 +159,9 @@ export type PlanInput = {
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
   /** The IDs of the containers that are being stopped. */
-  readonly stopping: ReadonlySet<string>;
+  readonly stoppingContainerIds: ReadonlySet<string>;
   /** The subjects of the operations that are in progress. */
-  readonly busy: ReadonlySet<string>;
+  readonly busySubjects: ReadonlySet<string>;
   readonly portOwner: PortOwner;
   readonly bootId: string;
   readonly nowMs: number;
@@ -166,19 +169,19 @@ export type PlanInput = {
 
 /**
  * An action for the agent to execute. At most one operation per `subject` runs at a time. Each `pool` has its own
- * concurrency limit: `look` is for inspections, and `make` for quick changes.
+ * concurrency limit; the pool `change` is for quick changes.
  */
 export type Operation = { readonly subject: string; readonly taskId?: TaskId } & (
-  | { readonly kind: "inspectBridge"; readonly pool: "look" }
-  | { readonly kind: "createBridge"; readonly pool: "make"; readonly subnet: string }
-  | { readonly kind: "removeBridge"; readonly pool: "make"; readonly subnet: string }
-  | { readonly kind: "inspectImage"; readonly pool: "look"; readonly image: string }
+  | { readonly kind: "inspectBridge"; readonly pool: "inspect" }
+  | { readonly kind: "createBridge"; readonly pool: "change"; readonly subnet: string }
+  | { readonly kind: "removeBridge"; readonly pool: "change"; readonly subnet: string }
+  | { readonly kind: "inspectImage"; readonly pool: "inspect"; readonly image: string }
   | { readonly kind: "pull"; readonly pool: "pull"; readonly image: string }
-  | { readonly kind: "inspectVolume"; readonly pool: "look"; readonly volume: string }
-  | { readonly kind: "createVolume"; readonly pool: "make"; readonly volume: VolumeAssignment }
+  | { readonly kind: "inspectVolume"; readonly pool: "inspect"; readonly volume: string }
+  | { readonly kind: "createVolume"; readonly pool: "change"; readonly volume: VolumeAssignment }
   | {
       readonly kind: "fetchConfig";
-      readonly pool: "make";
+      readonly pool: "change";
       readonly config: string;
       readonly name: string;
       readonly isSecret?: true;
@@ -202,7 +205,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
     }
   | {
       readonly kind: "resize";
-      readonly pool: "make";
+      readonly pool: "change";
       readonly taskId: TaskId;
       readonly containerId: string;
       readonly version: number;
@@ -211,13 +214,13 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
        * The previous limits (as a `limitsKey`) and their spec version. They are restored in the run record if Docker
        * refuses the change.
        */
-      readonly before: string;
-      readonly versionBefore?: number;
+      readonly previousLimits: string;
+      readonly previousVersion?: number;
       /** The swap limit from the runtime options. It must be updated together with the memory limit. */
       readonly memorySwapBytes?: number;
     }
-  | { readonly kind: "countConnections"; readonly pool: "look"; readonly taskId: TaskId; readonly address: string }
-  | { readonly kind: "examine"; readonly pool: "look"; readonly taskId: TaskId; readonly containerId: string }
+  | { readonly kind: "countConnections"; readonly pool: "inspect"; readonly taskId: TaskId; readonly address: string }
+  | { readonly kind: "examine"; readonly pool: "inspect"; readonly taskId: TaskId; readonly containerId: string }
   | {
       readonly kind: "stop";
       readonly pool: "stop";
@@ -227,7 +230,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
       /** The pre_stop hooks. They run first, within the grace period. */
       readonly hooks: readonly Hook[];
     }
-  | { readonly kind: "remove"; readonly pool: "make"; readonly containerId: string; readonly reason: string }
+  | { readonly kind: "remove"; readonly pool: "change"; readonly containerId: string; readonly reason: string }
 );
 export type Pool = Operation["pool"];
 
@@ -277,17 +280,17 @@ export type AgentPlan = {
 export function describeOperation(operation: Operation): string {
   switch (operation.kind) {
     case "inspectBridge":
-      return `look for network ${BRIDGE}`;
+      return `inspect network ${BRIDGE}`;
     case "createBridge":
       return `create network ${BRIDGE} with ${operation.subnet}`;
     case "removeBridge":
       return `remove network ${BRIDGE}: it has ${operation.subnet} and no containers`;
     case "inspectImage":
-      return `look for image ${operation.image}`;
+      return `inspect image ${operation.image}`;
     case "pull":
       return `pull image ${operation.image}`;
     case "inspectVolume":
-      return `look for volume ${operation.volume}`;
+      return `inspect volume ${operation.volume}`;
     case "createVolume":
       return `create volume ${operation.volume.name}`;
     case "create":
@@ -303,7 +306,7 @@ export function describeOperation(operation: Operation): string {
     case "countConnections":
       return `count connections to ${operation.address}`;
     case "examine":
-      return `look into the end of container ${operation.containerId.slice(0, 12)}`;
+      return `read the exit details of container ${operation.containerId.slice(0, 12)}`;
     case "stop":
       return `stop container ${operation.containerId.slice(0, 12)}: ${operation.reason}`;
     case "remove":

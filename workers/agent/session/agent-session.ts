@@ -1,6 +1,7 @@
-// Implements the agent's side of one session with a coordinator: the challenge and opening, heartbeats and lease
-// renewals, incoming assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments)
-// is in SessionShared. A newer session closes the older one.
+// Implements the agent's side of one session with a coordinator: the handshake, heartbeats and lease renewals, incoming
+// assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments) is in
+// SessionShared. A newer session closes the older session. In the protocol, "beat" is a heartbeat, "grant" a lease
+// renewal, "work" the assignments, "observe" a status report, and "held" the state that the agent has stored.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
@@ -18,14 +19,14 @@ import {
 } from "../../../src/core/protocol/frames.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
 import { ConfigFetcher } from "../state/config-fetcher.ts";
-import { checkOpening } from "./check-token.ts";
+import { checkHandshakeToken } from "./check-token.ts";
 import { StateReporter } from "./state-reporter.ts";
 import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
 
 /** The minimum interval between `observe` frames. The first change is sent immediately, and later ones are batched. */
 export const OBSERVE_BATCH_MS = 30;
-/** The connection is closed if the coordinator does not open the session within this time. */
-export const OPENING_TIMEOUT_MS = 10_000;
+/** The connection is closed if the coordinator does not complete the handshake within this time. */
+export const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 export class AgentSession implements OpenSession {
   readonly #stream: AgentStream;
@@ -37,13 +38,13 @@ export class AgentSession implements OpenSession {
   #isClosed = false;
   #frameQueue: Promise<void> = Promise.resolve();
   readonly #stateReporter: StateReporter;
-  #openingTimer: Timer;
+  #handshakeTimer: Timer;
   #heartbeatTimer: Timer | undefined;
   #batchTimer: Timer | undefined;
   /** When the last `observe` frame was sent, in boot time. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
-  readonly #changed = new Map<string, TaskStatus>();
-  readonly #removed = new Set<string>();
+  readonly #changedStatuses = new Map<string, TaskStatus>();
+  readonly #removedTaskIds = new Set<string>();
   /** The parts of a routes delta that have arrived so far. */
   #routesParts: RoutesDelta[] = [];
 
@@ -53,7 +54,7 @@ export class AgentSession implements OpenSession {
     this.#nonce = shared.newNonce();
     this.#configs = new ConfigFetcher((frame) => stream.send(frame), shared.clock);
     this.#stateReporter = new StateReporter(shared, this.#nonce);
-    this.#openingTimer = this.#startOpeningTimer();
+    this.#handshakeTimer = this.#startHandshakeTimer();
     stream.onFrame((frame) => this.#receive(frame));
     stream.onClose((reason) => this.#end(reason));
     stream.send({
@@ -67,20 +68,20 @@ export class AgentSession implements OpenSession {
     });
   }
 
-  #startOpeningTimer(): Timer {
-    return this.#shared.clock.after(OPENING_TIMEOUT_MS, () => this.close("no opening in time"));
+  #startHandshakeTimer(): Timer {
+    return this.#shared.clock.after(HANDSHAKE_TIMEOUT_MS, () => this.close("handshake timed out"));
   }
 
   /** Reports changed and removed tasks, within OBSERVE_BATCH_MS. */
   observe(statuses: readonly TaskStatus[], removed: readonly string[]): void {
     if (!this.#isOpen || this.#isClosed) return;
     for (const status of statuses) {
-      this.#changed.set(status.id, status);
-      this.#removed.delete(status.id);
+      this.#changedStatuses.set(status.id, status);
+      this.#removedTaskIds.delete(status.id);
     }
     for (const id of removed) {
-      this.#removed.add(id);
-      this.#changed.delete(id);
+      this.#removedTaskIds.add(id);
+      this.#changedStatuses.delete(id);
     }
     const sinceFlushMs = this.#shared.clock.bootMs() - this.#flushedAtMs;
     this.#batchTimer ??= this.#shared.clock.after(Math.max(0, OBSERVE_BATCH_MS - sinceFlushMs), () => this.#flush());
@@ -101,7 +102,7 @@ export class AgentSession implements OpenSession {
 
   refuse(code: RefuseFrame["code"], message: string): void {
     if (this.#isClosed) return;
-    this.#shared.log.warn("coordinator refused", { code, message });
+    this.#shared.log.warn("refused a coordinator", { code, message });
     this.#stream.send({ type: "refuse", code, message });
     this.close(message);
   }
@@ -114,7 +115,7 @@ export class AgentSession implements OpenSession {
   #end(reason: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#openingTimer.cancel();
+    this.#handshakeTimer.cancel();
     this.#heartbeatTimer?.cancel();
     this.#batchTimer?.cancel();
     this.#configs.end(reason);
@@ -161,8 +162,8 @@ export class AgentSession implements OpenSession {
   /** Sends a part of this node's state report. The coordinator does not need to open the session for this. */
   async #sendStateReport({ token, offset }: StoredStateRequest): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "the session is open already");
-    this.#openingTimer.cancel();
-    this.#openingTimer = this.#startOpeningTimer();
+    this.#handshakeTimer.cancel();
+    this.#handshakeTimer = this.#startHandshakeTimer();
     try {
       const part = await this.#stateReporter.readPart(token, offset);
       if (!this.#isClosed) this.#stream.send(part);
@@ -172,27 +173,27 @@ export class AgentSession implements OpenSession {
   }
 
   async #open(frame: OpenFrame): Promise<void> {
-    if (this.#isOpen) return this.refuse("protocol", "a session is opened once");
+    if (this.#isOpen) return this.refuse("protocol", "the session is already open");
     if (frame.protocol !== HANDSHAKE_VERSION) return this.refuse("protocol", protocolMismatchMessage(frame.protocol));
     const shared = this.#shared;
-    let opening: Awaited<ReturnType<typeof checkOpening>>;
+    let handshake: Awaited<ReturnType<typeof checkHandshakeToken>>;
     try {
-      opening = await checkOpening(shared.verifier, frame.token, shared.nodeId, this.#nonce);
+      handshake = await checkHandshakeToken(shared.verifier, frame.token, shared.nodeId, this.#nonce);
     } catch (error) {
       return this.refuse("unauthenticated", reasonOf(error));
     }
-    const epochCheck = await shared.epochs.accept(opening.epoch, frame.chain);
+    const epochCheck = await shared.epochs.accept(handshake.epoch, frame.chain);
     if (epochCheck.kind === "forked") return this.refuse("forked_history", epochCheck.message);
     await shared.issuerKeys.replace(frame.issuerKeys);
     const token = await shared.signChallenge(frame.nonce);
     const node = await shared.nodeFacts();
     if (this.#isClosed) return;
     // During the awaits above, the epoch of a newer coordinator start may have been accepted.
-    if (shared.epochs.newest?.nonce !== opening.epoch.nonce)
-      return this.refuse("superseded", "a later start of the coordinator took its place");
-    shared.issuerTime.sync(opening.issuedAtMs);
-    this.#epoch = opening.epoch;
-    this.#openingTimer.cancel();
+    if (shared.epochs.newest?.nonce !== handshake.epoch.nonce)
+      return this.refuse("superseded", "a later start of the coordinator replaced it");
+    shared.issuerTime.sync(handshake.issuedAtMs);
+    this.#epoch = handshake.epoch;
+    this.#handshakeTimer.cancel();
     this.#isOpen = true;
     shared.onSessionOpened(this);
     const { assignments, routes } = shared;
@@ -218,28 +219,28 @@ export class AgentSession implements OpenSession {
     this.#heartbeatTimer = this.#shared.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#heartbeat());
   }
 
-  #handleLeaseRenewal(grant: LeaseRenewal): void {
+  #handleLeaseRenewal(renewal: LeaseRenewal): void {
     const epoch = this.#epoch;
-    if (!this.#isOpen || epoch === undefined || grant.epoch !== epoch.epoch || grant.nonce !== epoch.nonce) return;
-    this.#shared.issuerTime.sync(grant.issuerTimeMs);
-    this.#shared.lease.renew(grant.seq, grant.leaseMs, grant.work, this.#shared.assignments.position);
+    if (!this.#isOpen || epoch === undefined || renewal.epoch !== epoch.epoch || renewal.nonce !== epoch.nonce) return;
+    this.#shared.issuerTime.sync(renewal.issuerTimeMs);
+    this.#shared.lease.renew(renewal.seq, renewal.leaseMs, renewal.work, this.#shared.assignments.position);
   }
 
   async #handleAssignments(delta: AssignmentsDelta): Promise<void> {
-    if (!this.#isOpen) return this.refuse("protocol", "work before the opening");
+    if (!this.#isOpen) return this.refuse("protocol", "assignments arrived before the handshake");
     const result = await this.#shared.assignments.receive(delta);
     switch (result.kind) {
-      case "kept":
+      case "stored":
         return this.#shared.onAssignmentsReceived(result.changed);
       case "stale":
-        return this.#shared.log.warn("stale work ignored", { epoch: delta.epoch, generation: delta.generation });
+        return this.#shared.log.warn("stale assignments ignored", { epoch: delta.epoch, generation: delta.generation });
       case "resync":
         if (!this.#isClosed) this.#stream.send({ type: "resync" });
     }
   }
 
   async #handleRoutes({ delta, more }: RoutesFrame): Promise<void> {
-    if (!this.#isOpen) return this.refuse("protocol", "routes before the opening");
+    if (!this.#isOpen) return this.refuse("protocol", "routes arrived before the handshake");
     this.#routesParts.push(delta);
     if (more === true) return this.#stream.send({ type: "moreRoutes" });
     const parts = this.#routesParts;
@@ -247,7 +248,7 @@ export class AgentSession implements OpenSession {
     const put = Object.assign({}, ...parts.map((part) => part.put)) as RoutesDelta["put"];
     const result = await this.#shared.routes.receive({ ...delta, put, drop: parts.flatMap((part) => part.drop) });
     switch (result.kind) {
-      case "kept":
+      case "stored":
         return this.#shared.onRoutesReceived();
       case "stale":
         return this.#shared.log.warn("stale routes ignored", { epoch: delta.epoch, generation: delta.generation });
@@ -259,10 +260,10 @@ export class AgentSession implements OpenSession {
   #flush(): void {
     this.#batchTimer = undefined;
     this.#flushedAtMs = this.#shared.clock.bootMs();
-    if (this.#changed.size === 0 && this.#removed.size === 0) return;
-    this.#stream.send({ type: "observe", tasks: [...this.#changed.values()], gone: [...this.#removed] });
-    this.#changed.clear();
-    this.#removed.clear();
+    if (this.#changedStatuses.size === 0 && this.#removedTaskIds.size === 0) return;
+    this.#stream.send({ type: "observe", tasks: [...this.#changedStatuses.values()], gone: [...this.#removedTaskIds] });
+    this.#changedStatuses.clear();
+    this.#removedTaskIds.clear();
   }
 }
 

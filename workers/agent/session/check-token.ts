@@ -1,5 +1,5 @@
 // Validates the claims of the coordinator's tokens after the verifier has checked the signature. A token must be for
-// this node and scope. A request token must be valid by the issuer's clock, and an opening token must contain this
+// this node and scope. A request token must be valid by the issuer's clock, and a handshake token must contain this
 // session's challenge.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
@@ -8,21 +8,21 @@ import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { Claims, Verifier } from "../../../src/ports/signer.ts";
 import type { IssuerTime } from "./issuer.ts";
 
-/** Allows for transit time, and for token times being truncated to seconds. */
+/** The tolerance for token times. It allows for transit time, and for times being truncated to seconds. */
 const LEEWAY_SECONDS = 2;
 
-export type Opening = { readonly epoch: Epoch; readonly issuedAtMs: number };
+export type HandshakeClaims = { readonly epoch: Epoch; readonly issuedAtMs: number };
 
 /**
- * Validates an opening token and returns its epoch. Throws `unauthenticated` or `forbidden`. Expiry is not checked,
- * because the challenge proves that the token is fresh.
+ * Validates a handshake token and returns its epoch. The scope "agent:work" allows opening a session. Throws
+ * `unauthenticated` or `forbidden`. Expiry is not checked, because the challenge proves that the token is fresh.
  */
-export async function checkOpening(
+export async function checkHandshakeToken(
   verifier: Verifier,
   token: string,
   nodeId: string,
   challenge: string,
-): Promise<Opening> {
+): Promise<HandshakeClaims> {
   const claims = await verifier.verify(token);
   checkClaims(claims, { audience: nodeId, scope: "agent:work", challenge });
   const { epoch, epochNonce } = claims;
@@ -36,7 +36,7 @@ export type RequestContext = {
   readonly verifier: Verifier;
   readonly nodeId: string;
   /** The newest epoch that this node has accepted. Undefined before its first session. */
-  readonly newest: Epoch | undefined;
+  readonly newestEpoch: Epoch | undefined;
   readonly issuerTime: IssuerTime;
 };
 
@@ -45,7 +45,7 @@ export type RequestContext = {
  * has been opened since the agent started.
  */
 export async function checkRequest(context: RequestContext, token: string, scope: string): Promise<Claims> {
-  const { newest } = context;
+  const { newestEpoch: newest } = context;
   const claims = await context.verifier.verify(token);
   const nowMs = context.issuerTime.nowMs();
   if (nowMs === undefined || newest === undefined) {

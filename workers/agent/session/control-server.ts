@@ -10,7 +10,7 @@ import type { AgentStream } from "./shared.ts";
 
 /** The limit for concurrent streams: the active one, its successor, and a few that may be dead but not yet closed. */
 const MAX_STREAMS = 8;
-/** A `welcome` frame with all tasks can exceed the normal queue limit. */
+/** Maximum size of the write queue. It is above the normal limit, because a `welcome` frame lists all tasks. */
 const MAX_WRITE_QUEUE_BYTES = MAX_QUEUED_BYTES + 4 * 1024 * 1024;
 
 /** Opens the socket (mode 0660, group `groupId`) and passes each connection to `accept` as a stream. */
@@ -67,7 +67,7 @@ class SocketStream implements AgentStream {
     this.#writeQueue.push(encodeFrame(frame));
     this.#queuedBytes += this.#writeQueue.at(-1)?.length ?? 0;
     this.drain();
-    if (this.#queuedBytes > MAX_WRITE_QUEUE_BYTES) this.close("the coordinator does not read");
+    if (this.#queuedBytes > MAX_WRITE_QUEUE_BYTES) this.close("the coordinator is not reading");
   }
 
   drain(): void {

@@ -1,6 +1,6 @@
-// Stores the newest coordinator epoch (number and nonce) that this node has accepted, and accepts only a coordinator
-// whose epoch chain contains it. The epoch is on disk before the agent acts for that coordinator, so a coordinator that
-// returns with old data cannot take over the node.
+// Stores the newest coordinator epoch (number and nonce) that this node has accepted. A coordinator is accepted only if
+// its epoch chain contains that epoch. The epoch is saved to disk before the agent acts for that coordinator. A
+// coordinator with old data therefore cannot take over the node.
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
@@ -9,8 +9,8 @@ import { readState } from "../state/read-state.ts";
 
 const EPOCH_FILE = "epoch.json";
 /**
- * Holds the coordinator's whole epoch chain. A coordinator that is restored from a backup reads it to find the epochs
- * that its data lacks.
+ * The file with the coordinator's whole epoch chain. After a restore from a backup, the coordinator reads it to find
+ * the missing epochs.
  */
 const CHAIN_FILE = "epochs.json";
 
@@ -48,7 +48,7 @@ export class EpochStore {
    * resolves.
    */
   accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
-    // Calls are queued, so that each one is checked against the epoch that the previous one stored.
+    // Calls are queued, so that each call is checked against the epoch that the previous call stored.
     return this.#queue.run(() => this.#accept(head, chain));
   }
 

@@ -12,7 +12,7 @@ export const FIRST_RESPONSE_TIMEOUT_MS = 5_000;
  */
 export const MAX_SHUTDOWN_DELAY_MS = 60_000;
 /**
- * How long to wait for peers to receive the report that no task here is ready. A peer on a busy host can take this
+ * How long to wait for peers to acknowledge that this node has no ready tasks. A peer on a busy host can take this
  * long.
  */
 export const PEER_ACK_TIMEOUT_MS = 5_000;
@@ -50,7 +50,7 @@ export class HostShutdown {
   /** A short status text that says what the shutdown is waiting for. */
   get state(): string {
     return this.#movingTasks === undefined
-      ? "the host shuts down: asks the coordinator to move tasks away"
+      ? "the host is shutting down: asking the coordinator to move tasks away"
       : `tasks that move away before the host shuts down: ${this.#movingTasks}`;
   }
 
@@ -77,6 +77,6 @@ export class HostShutdown {
     if (!isConnected() || !hasLease()) return "no coordinator is in contact";
     if (this.#movingTasks === undefined)
       return waitedMs >= FIRST_RESPONSE_TIMEOUT_MS ? "the coordinator does not answer" : undefined;
-    return waitedMs >= MAX_SHUTDOWN_DELAY_MS ? `tasks that did not get away in time: ${this.#movingTasks}` : undefined;
+    return waitedMs >= MAX_SHUTDOWN_DELAY_MS ? `tasks that did not move in time: ${this.#movingTasks}` : undefined;
   }
 }

@@ -1,7 +1,7 @@
 // Tracks the public keys and the clock of the token issuer (the coordinator). The join installs the first keys over
-// SSH, and an authenticated opening can replace them. They are stored on disk, so that a key rotation survives a
-// restart. The issuer's time is the last authenticated timestamp plus the boot time elapsed since, so a jump of the
-// node's wall clock cannot disconnect the node.
+// SSH, and an authenticated handshake can replace them. They are stored on disk, so that a key rotation survives a
+// restart. The issuer's time is the last authenticated timestamp plus the time elapsed on the boot clock. A jump of the
+// node's wall clock therefore cannot disconnect the node.
 
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -10,6 +10,7 @@ import { readState } from "../state/read-state.ts";
 
 const ISSUERS_FILE = "issuers.json";
 
+/** The file's format. `joined` holds the keys that the join installed, and `keys` the current keys. */
 type StoredIssuerKeys = { readonly joined: readonly string[]; readonly keys: readonly string[] };
 
 export class IssuerKeys {
@@ -18,19 +19,19 @@ export class IssuerKeys {
   #keys: readonly string[];
   readonly #queue = new SerialQueue();
 
-  private constructor(disk: AgentDisk, joined: readonly string[], keys: readonly string[]) {
+  private constructor(disk: AgentDisk, joinKeys: readonly string[], keys: readonly string[]) {
     this.#disk = disk;
-    this.#joinKeys = joined;
+    this.#joinKeys = joinKeys;
     this.#keys = keys;
   }
 
-  /** `joined` holds the keys that the last join installed. They apply until a later opening replaces them. */
-  static async load(disk: AgentDisk, joined: readonly string[]): Promise<IssuerKeys> {
+  /** `joinKeys` are the keys that the last join installed. They apply until a handshake replaces them. */
+  static async load(disk: AgentDisk, joinKeys: readonly string[]): Promise<IssuerKeys> {
     const stored = (await readState(disk, ISSUERS_FILE)) as StoredIssuerKeys | undefined;
     return new IssuerKeys(
       disk,
-      joined,
-      stored !== undefined && hasSameKeys(stored.joined, joined) ? stored.keys : joined,
+      joinKeys,
+      stored !== undefined && hasSameKeys(stored.joined, joinKeys) ? stored.keys : joinKeys,
     );
   }
 
@@ -48,7 +49,7 @@ export class IssuerKeys {
 
   /** Replaces the trusted keys. An empty list is ignored. */
   replace(keys: readonly string[]): Promise<void> {
-    // Calls are queued, so that the later of two concurrent openings wins.
+    // Calls are queued, so that the later of two concurrent handshakes wins.
     return this.#queue.run(() => this.#replace(keys));
   }
 

@@ -1,6 +1,6 @@
-// Tracks the agent's side of the node's lease. The lease expires one lease length after the newest granted heartbeat
-// was SENT, measured in boot time (Gray and Cheriton, 1989). No other frame renews it. It is stored on tmpfs, so its
-// remaining time survives an agent restart but not a reboot.
+// Tracks the agent's side of the node's lease. A lease is measured from the time when the granted heartbeat was SENT,
+// on the boot clock (Gray and Cheriton, 1989). No other frame renews it. It is stored on tmpfs, so its remaining time
+// survives an agent restart but not a reboot.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
@@ -10,8 +10,8 @@ import type { AgentDisk } from "../state/disk.ts";
 
 const LEASE_FILE = "lease.json";
 /**
- * The format of the lease file. A fence also reads it, because it must stop tasks with an expired lease if the agent
- * does not.
+ * The format of the lease file. A fence (an external safeguard) also reads it, to stop tasks with an expired lease if
+ * the agent fails to do so.
  */
 type StoredLease = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
 
@@ -76,11 +76,11 @@ export class LeaseStore {
   }
 
   #setLease(lease: AgentLease): void {
-    const previous = this.#lease;
+    const previousLease = this.#lease;
     this.#lease = lease;
-    if (lease.endsBootMs !== previous.endsBootMs || lease.confirmedBootMs !== previous.confirmedBootMs)
+    if (lease.endsBootMs !== previousLease.endsBootMs || lease.confirmedBootMs !== previousLease.confirmedBootMs)
       void this.#write();
-    if (lease.confirmedBootMs !== previous.confirmedBootMs) this.onConfirmed();
+    if (lease.confirmedBootMs !== previousLease.confirmedBootMs) this.onConfirmed();
   }
 
   async #write(): Promise<void> {
@@ -115,15 +115,16 @@ export type AgentLease = {
   readonly sent: ReadonlyMap<number, number>;
   readonly nextSeq: number;
   /**
-   * The send time of the newest heartbeat that was granted for assignments that this node has stored. Task leases are
-   * measured from it. In boot-time milliseconds, and -Infinity if there was none in this boot.
+   * The start of all task leases: the send time of the newest confirmed heartbeat. A granted heartbeat is confirmed
+   * once this node has stored the assignments that it was granted for. In boot-time milliseconds, and -Infinity if
+   * there was none in this boot.
    */
   readonly confirmedBootMs: number;
   /** Granted heartbeats whose assignments version has not arrived yet, oldest first. */
   readonly unconfirmed: readonly PendingRenewal[];
 };
 
-type PendingRenewal = { readonly sentMs: number; readonly work: DocumentVersion };
+type PendingRenewal = { readonly sentMs: number; readonly requiredVersion: DocumentVersion };
 
 /** Returns the lease state at agent startup. It keeps only the remaining time of a lease from the same boot. */
 export function initialLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_INFINITY): AgentLease {
@@ -158,7 +159,7 @@ export function applyRenewal(
 ): AgentLease {
   const sentMs = lease.sent.get(seq);
   if (sentMs === undefined || seq <= lease.grantedSeq) return lease;
-  const renewals = requiredVersion === undefined ? [] : [{ sentMs, work: requiredVersion }];
+  const renewals = requiredVersion === undefined ? [] : [{ sentMs, requiredVersion }];
   const unconfirmed = [...lease.unconfirmed, ...renewals].slice(-MAX_TRACKED_HEARTBEATS);
   return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };
 }
@@ -168,12 +169,12 @@ export function applyRenewal(
  * extend task leases.
  */
 export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion | undefined): AgentLease {
-  const isStored = ({ work }: PendingRenewal): boolean =>
+  const isStored = ({ requiredVersion: work }: PendingRenewal): boolean =>
     storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;
-  const confirmed = lease.unconfirmed.filter(isStored).map(({ sentMs }) => sentMs);
-  if (confirmed.length === 0) return lease;
-  const unconfirmed = lease.unconfirmed.filter((grant) => !isStored(grant));
-  return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmed) };
+  const confirmedTimes = lease.unconfirmed.filter(isStored).map(({ sentMs }) => sentMs);
+  if (confirmedTimes.length === 0) return lease;
+  const unconfirmed = lease.unconfirmed.filter((renewal) => !isStored(renewal));
+  return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmedTimes) };
 }
 
 /** Returns whether the node's lease is valid. Check it again after every await that precedes a side effect. */

@@ -16,7 +16,10 @@ import type { LeaseStore } from "./lease-store.ts";
 export interface OpenSession {
   /** Reports changed and removed tasks. */
   observe(statuses: readonly TaskStatus[], removed: readonly string[]): void;
-  /** Sends a report frame to the coordinator. */
+  /**
+   * Sends a report frame to the coordinator. "measured" has the node's metrics, and "called" reports traffic to
+   * services.
+   */
   sendFrame(
     frame: Extract<AgentFrame, { readonly type: "node" | "measured" | "applied" | "called" | "leaving" }>,
   ): void;
@@ -52,7 +55,7 @@ export interface SessionShared {
   signChallenge(challenge: string): Promise<string>;
   nodeFacts(): Promise<Welcome["node"]>;
   statuses(): readonly TaskStatus[];
-  /** Returns the tasks with the desired state `remove` that are completely removed. */
+  /** Returns the IDs of the tasks whose requested removal has finished. */
   removedTaskIds(): readonly string[];
   /** Called when a session has opened. It replaces any previous session. */
   onSessionOpened(session: OpenSession): void;

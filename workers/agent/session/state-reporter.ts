@@ -1,5 +1,6 @@
-// Reports this node's state to a coordinator that is being restored from a backup. The report contains container
-// environments, so it requires a token from the cluster's issuer. The challenge in the token prevents a replay.
+// Reports this node's stored state (called "held" in the protocol) to a coordinator that is being restored from a
+// backup. The report contains container environments, so it requires a token from the cluster's issuer. The challenge
+// in the token prevents a replay.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
@@ -38,6 +39,7 @@ export class StateReporter {
   }
 }
 
+/** Builds the report. `isDriven` means that a coordinator is connected, and `copies` lists the state backups. */
 async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
   const { assignments, routes, epochs, lease } = shared;
   return {

@@ -24,6 +24,7 @@ const LOGINS_KEY = "logins";
 type Sections = Assignments["sections"];
 type KnownStatuses = Readonly<Record<string, TaskStatus>>;
 type StoredAssignments = {
+  /** The version of the assignments. */
   readonly position: DocumentVersion;
   readonly sections: Sections;
   /** The task statuses from the coordinator's last full snapshot. Absent in files from earlier versions. */
@@ -31,7 +32,7 @@ type StoredAssignments = {
 };
 
 export type ApplyResult =
-  | { readonly kind: "kept"; readonly changed: readonly string[] }
+  | { readonly kind: "stored"; readonly changed: readonly string[] }
   | { readonly kind: "stale" }
   | { readonly kind: "resync" };
 
@@ -104,26 +105,29 @@ export class AssignmentStore {
 
   async #receive(delta: AssignmentsDelta): Promise<ApplyResult> {
     const result = applyDelta(this.#position, this.#sections, delta);
-    if (result.kind !== "taken") return result;
+    if (result.kind !== "applied") return result;
     const { position, sections, changed } = result;
-    const known = onlyAssignedTasks(delta.base === undefined ? (delta.known ?? {}) : this.#knownStatuses, sections);
-    await this.#persist(position, sections, known);
-    this.#setState(position, sections, known);
-    return { kind: "kept", changed };
+    const knownStatuses = onlyAssignedTasks(
+      delta.base === undefined ? (delta.known ?? {}) : this.#knownStatuses,
+      sections,
+    );
+    await this.#persist(position, sections, knownStatuses);
+    this.#setState(position, sections, knownStatuses);
+    return { kind: "stored", changed };
   }
 
-  async #persist(position: DocumentVersion, sections: Sections, known: KnownStatuses): Promise<void> {
+  async #persist(position: DocumentVersion, sections: Sections, knownStatuses: KnownStatuses): Promise<void> {
     const { [LOGINS_KEY]: logins, ...rest } = sections;
     // write the logins first: after a crash between the two writes, they are simply received again
     if (logins !== undefined) await this.#disk.writeVolatile(LOGINS_FILE, JSON.stringify(logins));
-    const stored: StoredAssignments = { position, sections: rest, known };
+    const stored: StoredAssignments = { position, sections: rest, known: knownStatuses };
     await this.#disk.write(ASSIGNMENTS_FILE, JSON.stringify(stored));
   }
 
-  #setState(position: DocumentVersion, sections: Sections, known: KnownStatuses): void {
+  #setState(position: DocumentVersion, sections: Sections, knownStatuses: KnownStatuses): void {
     this.#position = position;
     this.#sections = sections;
-    this.#knownStatuses = known;
+    this.#knownStatuses = knownStatuses;
     const tasks = new Map<TaskId, TaskAssignment>();
     for (const { content } of Object.values(sections))
       if (content.kind === "task") tasks.set(asId<"task">(content.taskId), content);
@@ -131,6 +135,6 @@ export class AssignmentStore {
   }
 }
 
-function onlyAssignedTasks(known: KnownStatuses, sections: Sections): KnownStatuses {
-  return Object.fromEntries(Object.entries(known).filter(([id]) => sections[taskSectionKey(id)] !== undefined));
+function onlyAssignedTasks(knownStatuses: KnownStatuses, sections: Sections): KnownStatuses {
+  return Object.fromEntries(Object.entries(knownStatuses).filter(([id]) => sections[taskSectionKey(id)] !== undefined));
 }

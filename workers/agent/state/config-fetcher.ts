@@ -1,7 +1,7 @@
-// Fetches configs over the control stream in chunks. Each chunk is requested after the previous one has arrived, so
+// Fetches configs over the control stream in chunks. Each chunk is requested after the previous chunk has arrived, so
 // that large configs do not delay heartbeats and lease renewals. Configs are fetched one at a time, because three
-// queued chunks would make the coordinator close the stream. A fetcher belongs to one session, whose end fails all
-// fetches.
+// queued chunks would make the coordinator close the stream. A fetcher belongs to one session. When that session ends,
+// all fetches fail.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
@@ -36,7 +36,7 @@ export class ConfigFetcher {
    */
   fetch(config: string): Promise<Uint8Array> {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
-    this.#fail(config, "unavailable", "it was asked for again");
+    this.#fail(config, "unavailable", "a newer request replaced this one");
     this.#fetches.set(config, { text: "", resolve, reject });
     this.#startNext();
     return promise;

@@ -73,10 +73,11 @@ export class ConfigStore {
   }
 
   /**
-   * Creates a volume and writes its initial contents. `create` returns the host path of its data. If the agent dies in
-   * between, a marker file shows that the volume is unfinished. No container has used it yet, so it is filled again.
+   * Creates a volume and writes its initial contents. `create` returns the host path of its data. A marker file exists
+   * until the contents are complete. If the agent dies before that, the volume is filled again; no container has used
+   * it yet.
    */
-  async makeVolume({ name, parts = [] }: VolumeAssignment, create: () => Promise<string>): Promise<void> {
+  async createVolume({ name, parts = [] }: VolumeAssignment, create: () => Promise<string>): Promise<void> {
     const entries = parts.length === 0 ? [] : await this.#queue.run(() => this.#readEntries(name, parts));
     if (entries.length > 0) await this.#disk.write(unfinishedMarker(name), name);
     const path = await create();
@@ -89,7 +90,7 @@ export class ConfigStore {
     return (await this.#disk.read(unfinishedMarker(volume))) !== undefined;
   }
 
-  /** Returns the one directory for a folder's contents, however many parts they arrived in. */
+  /** Returns the directory for a folder mount. All parts of the folder share it. */
   #folderOf({ parts }: FolderMount): string {
     return `${contentsFile(this.#hasher.hash(parts.join(" ")))}.folder`;
   }

@@ -26,7 +26,7 @@ export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log):
   const storedIdentity = await disk.read(IDENTITY_FILE);
   if (storedIdentity === identity) return;
   if (storedIdentity !== undefined) {
-    log.warn("state of another join is dropped", { node: config.nodeId });
+    log.warn("deleting the state of an earlier join", { node: config.nodeId });
     for (const name of STATE_FILES) await disk.remove(name);
     for (const directory of [CONFIG_DIRECTORY, SECRET_DIRECTORY])
       for (const name of await disk.list(directory)) await disk.remove(`${directory}/${name}`);

@@ -1,6 +1,6 @@
-// Stores the last routes that the node received. They are written to disk before they are applied, so that a reboot
-// never restores routes that the node has reported as replaced. Sections whose key begins with "secret/" are kept on
-// tmpfs only.
+// Stores the last routes that the node received; `position` is their version. They are written to disk before they are
+// applied, so that a reboot never restores outdated routes. Sections with the key prefix "secret/" are kept on tmpfs
+// only.
 
 import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
 import type { DocumentVersion } from "../../../src/core/model/assignments.ts";
@@ -65,7 +65,7 @@ export class RoutesStore {
 
   async #receive(delta: RoutesDelta): Promise<ApplyResult> {
     const result = applyDelta(this.#position, this.#sections, delta);
-    if (result.kind !== "taken") return result;
+    if (result.kind !== "applied") return result;
     const { position, sections, changed } = result;
     const isSecret = (key: string): boolean => key.startsWith(SECRET_PREFIX);
     // write the secrets first: after a crash between the two writes, they are simply received again
@@ -74,7 +74,7 @@ export class RoutesStore {
     await this.#disk.write(ROUTES_FILE, JSON.stringify(stored));
     this.#position = position;
     this.#sections = sections;
-    return { kind: "kept", changed };
+    return { kind: "stored", changed };
   }
 }
 

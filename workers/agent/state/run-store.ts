@@ -1,6 +1,6 @@
 // Keeps the agent's record of each task in memory and on disk. Writes are batched: a `flush` during a write waits for
-// the next write, which contains all changes so far. A task's final status is reported only after it is on disk,
-// because an agent that lost it would run the task again.
+// the next write, which contains all changes so far. A task's final status (`exhausted`) is reported only after it is
+// on disk. If the agent lost that status, it would run the task again.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -116,8 +116,8 @@ export class RunStore {
  * attempt.
  */
 function asNonFinal(status: TaskStatus, writeError: string): TaskStatus {
-  const ended = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;
-  const reason = `${ended}; this node cannot save that and tries again every second: ${writeError}`;
+  const endReason = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;
+  const reason = `${endReason}; this node cannot save that and tries again every second: ${writeError}`;
   const state = status.state === "complete" ? "running" : status.state;
   return { ...status, state, healthy: false, exhausted: false, reason };
 }

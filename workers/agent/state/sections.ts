@@ -13,7 +13,7 @@ export type Delta<Section> = DocumentVersion & {
 
 export type DeltaResult<Section> =
   | {
-      readonly kind: "taken";
+      readonly kind: "applied";
       readonly position: DocumentVersion;
       readonly sections: Sections<Section>;
       /** The keys of sections that were added, removed or changed. */
@@ -23,8 +23,8 @@ export type DeltaResult<Section> =
   | { readonly kind: "resync" };
 
 /**
- * Returns the document after the delta. Returns `stale` if the delta is older than the stored version, and `resync` if
- * its base is another version.
+ * Returns the document after the delta, with its new version as `position`. Returns `stale` if the delta is older than
+ * the stored version, and `resync` if its base is another version.
  */
 export function applyDelta<Section extends { readonly hash: string }>(
   storedVersion: DocumentVersion | undefined,
@@ -43,5 +43,5 @@ export function applyDelta<Section extends { readonly hash: string }>(
   const changed = [...new Set([...Object.keys(sections), ...Object.keys(storedSections)])].filter(
     (key) => sections[key]?.hash !== storedSections[key]?.hash,
   );
-  return { kind: "taken", position: { epoch: delta.epoch, generation: delta.generation }, sections, changed };
+  return { kind: "applied", position: { epoch: delta.epoch, generation: delta.generation }, sections, changed };
 }

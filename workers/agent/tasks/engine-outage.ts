@@ -6,7 +6,7 @@ import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 
-/** Each check reads one small file for every process of the host. */
+/** Time between task checks. Each check reads one small file for every process of the host. */
 const CHECK_INTERVAL_MS = 1_000;
 /** An outage that ends within this time is not reported. */
 const REPORT_AFTER_MS = 2_000;

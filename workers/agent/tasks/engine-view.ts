@@ -63,30 +63,33 @@ export class EngineView {
    */
   async refresh(): Promise<void> {
     const previousIds = new Set(this.#containers.keys());
-    const listed = await this.#engine.listContainers(this.#label);
-    const changed = listed.filter((container) => this.#containers.get(container.id)?.state !== container.state);
-    await inParallel(changed, (container) => this.inspect(container.id, true));
-    const currentIds = new Set(listed.map((container) => container.id));
+    const listedContainers = await this.#engine.listContainers(this.#label);
+    const changedContainers = listedContainers.filter(
+      (container) => this.#containers.get(container.id)?.state !== container.state,
+    );
+    await inParallel(changedContainers, (container) => this.inspect(container.id, true));
+    const currentIds = new Set(listedContainers.map((container) => container.id));
     // A container that was created during the refresh is in neither set, so it is kept.
     for (const id of previousIds) if (!currentIds.has(id)) this.#containers.delete(id);
   }
 
   /**
-   * Inspects one container. `unseen` means that no event or operation triggered this, so a new exit was not observed.
+   * Inspects one container. `isUnobserved` means that no event or operation triggered the inspection, so the agent has
+   * missed any new exit.
    */
-  async inspect(id: string, unseen = false): Promise<void> {
+  async inspect(id: string, isUnobserved = false): Promise<void> {
     const container = await this.#engine.inspectContainer(id);
     if (container === undefined) return void this.#containers.delete(id);
     if (container.imageId !== "") this.imageIds.add(container.imageId);
     const cached = this.#containers.get(id);
     const isExited = hasExited(container);
-    const examined = isExited && cached?.examined !== undefined ? { examined: cached.examined } : {};
-    const endedUnseen =
-      isExited && (cached?.endedUnseen === true || (unseen && !(cached !== undefined && hasExited(cached))))
-        ? { endedUnseen: true }
+    const exitInfoField = isExited && cached?.exitInfo !== undefined ? { exitInfo: cached.exitInfo } : {};
+    const unobservedField =
+      isExited && (cached?.isExitUnobserved === true || (isUnobserved && !(cached !== undefined && hasExited(cached))))
+        ? { isExitUnobserved: true }
         : {};
     const signal = cached?.signal === undefined ? {} : { signal: cached.signal };
-    this.#containers.set(id, { ...container, ...examined, ...endedUnseen, ...signal });
+    this.#containers.set(id, { ...container, ...exitInfoField, ...unobservedField, ...signal });
   }
 
   /** Marks a container as dead on its `die` event, before it is inspected. Returns whether the cache changed. */

@@ -8,13 +8,13 @@ import type { Log } from "../../../src/ports/log.ts";
 import type { EngineView } from "./engine-view.ts";
 
 const FIRST_RETRY_MS = 100;
-/** Docker takes a second or two to restart. */
+/** Maximum delay between connection attempts. Docker takes a second or two to restart. */
 const MAX_RETRY_MS = 1_000;
 /** The interval between full refreshes, which catch lost events. */
 const FULL_REFRESH_INTERVAL_MS = 60_000;
 /**
- * A hung Docker keeps its event stream open, so only a ping detects it. Including the ping's timeout, that takes at
- * most 6 s.
+ * Time between pings. A hung Docker keeps its event stream open, so only a ping detects the hang. Including the ping's
+ * timeout, that takes at most 6 s.
  */
 const PING_INTERVAL_MS = 2_000;
 
@@ -24,7 +24,7 @@ export interface EngineWorker {
   resume(): void;
   pause(): void;
   /** Called when an attempt to reach Docker has failed. */
-  failed(error: unknown): void;
+  onFailure(error: unknown): void;
   /** Called when Docker's state has changed. */
   wake(): void;
 }
@@ -36,7 +36,7 @@ export class EngineWatch {
   readonly #clock: Clock;
   readonly #log: Log;
   #connection = new AbortController();
-  #unavailableReason: string | undefined = "not asked yet";
+  #unavailableReason: string | undefined = "not connected yet";
   #updateQueue: Promise<void> = Promise.resolve();
 
   constructor(engine: ContainerEngine, view: EngineView, reconciler: EngineWorker, clock: Clock, log: Log) {
@@ -63,7 +63,7 @@ export class EngineWatch {
     while (!signal.aborted) {
       const connection = new AbortController();
       this.#connection = connection;
-      const stop = (): void => connection.abort(new Error("the agent stops"));
+      const stop = (): void => connection.abort(new Error("the agent is stopping"));
       signal.addEventListener("abort", stop);
       try {
         await this.#engine.ping();
@@ -120,7 +120,7 @@ export class EngineWatch {
     await this.#view.refresh();
     if (connection.signal.aborted) return;
     if (this.#unavailableReason !== undefined)
-      this.#log.info("container engine answers", { containers: this.#view.containers.length });
+      this.#log.info("connected to the container engine", { containers: this.#view.containers.length });
     this.#unavailableReason = undefined;
     onConnected();
     this.#reconciler.resume();
@@ -138,6 +138,6 @@ export class EngineWatch {
     if (this.#unavailableReason === undefined) this.#log.warn("container engine lost", { reason });
     this.#unavailableReason = reason;
     this.#reconciler.pause();
-    this.#reconciler.failed(error);
+    this.#reconciler.onFailure(error);
   }
 }

@@ -52,11 +52,11 @@ export async function execute(context: ExecuteContext, operation: Operation): Pr
   try {
     return await dispatch(context, operation);
   } catch (error) {
-    return { ok: false, fault: faultOf(error), reason: reasonOf(error) };
+    return { ok: false, fault: errorKindOf(error), reason: reasonOf(error) };
   }
 }
 
-function faultOf(error: unknown): string {
+function errorKindOf(error: unknown): string {
   if (error instanceof EngineError) return error.fault;
   return error instanceof DavitError ? error.code : "failed";
 }
@@ -90,7 +90,7 @@ async function countConnections(
   { connections }: ExecuteContext,
   { address }: OperationOf<"countConnections">,
 ): Promise<Outcome> {
-  return { ok: true, connections: (await connections?.openTo(address)) ?? 0 };
+  return { ok: true, connections: (await connections?.countOpenTo(address)) ?? 0 };
 }
 
 async function runOnBridge(
@@ -102,11 +102,11 @@ async function runOnBridge(
       const network = await engine.inspectNetwork(BRIDGE);
       if (network === undefined) return { ok: true, bridge: { kind: "missing" } };
       const { subnet, members, options } = network;
-      const fault = findBridgeMismatch(options, await containerNetwork.bridgeOptions(BRIDGE));
-      const faultField = fault === undefined ? {} : { fault };
+      const mismatch = findBridgeMismatch(options, await containerNetwork.bridgeOptions(BRIDGE));
+      const mismatchField = mismatch === undefined ? {} : { fault: mismatch };
       return {
         ok: true,
-        bridge: { kind: "present", subnet, containers: members.length, ...faultField, atMs: clock.nowMs() },
+        bridge: { kind: "present", subnet, containers: members.length, ...mismatchField, atMs: clock.nowMs() },
       };
     }
     case "createBridge":
@@ -138,7 +138,7 @@ async function runOnVolume(
     const kind = exists ? "present" : "missing";
     return { ok: true, volume: { kind, atMs: clock.nowMs() } };
   }
-  await configs.makeVolume(operation.volume, () => engine.createVolume(operation.volume));
+  await configs.createVolume(operation.volume, () => engine.createVolume(operation.volume));
   return { ok: true, volume: { kind: "present", atMs: clock.nowMs() } };
 }
 
@@ -159,8 +159,8 @@ async function runOnContainer(
     case "start":
       if (operation.isRetry) {
         await view.inspect(operation.containerId);
-        // Starting a container that has already exited would run it a second time. The task may also have been told to
-        // stop in the meantime.
+        // Starting an exited container would run it a second time. The task may also have been asked to stop in the
+        // meantime.
         if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
           return { ok: true };
       }
@@ -269,5 +269,5 @@ async function collectExitInfo(context: ExecuteContext, containerId: string): Pr
   const container = view.container(containerId);
   if (container === undefined) return;
   const lastOutput = await readLastLogLines(engine, containerId, container.tty === true);
-  view.put({ ...container, examined: { lastOutput } });
+  view.put({ ...container, exitInfo: { lastOutput } });
 }

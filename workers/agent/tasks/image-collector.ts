@@ -1,6 +1,6 @@
 // Removes images that davit has used on this node and no longer needs: after a week, or sooner if the disk is nearly
 // full. Images of current tasks, and images that davit has never used, are kept. Images are also tracked by ID, because
-// an image loses its name when its tag moves to a newer one.
+// an image becomes untagged when its tag moves to a newer image.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -15,7 +15,7 @@ import { diskBytes } from "../host/proc.ts";
 const IMAGE_USAGE_FILE = "images.json";
 const ID_PREFIX = "sha256:";
 const COLLECT_INTERVAL_MS = 3_600_000;
-/** Long enough that a rollback needs no pull. */
+/** How long an unused image is kept. Within this time, a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
 /** Above this disk usage, unused images are removed regardless of their age, least recently used first. */
 export const DISK_FULL_FRACTION = 0.85;
@@ -26,13 +26,13 @@ export type ImageLastUsed = Readonly<Record<string, number>>;
 /** Returns the references and IDs to remove, least recently used first. */
 export function planCollection(
   lastUsed: ImageLastUsed,
-  needed: ReadonlySet<string>,
+  neededImages: ReadonlySet<string>,
   diskFraction: number,
   nowMs: number,
 ): readonly string[] {
   const keepMs = diskFraction > DISK_FULL_FRACTION ? 0 : KEEP_UNUSED_MS;
   return Object.entries(lastUsed)
-    .filter(([reference, lastMs]) => !needed.has(reference) && nowMs - lastMs > keepMs)
+    .filter(([reference, lastMs]) => !neededImages.has(reference) && nowMs - lastMs > keepMs)
     .toSorted((a, b) => a[1] - b[1] || (a[0] < b[0] ? -1 : 1))
     .map(([reference]) => reference);
 }
@@ -75,21 +75,21 @@ export class ImageCollector {
   async collect(): Promise<void> {
     const { engine, disk, clock, log, core, diskPath } = this.#context;
     const nowMs = clock.nowMs();
-    const needed = new Set(
+    const neededImages = new Set(
       [...core.assignments.tasks.values()]
         .filter((assignment) => assignment.desired === "running")
         .map((assignment) => assignment.container.image),
     );
-    for (const { imageId } of core.view.containers) needed.add(imageId);
+    for (const { imageId } of core.view.containers) neededImages.add(imageId);
     const lastUsed: Record<string, number> = {
       ...((await readState(disk, IMAGE_USAGE_FILE)) as ImageLastUsed | undefined),
     };
     for (const id of core.view.imageIds) lastUsed[id] = nowMs;
     core.view.imageIds.clear();
     for (const reference of core.view.images.keys()) lastUsed[reference] ??= nowMs;
-    for (const reference of needed) lastUsed[reference] = nowMs;
+    for (const reference of neededImages) lastUsed[reference] = nowMs;
     const space = diskBytes(diskPath());
-    for (const reference of planCollection(lastUsed, needed, 1 - space.free / space.total, nowMs)) {
+    for (const reference of planCollection(lastUsed, neededImages, 1 - space.free / space.total, nowMs)) {
       try {
         if (reference.startsWith(ID_PREFIX) && (await hasTag(engine, reference))) continue;
         await engine.removeImage(reference);
@@ -97,7 +97,7 @@ export class ImageCollector {
         delete lastUsed[reference];
         log.info("image removed: unused", { image: reference });
       } catch (error) {
-        log.info("image kept", { image: reference, reason: reasonOf(error) });
+        log.info("cannot remove an unused image", { image: reference, reason: reasonOf(error) });
       }
     }
     await disk.write(IMAGE_USAGE_FILE, JSON.stringify(lastUsed));
@@ -105,8 +105,8 @@ export class ImageCollector {
 }
 
 /**
- * A tagged image is not removed by ID, because that would also remove its tag. It is collected by its reference, or is
- * used outside davit.
+ * Whether the image has a tag. A tagged image is not removed by ID, because that would also remove its tag. Either it
+ * is collected by its reference, or it is used outside davit.
  */
 async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;

@@ -21,15 +21,18 @@ export function probeListening(probe: ListenProbe): ProbeResult {
   return evaluateListening(probe, readListenersOfProcess(probe.pid));
 }
 
-/** Evaluates the listening sockets of a container against the awaited ports. */
+/**
+ * Compares a container's listening sockets with the awaited ports. `probe.called` lists the published or routed ports.
+ * The result's `answer` is the warning for the user, if any.
+ */
 export function evaluateListening(probe: ListenProbe, sockets: readonly ListeningSocket[]): ProbeResult {
-  const awaited = awaitedPorts(probe);
-  const reachable = new Set(sockets.filter(({ address }) => isReachable(address)).map(({ port }) => port));
-  const missing = awaited.filter((port) => !reachable.has(`${port}/tcp`));
-  if (missing.length === 0) return { ok: true, answer: "" };
-  if (probe.called.length === 0 || missing.length < awaited.length)
-    return { ok: false, answer: "", excusedMs: PARTIAL_LISTEN_GRACE_MS };
-  return { ok: false, answer: explainMissingPorts(missing, sockets), excusedMs: NO_LISTEN_GRACE_MS };
+  const expectedPorts = awaitedPorts(probe);
+  const reachablePorts = new Set(sockets.filter(({ address }) => isReachable(address)).map(({ port }) => port));
+  const missingPorts = expectedPorts.filter((port) => !reachablePorts.has(`${port}/tcp`));
+  if (missingPorts.length === 0) return { ok: true, answer: "" };
+  if (probe.called.length === 0 || missingPorts.length < expectedPorts.length)
+    return { ok: false, answer: "", graceMs: PARTIAL_LISTEN_GRACE_MS };
+  return { ok: false, answer: explainMissingPorts(missingPorts, sockets), graceMs: NO_LISTEN_GRACE_MS };
 }
 
 /** Clients connect to the container's own IPv4 address. */
@@ -37,12 +40,14 @@ function isReachable(address: string): boolean {
   return address === "any" || (address.includes(".") && !isLoopback(address));
 }
 
-function explainMissingPorts(missing: readonly number[], sockets: readonly ListeningSocket[]): string {
-  const unreachable = sockets.find(({ port }) => missing.some((missingPort) => port === `${missingPort}/tcp`));
-  if (unreachable === undefined)
-    return `nothing listens on ${formatPorts(missing)} in the container: correct the published port, or the program's settings`;
-  const location = isLoopback(unreachable.address)
+function explainMissingPorts(missingPorts: readonly number[], sockets: readonly ListeningSocket[]): string {
+  const unreachableSocket = sockets.find(({ port }) =>
+    missingPorts.some((missingPort) => port === `${missingPort}/tcp`),
+  );
+  if (unreachableSocket === undefined)
+    return `nothing listens on ${formatPorts(missingPorts)} in the container: correct the published port, or the program's settings`;
+  const location = isLoopback(unreachableSocket.address)
     ? "only on the container's loopback address"
     : "only on an IPv6 address";
-  return `${formatPorts([Number.parseInt(unreachable.port, 10)])} listens ${location}, which others cannot reach: let the program listen on 0.0.0.0`;
+  return `${formatPorts([Number.parseInt(unreachableSocket.port, 10)])} listens ${location}, which others cannot reach: let the program listen on 0.0.0.0`;
 }

@@ -1,31 +1,31 @@
-// Schedules the health probes of containers and derives a verdict from their results. A new container is also probed
-// early, at growing intervals, so that a service that is up in 100 ms is ready then, whatever its interval. An early
-// success counts, but an early failure does not. Command probes count at most one failure per interval, as in Docker,
-// so that a database that is still initialising is not stopped sooner. A listen probe ends once it has a verdict.
+// Schedules the health probes of containers and derives a verdict from their results. A new container also gets early
+// probes at growing intervals, so a fast service becomes ready without waiting for its first regular probe. An early
+// success counts, but an early failure does not. As in Docker, command probes count at most one failure per interval,
+// so early probes do not stop a slow-starting database sooner. A listen probe ends once it has a verdict.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { AgentCheck, ProbeTarget, HealthVerdict } from "../plan/types.ts";
 
 /**
- * The schedule of early probes: the first after `firstMs`, and each next one after a share of the container's age.
- * Network probes are cheap, so they repeat after 25% of the age. Command probes start a process, so they repeat less
- * often.
+ * The schedule of early probes. The first runs after `firstMs`. Each further delay is a fraction (`share`) of the
+ * container's age. Network probes are cheap, so they repeat after 25% of the age. Command probes start a process, so
+ * they repeat less often.
  */
 const EARLY_PROBE_SCHEDULE = {
   network: { firstMs: 10, share: 0.25 },
   process: { firstMs: 50, share: 1 },
 } as const;
 /** The maximum length of the probe output that is kept. */
-export const MAX_ANSWER_CHARS = 4 * 1024;
+export const MAX_PROBE_OUTPUT_CHARS = 4 * 1024;
 
 /**
- * `excusedMs` is the container age before which this failure is ignored. It defaults to the health check's start
- * period.
+ * The result of one probe. `answer` is its output or error. A failure is ignored until the container is `graceMs` old;
+ * the default is the health check's start period.
  */
 export type ProbeResult = {
   readonly ok: boolean;
   readonly answer: string;
-  readonly excusedMs?: number;
+  readonly graceMs?: number;
   /** The probe could not run because Docker does not respond. The result is ignored. */
   readonly isSkipped?: true;
 };
@@ -114,17 +114,17 @@ export class Prober {
     watch.failures++;
     watch.failedAtAgeMs = this.#ageMs(watch);
     if (watch.failures >= Math.max(1, health.retries))
-      this.#verdicts.set(containerId, { healthy: false, answer: result.answer.slice(0, MAX_ANSWER_CHARS) });
+      this.#verdicts.set(containerId, { healthy: false, answer: result.answer.slice(0, MAX_PROBE_OUTPUT_CHARS) });
   }
 
   #ageMs(watch: Watch): number {
     return this.#clock.bootMs() - watch.sinceMs;
   }
 
-  #isFailureIgnored(watch: Watch, { excusedMs = watch.target.health.startPeriodMs }: ProbeResult): boolean {
+  #isFailureIgnored(watch: Watch, { graceMs = watch.target.health.startPeriodMs }: ProbeResult): boolean {
     const { health } = watch.target;
     const ageMs = this.#ageMs(watch);
-    if (ageMs < excusedMs) return true;
+    if (ageMs < graceMs) return true;
     return isNetworkProbe(health) ? this.#isEarly(watch) : ageMs - watch.failedAtAgeMs < health.intervalMs;
   }
 
@@ -151,10 +151,13 @@ function isNetworkProbe({ probe }: AgentCheck): boolean {
 }
 
 /** A container that was restarted outside davit has a new process, so its listen probe must start over. */
-function isSameProcess({ health: { probe: previous } }: ProbeTarget, current: ProbeTarget | undefined): boolean {
-  if (current === undefined) return false;
-  const { probe } = current.health;
-  return previous.kind !== "listen" || probe.kind !== "listen" || probe.pid === previous.pid;
+function isSameProcess(
+  { health: { probe: previousProbe } }: ProbeTarget,
+  currentTarget: ProbeTarget | undefined,
+): boolean {
+  if (currentTarget === undefined) return false;
+  const { probe } = currentTarget.health;
+  return previousProbe.kind !== "listen" || probe.kind !== "listen" || probe.pid === previousProbe.pid;
 }
 
 /** Returns the interval between probes until the first success. */

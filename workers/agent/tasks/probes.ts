@@ -12,7 +12,7 @@ import type { AgentCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
 import { probeListening } from "./probe-listening.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
 
-/** Creates the runner that executes probes from this node. */
+/** Creates the runner that executes probes from this node. A result's `answer` describes the failure. */
 export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeRunner {
   return {
     async probe(target) {
@@ -158,7 +158,7 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
       te: "trailers",
     });
     let responseBody = Buffer.alloc(0);
-    let problem = "the answer is not gRPC";
+    let problem = "the response is not gRPC";
     const readStatus = (headers: IncomingHttpHeaders): void => {
       const { "grpc-status": status, "grpc-message": message } = headers;
       if (typeof status !== "string") return;

@@ -72,8 +72,8 @@ export type ReconcilerContext = {
 export class Reconciler {
   readonly #context: ReconcilerContext;
   readonly #recorder: StatusRecorder;
-  readonly #busy = new Map<string, Operation>();
-  readonly #runningByPool: Record<Pool, number> = { look: 0, make: 0, pull: 0, start: 0, hook: 0, stop: 0 };
+  readonly #operationsBySubject = new Map<string, Operation>();
+  readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
   readonly #connections = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
   #isRunning = false;
@@ -90,7 +90,7 @@ export class Reconciler {
 
   /** Descriptions of the operations in progress. */
   get activeOperations(): readonly string[] {
-    return [...this.#busy.values()].map(describeOperation);
+    return [...this.#operationsBySubject.values()].map(describeOperation);
   }
 
   /** Call this when Docker responds and the view has been fully refreshed. */
@@ -128,9 +128,9 @@ export class Reconciler {
     const plan = planAgent(input);
     this.#record(plan.runs, plan.removedTaskIds);
     prober.sync(plan.probes);
-    const waiting = this.#startWithinLimits(plan.operations);
+    const deferredOperations = this.#startWithinLimits(plan.operations);
     this.#wakeAt(plan.wakeAtMs, input.nowMs);
-    this.#context.onPlanned({ ...plan, operations: waiting });
+    this.#context.onPlanned({ ...plan, operations: deferredOperations });
   }
 
   #buildPlanInput(): PlanInput {
@@ -156,9 +156,11 @@ export class Reconciler {
       canCountConnections: this.#context.connections !== undefined,
       connections: this.#connections,
       verdicts: prober.verdicts,
-      busy: new Set(this.#busy.keys()),
-      stopping: new Set(
-        [...this.#busy.values()].flatMap((operation) => (operation.kind === "stop" ? [operation.containerId] : [])),
+      busySubjects: new Set(this.#operationsBySubject.keys()),
+      stoppingContainerIds: new Set(
+        [...this.#operationsBySubject.values()].flatMap((operation) =>
+          operation.kind === "stop" ? [operation.containerId] : [],
+        ),
       ),
       leaseLeftMs: this.#context.leaseLeftMs,
       portOwner: (port, hostIp) => (owners ??= portOwners())(port, hostIp),
@@ -178,17 +180,18 @@ export class Reconciler {
   }
 
   #startWithinLimits(operations: readonly Operation[]): readonly Operation[] {
-    const waiting: Operation[] = [];
+    const deferredOperations: Operation[] = [];
     for (const operation of operations) {
-      if (this.#runningByPool[operation.pool] >= this.#context.limits[operation.pool]) waiting.push(operation);
+      if (this.#runningByPool[operation.pool] >= this.#context.limits[operation.pool])
+        deferredOperations.push(operation);
       else void this.#run(operation);
     }
-    return waiting;
+    return deferredOperations;
   }
 
   async #run(operation: Operation): Promise<void> {
     const { log, onEngineLost } = this.#context;
-    this.#busy.set(operation.subject, operation);
+    this.#operationsBySubject.set(operation.subject, operation);
     this.#runningByPool[operation.pool]++;
     log.debug(describeOperation(operation));
     const outcome = await execute(
@@ -212,7 +215,7 @@ export class Reconciler {
       operation,
     );
     this.#runningByPool[operation.pool]--;
-    this.#busy.delete(operation.subject);
+    this.#operationsBySubject.delete(operation.subject);
     this.#applyOutcome(operation, outcome);
     if (!outcome.ok && outcome.fault === "unreachable") onEngineLost(outcome.reason);
     this.wake();
@@ -268,18 +271,20 @@ export class Reconciler {
     const { connections, log } = this.#context;
     this.#connections.delete(taskId);
     connections
-      ?.forget(address)
-      .catch((error: unknown) => log.warn("connections left", { address, reason: reasonOf(error) }));
+      ?.deleteConnections(address)
+      .catch((error: unknown) =>
+        log.warn("cannot delete the connections of a stopped container", { address, reason: reasonOf(error) }),
+      );
   }
 
   #updateFacts(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
     const { view } = this.#context;
-    const failed = outcome.ok ? undefined : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);
+    const failedFact = outcome.ok ? undefined : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);
     switch (operation.kind) {
       case "inspectBridge":
       case "createBridge":
       case "removeBridge":
-        view.bridge = outcome.ok ? outcome.bridge : failed;
+        view.bridge = outcome.ok ? outcome.bridge : failedFact;
         return;
       case "inspectImage":
       case "pull": {
@@ -292,7 +297,7 @@ export class Reconciler {
       case "inspectVolume":
       case "createVolume": {
         const name = operation.kind === "createVolume" ? operation.volume.name : operation.volume;
-        const fact = outcome.ok ? outcome.volume : failed;
+        const fact = outcome.ok ? outcome.volume : failedFact;
         if (fact !== undefined) view.volumes.set(name, fact);
         return;
       }

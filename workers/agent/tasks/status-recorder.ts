@@ -61,7 +61,7 @@ export class StatusRecorder {
       (error: unknown) => {
         this.#reportFinalStatuses();
         if (this.#retryTimer !== undefined) return;
-        log.error("cannot keep attempts", { reason: reasonOf(error) });
+        log.error("cannot save task statuses to disk", { reason: reasonOf(error) });
         this.#retryTimer = clock.after(WRITE_RETRY_MS, () => {
           this.#retryTimer = undefined;
           this.#write();

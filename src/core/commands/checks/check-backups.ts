@@ -34,7 +34,7 @@ export function validateBackup(
   for (const variable of Object.keys(secretEnv))
     if (!VARIABLE_NAME_PATTERN.test(variable))
       errors.push(
-        validationError(where, `x-davit.backup.secret_env: '${variable.slice(0, 60)}' is no name of a variable`),
+        validationError(where, `x-davit.backup.secret_env: '${variable.slice(0, 60)}' is not a valid variable name`),
       );
   return errors;
 }

@@ -29,13 +29,13 @@ export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) 
     else if (!mounted.has(config.id))
       errors.push(validationError(`configs[${index}]`, "is mounted by no service of the stack"));
   }
-  if (ids.size < configs.length) errors.push(validationError("configs", "the same contents are there twice"));
+  if (ids.size < configs.length) errors.push(validationError("configs", "two configs have the same contents"));
   if (totalBytes > MAX_STACK_CONFIG_BYTES)
     errors.push({
       code: "too_large",
       where: "configs",
       message: `are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
-      hint: "put what is large into an image or a volume",
+      hint: "put large files into an image or a volume",
     });
   const contents = new Map(configs.map(({ id, data }) => [id, data]));
   return [
@@ -91,7 +91,7 @@ function validateConfigMounts(
         validationError(service.name, `mounts config '${mount.name}', whose contents did not come with the stack`),
       ];
     if (!mount.target.startsWith("/"))
-      return [validationError(service.name, `config '${mount.name}': '${mount.target}' is no absolute path`)];
+      return [validationError(service.name, `config '${mount.name}': '${mount.target}' is not an absolute path`)];
     if (mount.mode > MAX_FILE_MODE)
       return [validationError(service.name, `config '${mount.name}': mode ${mount.mode} is above 07777`)];
     return [];

@@ -82,10 +82,10 @@ export function findIngressConflicts(
 
 /** A TLS passthrough route receives all connections to its host, so no other route can serve a path on that host. */
 function passthroughConflicts(
-  all: readonly ServiceSpec[],
+  allServices: readonly ServiceSpec[],
   stackServices: ReadonlySet<ServiceSpec>,
 ): readonly ValidationError[] {
-  const routes = all.flatMap((spec) => (spec.ingress ?? []).map((route) => ({ spec, route })));
+  const routes = allServices.flatMap((spec) => (spec.ingress ?? []).map((route) => ({ spec, route })));
   return routes
     .filter(({ route }) => route.protocol === "tcp")
     .flatMap(({ spec: owner, route: { host } }) =>
@@ -111,19 +111,19 @@ function wildcardError(where: string, host: string): ValidationError {
 
 /** If any route exists, the ingress proxy uses ports 80 and 443 on every node, so no service can publish them. */
 function ingressPortConflicts(
-  all: readonly ServiceSpec[],
+  allServices: readonly ServiceSpec[],
   stackServices: ReadonlySet<ServiceSpec>,
 ): readonly ValidationError[] {
-  const routed = all.find(({ ingress = [] }) => ingress.length > 0);
-  if (routed === undefined) return [];
-  return all.flatMap((spec) => {
+  const serviceWithRoutes = allServices.find(({ ingress = [] }) => ingress.length > 0);
+  if (serviceWithRoutes === undefined) return [];
+  return allServices.flatMap((spec) => {
     const port = spec.template.ports.find(
       ({ protocol, published }) =>
         protocol === "tcp" && published.from === published.to && INGRESS_PORTS.includes(published.from),
     );
-    if (port === undefined || (!stackServices.has(spec) && !stackServices.has(routed))) return [];
+    if (port === undefined || (!stackServices.has(spec) && !stackServices.has(serviceWithRoutes))) return [];
     const { from } = port.published;
-    const message = `publishes tcp port ${from}, which the ingress routes of ${routed.name} need on every node`;
+    const message = `publishes tcp port ${from}, which the ingress routes of ${serviceWithRoutes.name} need on every node`;
     const hint = "publish another port, or use an ingress route for this service too";
     return [{ code: "conflict" as const, where: spec.name, message, hint }];
   });

@@ -42,12 +42,14 @@ function contradictions({ affinity = [], antiAffinity = [], with: colocatedWith 
     .map((service) => `requires both affinity and anti-affinity to ${service}`);
 }
 
-/** Returns the errors in references to other services. `all` lists every service as it will be after the change. */
+/**
+ * Returns the errors in references to other services. `allServices` lists every service as it will be after the change.
+ */
 export function validateServiceReferences(
   specs: readonly ServiceSpec[],
-  all: readonly ServiceSpec[],
+  allServices: readonly ServiceSpec[],
 ): readonly ValidationError[] {
-  const byName = new Map(all.map((spec) => [spec.name, spec]));
+  const byName = new Map(allServices.map((spec) => [spec.name, spec]));
   return specs.flatMap((spec) => {
     const { affinity = [], antiAffinity = [], with: colocatedWith } = spec.template.placement;
     const references = [
@@ -56,9 +58,9 @@ export function validateServiceReferences(
       ...(colocatedWith === undefined ? [] : [["with", colocatedWith] as const]),
       ...(spec.reach?.policy ?? []).map(({ from }) => ["policy", from] as const),
     ];
-    const unknown = references.filter(([, service]) => !byName.has(service));
+    const unknownReferences = references.filter(([, service]) => !byName.has(service));
     return [
-      ...unknown.map(([key, service]) =>
+      ...unknownReferences.map(([key, service]) =>
         validationError(spec.name, unknownServiceMessage(key, service, byName.keys())),
       ),
       ...validateColocation(spec, byName),
@@ -66,8 +68,8 @@ export function validateServiceReferences(
   });
 }
 
-function unknownServiceMessage(key: string, service: string, known: Iterable<string>): string {
-  const suggestion = closestMatch(service, known);
+function unknownServiceMessage(key: string, service: string, knownNames: Iterable<string>): string {
+  const suggestion = closestMatch(service, knownNames);
   const hint =
     suggestion === undefined
       ? "name a service of the stack, or another one by its full name"

@@ -6,7 +6,7 @@ import type { UpdatePolicy, UpdateStrategy } from "../../model/update-policy.ts"
 import { needsStopFirst } from "../../plan/stop-first.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
-/** A shorter deadline would fail updates that are merely slow. */
+/** The minimum progress deadline. A shorter deadline would fail updates that are merely slow. */
 const MIN_PROGRESS_DEADLINE_MS = 1_000;
 
 export function validateUpdatePolicies(spec: ServiceSpec): readonly ValidationError[] {
@@ -18,7 +18,12 @@ export function validateUpdatePolicies(spec: ServiceSpec): readonly ValidationEr
     ...(strategy === undefined ? [] : [...validateStrategy(where, strategy), ...validateSideBySide(spec, strategy)]),
     ...(rollback.strategy === undefined
       ? []
-      : [validationError(where, `rollback: goes straight, so it takes no strategy ${rollback.strategy.kind}`)]),
+      : [
+          validationError(
+            where,
+            `rollback: replaces tasks directly, so it cannot use strategy ${rollback.strategy.kind}`,
+          ),
+        ]),
   ];
 }
 
@@ -68,7 +73,7 @@ function validateSideBySide(
     errors.push({
       ...validationError(
         name,
-        `update: ${kind} runs two versions side by side, and on_lease_lost: stop forbids two of a slot`,
+        `update: ${kind} runs two versions side by side, and on_lease_lost: stop allows only one task for each replica`,
       ),
       hint: "leave the strategy out: the old task then stops first",
     });

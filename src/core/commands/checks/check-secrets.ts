@@ -26,22 +26,23 @@ export function validateSecretName(name: string, where = `secrets.${name.slice(0
   ];
 }
 
-/** Returns all errors in a service's use of secrets that do not depend on their values. */
+/** Returns the errors in how a service uses secrets. The secrets' values are not checked here. */
 export function validateSecretUse({ name, template }: ServiceSpec): readonly ValidationError[] {
   const { mounts, secretEnv = [], env } = template.container;
   const errors: ValidationError[] = [];
   for (const mount of mounts) {
     if (mount.kind !== "secret") continue;
     if (!mount.target.startsWith("/"))
-      errors.push(validationError(name, `secret '${mount.secret}': '${mount.target}' is no absolute path`));
+      errors.push(validationError(name, `secret '${mount.secret}': '${mount.target}' is not an absolute path`));
     if (mount.mode > MAX_FILE_MODE)
       errors.push(validationError(name, `secret '${mount.secret}': mode ${mount.mode} is above 07777`));
   }
   const seen = new Set(Object.keys(env));
   for (const { variable } of secretEnv) {
     if (!VARIABLE_NAME_PATTERN.test(variable))
-      errors.push(validationError(name, `x-davit.secret_env: '${variable.slice(0, 60)}' is no name of a variable`));
-    if (seen.has(variable)) errors.push(validationError(name, `variable ${variable} is there twice: once as a secret`));
+      errors.push(validationError(name, `x-davit.secret_env: '${variable.slice(0, 60)}' is not a valid variable name`));
+    if (seen.has(variable))
+      errors.push(validationError(name, `variable ${variable} is set twice, at least once from a secret`));
     seen.add(variable);
   }
   return errors;
@@ -52,22 +53,24 @@ export function validateStackSecrets(
   state: State,
   stack: string,
   services: readonly ServiceSpec[],
-  incoming: readonly IncomingSecret[],
+  incomingSecrets: readonly IncomingSecret[],
 ): readonly ValidationError[] {
   const errors: ValidationError[] = [];
-  const stored = new Map([...state.secret.values()].map((secret) => [secret.name, secret]));
-  const used = new Set(services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)));
+  const storedSecrets = new Map([...state.secret.values()].map((secret) => [secret.name, secret]));
+  const usedNames = new Set(
+    services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
+  );
   const names = new Set<string>();
-  for (const { name, value } of incoming) {
+  for (const { name, value } of incomingSecrets) {
     const where = `secrets.${name}`;
-    errors.push(...validateSecretName(name), ...validateSecretChange(state, stored.get(name), stack, value));
-    if (names.has(name)) errors.push(validationError(where, "is there twice"));
-    else if (!used.has(name)) errors.push(validationError(where, "is used by no service of the stack"));
+    errors.push(...validateSecretName(name), ...validateSecretChange(state, storedSecrets.get(name), stack, value));
+    if (names.has(name)) errors.push(validationError(where, "is listed twice"));
+    else if (!usedNames.has(name)) errors.push(validationError(where, "is used by no service of the stack"));
     names.add(name);
   }
-  for (const name of [...used].sort()) {
-    if (names.has(name) || stored.has(name)) continue;
-    const suggestion = closestMatch(name, stored.keys());
+  for (const name of [...usedNames].sort()) {
+    if (names.has(name) || storedSecrets.has(name)) continue;
+    const suggestion = closestMatch(name, storedSecrets.keys());
     errors.push({
       code: "not_found",
       where: `secrets.${name}`,
@@ -88,12 +91,12 @@ function validateSecretChange(
   if (existing === undefined) return [];
   const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
   if (existing.stack !== stack && !isAbandoned) return nameTakenErrors(existing);
-  const encrypted = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, existing.name));
-  if (existing.value === value.id || encrypted.length === 0) return [];
+  const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, existing.name));
+  if (existing.value === value.id || encryptedVolumes.length === 0) return [];
   const error = {
     code: "in_use",
     where: `secrets.${existing.name}`,
-    message: `its value cannot change: backups of ${encrypted.map(({ name }) => name).join(", ")} can be read with its present value only`,
+    message: `its value cannot change: backups of ${encryptedVolumes.map(({ name }) => name).join(", ")} can only be read with its current value`,
     hint: "keep the value, or give the secret with the new value another name",
   } as const;
   return [error];

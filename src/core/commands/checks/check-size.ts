@@ -6,16 +6,19 @@ import { describeSize, jsonBytes } from "../../protocol/sizes.ts";
 import type { ValidationError } from "./validation-error.ts";
 
 /**
- * Linux cannot start a program with more than 2 MiB of environment and arguments. A task of this size still fits into
- * one frame after its placeholders are expanded.
+ * The maximum size of a service's specification. Linux cannot start a program with more than 2 MiB of environment and
+ * arguments. A task of this size still fits into one frame after its placeholders are expanded.
  */
 const MAX_SERVICE_BYTES = 2 * 1024 * 1024;
-/** Enough for the maximum number of routes, each with two pages of the maximum size. */
+/**
+ * The maximum total size of a service's ingress routes. It is enough for the maximum number of routes, each with two
+ * pages of the maximum size.
+ */
 const MAX_INGRESS_BYTES = 2 * 1024 * 1024;
 
 /**
- * `volumes` are the stack's volumes. The settings of the mounted ones are sent with each task, so they count towards
- * the limit.
+ * Returns the size errors of a service. `volumes` are the stack's volumes. The settings of mounted volumes are sent
+ * with each task, so they count towards the limit.
  */
 export function validateSize(
   { ingress = [], ...spec }: ServiceSpec,

@@ -31,7 +31,10 @@ import { validateSecretUse } from "./check-secrets.ts";
 import { validatePerReplicaVolumes } from "../volumes/per-replica-volumes.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
 
-/** More replicas than this are almost certainly a typo: ten nodes with a /24 subnet each could not hold them. */
+/**
+ * The maximum number of replicas. A higher number is almost certainly a typo: ten nodes with a /24 subnet each could
+ * not hold that many.
+ */
 export const MAX_REPLICAS = 10_000;
 /** Maximum number of services in a stack, because all of them are saved in one commit. */
 export const MAX_SERVICES = 500;
@@ -207,7 +210,9 @@ function validateNetworkMode(
   return errors;
 }
 
-/** Validates the settings for how clients reach the service, such as the drain time and the access policy. */
+/**
+ * Validates `reach`, the settings for how clients connect to the service, such as the drain time and the access policy.
+ */
 function validateEndpoint({ name, mode, template, reach = {} }: ServiceSpec): readonly ValidationError[] {
   const { drainMs = 0, policy = [] } = reach;
   const errors: ValidationError[] = [];
@@ -251,8 +256,8 @@ function validatePorts(where: string, ports: readonly PortSpec[]): readonly Vali
       );
     const problem = hostIpProblem(port.hostIp);
     if (problem !== undefined) errors.push(validationError(where, `port ${from}: ${problem}`));
-    const earlier = ports.slice(0, index).flatMap(singlePort);
-    if (singlePort(port).some((single) => portOwner(single, earlier) !== undefined))
+    const earlierPorts = ports.slice(0, index).flatMap(singlePort);
+    if (singlePort(port).some((binding) => portOwner(binding, earlierPorts) !== undefined))
       errors.push({ code: "conflict", where, message: `publishes ${port.protocol} port ${from} twice` });
   });
   return errors;
@@ -275,8 +280,8 @@ function validateReferences(service: ServiceSpec, stack: StackSpec): readonly Va
 }
 
 /**
- * Returns a message if two services publish the same port and one of them runs on every node. The other could then
- * never be placed.
+ * Returns a message if two services publish the same port and one of them runs on every node. The other service could
+ * then never be placed.
  */
 export function definitePortConflict(a: ServiceSpec, b: ServiceSpec): string | undefined {
   const runsOnEveryNode = (spec: ServiceSpec): boolean =>

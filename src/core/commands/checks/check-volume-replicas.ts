@@ -5,16 +5,17 @@ import type { StackSpec } from "../../model/service-spec.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volume-replica.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
-/** Each sync scans all files of the volume on both nodes. */
+/** The minimum interval between syncs. Each sync scans all files of the volume on both nodes. */
 const MIN_SYNC_INTERVAL_MS = 60_000;
 
+/** A volume's `copy` field holds its replica settings, and `everyMs` is the sync interval. */
 export function validateVolumeReplicas({ services, volumes }: StackSpec): readonly ValidationError[] {
   return volumes.flatMap((volume) => {
     if (volume.copy === undefined) return [];
     const where = `volumes.${volume.name}`;
     const reason = uncopyableReason(volume);
     if (reason !== undefined) return [validationError(where, `x-davit.copies: davit cannot copy the data: ${reason}`)];
-    const { everyMs = DEFAULT_REPLICA_SYNC_INTERVAL_MS } = volume.copy;
+    const { everyMs: syncIntervalMs = DEFAULT_REPLICA_SYNC_INTERVAL_MS } = volume.copy;
     const isMountedByGlobalService = services.some(
       ({ mode, template }) =>
         mode.kind.startsWith("global") &&
@@ -24,7 +25,7 @@ export function validateVolumeReplicas({ services, volumes }: StackSpec): readon
       ...(isMountedByGlobalService
         ? [validationError(where, "x-davit.copies: a global service has separate data on each node")]
         : []),
-      ...(everyMs < MIN_SYNC_INTERVAL_MS
+      ...(syncIntervalMs < MIN_SYNC_INTERVAL_MS
         ? [validationError(where, "x-davit.copy_every is too short: the minimum is 1m")]
         : []),
     ];

@@ -19,7 +19,7 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
   const { placement, resources } = template;
   const valueOn = (node: Node, attribute: string): string | undefined =>
     attributeOf(node, state.nodeStatus.get(node.id), attribute);
-  const unmet = placement.constraints.filter(
+  const unmetConstraints = placement.constraints.filter(
     (constraint) => !nodes.some((node) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))),
   );
   const missingSpreadAttributes = placement.spreadOver.filter(
@@ -32,7 +32,7 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
     placement.platforms.length > 0 &&
     !nodes.some((node) => runsPlatform(placement.platforms, state.nodeStatus.get(node.id)));
   return [
-    ...unmet.map(
+    ...unmetConstraints.map(
       (constraint) => `no node meets '${renderConstraint(constraint)}'${constraintHint(state, nodes, constraint)}`,
     ),
     ...missingSpreadAttributes.map(

@@ -54,20 +54,20 @@ function isAbandoned(state: State, network: Network): boolean {
  */
 export function removeNetworks(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
   const { state, stack, changeSet } = deploy;
-  const unused = [...state.network.values()].filter(
+  const unusedNetworks = [...state.network.values()].filter(
     (network) =>
       !namesToKeep.has(network.name) &&
       (network.stack === stack || (network.external && stacksUsing(state, network).has(stack))),
   );
-  for (const network of unused.sort(byName)) {
-    const others = [...stacksUsing(state, network)].filter((other) => other !== stack);
-    if (others.length === 0) {
+  for (const network of unusedNetworks.sort(byName)) {
+    const otherStacks = [...stacksUsing(state, network)].filter((other) => other !== stack);
+    if (otherStacks.length === 0) {
       changeSet.remove("network", network);
       addStepWithEvent(deploy, "remove", "network", network, "");
     } else if (!network.external) {
       changeSet.replace("network", network, { ...network, external: true });
-      const names = others.map((other) => other ?? "services without a stack").sort();
-      addStepWithEvent(deploy, "update", "network", network, `it stays, because it is used by ${names.join(", ")}`);
+      const names = otherStacks.map((other) => other ?? "services without a stack").sort();
+      addStepWithEvent(deploy, "update", "network", network, `it is kept, because it is used by ${names.join(", ")}`);
     }
   }
 }

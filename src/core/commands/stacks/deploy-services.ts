@@ -16,13 +16,13 @@ import { deployUnchangedService } from "../retry-rollout.ts";
 import { currentVersion, specOf, versionRecord } from "../versions.ts";
 import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
 
-export function deployService(deploy: DeployContext, spec: ServiceSpec, all: readonly ServiceSpec[]): void {
+export function deployService(deploy: DeployContext, spec: ServiceSpec, stackServices: readonly ServiceSpec[]): void {
   const { state } = deploy;
   const existing = [...state.service.values()].find((service) => service.name === spec.name);
   if (existing !== undefined && existing.stack !== spec.stack) {
     throw nameTakenError("service", spec.name, existing.stack);
   }
-  checkPorts(spec, [...specsOutside(state, deploy.stack), ...all.slice(0, all.indexOf(spec))]);
+  checkPorts(spec, [...specsOutside(state, deploy.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
   if (existing === undefined) createService(deploy, spec);
   else if (!updateExisting(deploy, existing, spec))
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
@@ -49,11 +49,11 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
   };
   changeSet.create("service", record);
   changeSet.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
-  const chosen = chosenPorts(spec, deploy.ports.get(spec.name) ?? []);
+  const portDescriptions = describeChosenPorts(spec, deploy.ports.get(spec.name) ?? []);
   const description = [
     shortReference(spec.template.container.image),
     renderMode(spec.mode),
-    ...chosen,
+    ...portDescriptions,
     ...renderRoutes(spec.ingress ?? []),
   ].join(", ");
   changeSet.event(serviceEvent("service.created", record, description));
@@ -90,7 +90,7 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
   const hashes = specHashes(spec, context.hash);
   const isNewVersion = hashes.hash !== current.hash;
   const modeChange = describeMode(service.mode, spec.mode);
-  const force = deploy.restarted.has(spec.name) && !isJobMode(spec.mode);
+  const force = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
   if (!isNewVersion && modeChange === undefined && !force) return false;
   const description = joinDifferences([
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
@@ -107,9 +107,9 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
 }
 
 /** Describes which port was assigned to the service from each range. */
-function chosenPorts({ template }: ServiceSpec, assigned: readonly PublishedPort[]): readonly string[] {
+function describeChosenPorts({ template }: ServiceSpec, assignedPorts: readonly PublishedPort[]): readonly string[] {
   const ranges = template.ports.filter(({ published }) => published.from !== published.to);
-  return assigned
+  return assignedPorts
     .filter((port) => ranges.some((range) => isPublishedBy(port, range)))
     .map(({ published, target, protocol }) => `port ${published} for ${target}/${protocol}`);
 }
@@ -124,15 +124,15 @@ function withAddressAndPorts(deploy: DeployContext, service: Service, spec: Serv
 }
 
 function portsOf({ ports }: DeployContext, { name }: ServiceSpec): Pick<Service, "ports"> {
-  const assigned = ports.get(name);
-  return assigned === undefined ? {} : { ports: assigned };
+  const assignedPorts = ports.get(name);
+  return assignedPorts === undefined ? {} : { ports: assignedPorts };
 }
 
 export function removeServices(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
-  const removed = [...deploy.state.service.values()].filter(
+  const removedServices = [...deploy.state.service.values()].filter(
     (service) => service.stack === deploy.stack && !namesToKeep.has(service.name),
   );
-  for (const service of removed.sort(byName)) {
+  for (const service of removedServices.sort(byName)) {
     deploy.changeSet.remove("service", service);
     releaseAddress(deploy.changeSet, service);
     deploy.changeSet.event(serviceEvent("service.removed", service, "its tasks stop"));

@@ -35,11 +35,13 @@ export type DeployResult = {
  */
 export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
   return (state, context) => {
-    const resolved = resolveFolderVolumes(state, desired, context.hash);
-    const services = resolved.services.map((service) => withStoredImage(state, `deploy ${resolved.name}`, service));
-    const spec = { ...resolved, services: resolveSecrets(state, resolved.name, services, secrets) };
+    const resolvedSpec = resolveFolderVolumes(state, desired, context.hash);
+    const services = resolvedSpec.services.map((service) =>
+      withStoredImage(state, `deploy ${resolvedSpec.name}`, service),
+    );
+    const spec = { ...resolvedSpec, services: resolveSecrets(state, resolvedSpec.name, services, secrets) };
     checkStack(spec, specsOutside(state, spec.name), context);
-    const restarted = dependentsToRestart(spec.services, changedTemplates(state, spec, context));
+    const servicesToRestart = dependentsToRestart(spec.services, changedTemplates(state, spec, context));
     throwIfInvalid(`deploy ${spec.name}`, validateCertificateReferences(spec.services, state));
     const deploy: DeployContext = {
       state,
@@ -48,7 +50,7 @@ export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret
       steps: [],
       warnings: [...deployWarnings(state, spec)],
       stack: spec.name,
-      restarted,
+      servicesToRestart,
       nextAddress: createAddressAllocator(state),
       ports: assignPublishedPorts(state, spec.name, spec.services),
     };
@@ -74,7 +76,7 @@ export function removeStack(input: { readonly name: string; readonly volumes: bo
       steps: [],
       warnings: [],
       stack: input.name,
-      restarted: new Set(),
+      servicesToRestart: new Set(),
       nextAddress: createAddressAllocator(state),
       ports: new Map(),
     };

@@ -48,7 +48,7 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
     hasBackupOrReplica(next)
   )
     deploy.warnings.push(
-      `volume ${spec.name} keeps its backups and second copy, because another stack that mounts it may have set them. To end them, deploy once with the present settings, then without them`,
+      `volume ${spec.name} keeps its backups and second copy, because another stack that mounts it may have set them. To turn them off, deploy once with the current settings, then without them`,
     );
   if (deepEqual(before, after)) {
     if (settingsOwner !== previousSettingsOwner) deploy.changeSet.replace("volume", existing, next);
@@ -76,21 +76,23 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
  * stack's settings only causes a warning.
  */
 function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing: Volume, spec: VolumeSpec): void {
-  const manager = settingsOwnerOf(state, existing);
-  if (manager === undefined || manager === stack || ownerOf(existing) === stack) return;
-  const isOwned = ownerOf(existing) === manager;
-  const ownership = isOwned ? `belongs to stack ${manager}` : `gets its backups and second copy from stack ${manager}`;
+  const settingsOwner = settingsOwnerOf(state, existing);
+  if (settingsOwner === undefined || settingsOwner === stack || ownerOf(existing) === stack) return;
+  const isOwned = ownerOf(existing) === settingsOwner;
+  const ownership = isOwned
+    ? `belongs to stack ${settingsOwner}`
+    : `gets its backups and second copy from stack ${settingsOwner}`;
   const message = `cannot deploy ${stack}: volume ${spec.name} ${ownership}`;
   if (ownerOf(spec) !== undefined)
     throw new DavitError("conflict", message, { hint: "declare it with external: true" });
   if (!hasBackupOrReplica(spec)) return;
   if (!hasSameSettings(existing, spec))
     throw new DavitError("conflict", `${message}, so this file cannot set x-davit.backup or x-davit.copies for it`, {
-      hint: `remove these keys here, and set them in the file of stack ${manager}`,
+      hint: `remove these keys here, and set them in the file of stack ${settingsOwner}`,
     });
   if (isOwned)
     warnings.push(
-      `volume ${spec.name} ${ownership}, so x-davit.backup and x-davit.copies have no effect here: set them in the file of stack ${manager}`,
+      `volume ${spec.name} ${ownership}, so x-davit.backup and x-davit.copies have no effect here: set them in the file of stack ${settingsOwner}`,
     );
 }
 
@@ -110,7 +112,11 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     addStepWithEvent(deploy, "remove", "volume", volume, "its data stays, because it is external");
     return [];
   }
-  const { changes, deletedOn, keptOn } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
+  const {
+    changes,
+    deletingNodeNames: deletedOn,
+    outdatedNodeNames: keptOn,
+  } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
   for (const change of changes) deploy.changeSet.change(change);
   addStepWithEvent(
     deploy,

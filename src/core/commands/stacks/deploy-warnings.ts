@@ -10,11 +10,11 @@ import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 /** `state` is the state before the deployment. */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
-  const orphaned = volumesWithData(state).filter(
+  const orphanedVolumes = volumesWithData(state).filter(
     (volume) => volume.stack === spec.name && volume.replacedIn === undefined && !names.has(declaredName(volume)),
   );
   return [
-    ...orphaned.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
+    ...orphanedVolumes.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
     ...placementWarnings(state, spec.services),
     ...spec.services.flatMap((service) => sharedVolumeWarning(service) ?? []),
     ...spec.services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),

@@ -18,7 +18,7 @@ export type DeployContext = {
   readonly warnings: string[];
   readonly stack: string;
   /** Services that restart because a dependency changes. */
-  readonly restarted: ReadonlySet<string>;
+  readonly servicesToRestart: ReadonlySet<string>;
   readonly nextAddress: () => string;
   readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
 };
@@ -30,7 +30,10 @@ export function nameTakenError(resourceKind: string, name: string, owner: string
   });
 }
 
-/** An external volume or network may belong to any stack. All others must belong to this one. */
+/**
+ * True if the existing volume or network belongs to another stack. That is allowed only if `spec` declares it as
+ * external.
+ */
 export function isOwnedByAnother(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
   return !spec.external && existing.stack !== spec.stack;
 }

@@ -10,9 +10,9 @@ import type { Mount } from "../../model/mounts.ts";
 import type { PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
 import type { UpdateStrategy } from "../../model/update-policy.ts";
 
-/** The number of differences that are listed. Further ones are only counted. */
+/** The maximum number of differences that are listed. Further differences are only counted. */
 const MAX_LISTED = 8;
-/** Longer values are truncated. */
+/** The maximum length of a displayed value. Longer values are truncated. */
 const MAX_VALUE_CHARS = 60;
 
 /**
@@ -42,7 +42,7 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
     { path: "template.networks", describe: () => "networks" },
     { path: "template", describe: () => "" },
     { path: "imageCheck", describe: () => "timing of the image's health check" },
-    { path: "exposed", describe: () => "ports of expose that new tasks wait for" },
+    { path: "exposed", describe: () => "exposed ports that new tasks wait for" },
     { path: "reach.policy", describe: () => "network policy" },
     { path: "reach.names", describe: () => "network aliases" },
     { path: "reach", describe: () => "" },
@@ -76,8 +76,8 @@ export function describeMode(before: ServiceMode, after: ServiceMode): string | 
 
 /** Returns text like "a job" or "a job of 100 tasks, 4 at once". */
 function renderJob({ completions, concurrency }: Extract<ServiceMode, { kind: "replicated-job" }>): string {
-  const atOnce = concurrency === 0 || concurrency === completions ? "" : `, ${concurrency} at once`;
-  return completions === 1 ? "a job" : `a job of ${completions} tasks${atOnce}`;
+  const concurrencyNote = concurrency === 0 || concurrency === completions ? "" : `, ${concurrency} at once`;
+  return completions === 1 ? "a job" : `a job of ${completions} tasks${concurrencyNote}`;
 }
 
 /** Returns text like "2 replicas" or "one task on every node". */
@@ -111,10 +111,10 @@ function differences(path: string, before: unknown, after: unknown): readonly st
   return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
 }
 
-/** Sorts the path to the image first, and the other fields by name. */
+/** Orders field names so that `template.container.image` is compared first. Other fields are sorted by name. */
 function byImportance(a: string, b: string): number {
-  const first = ["template", "container", "image"];
-  return Number(first.includes(b)) - Number(first.includes(a)) || (a < b ? -1 : 1);
+  const imagePath = ["template", "container", "image"];
+  return Number(imagePath.includes(b)) - Number(imagePath.includes(a)) || (a < b ? -1 : 1);
 }
 
 function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
@@ -135,10 +135,12 @@ function formatValue(value: unknown): string {
 function describeKeyChanges(before: unknown, after: unknown): string {
   const left = isObject(before) ? before : {};
   const right = isObject(after) ? after : {};
-  const all = [...new Set([...Object.keys(left), ...Object.keys(right)])].sort();
-  const changed = all.filter((key) => left[key] !== right[key]);
-  const listed = changed.slice(0, MAX_LISTED).map((key) => `${key in left ? (key in right ? "~" : "-") : "+"}${key}`);
-  return `${listed.join(" ")}${changed.length > MAX_LISTED ? ` and ${changed.length - MAX_LISTED} more` : ""}`;
+  const allKeys = [...new Set([...Object.keys(left), ...Object.keys(right)])].sort();
+  const changedKeys = allKeys.filter((key) => left[key] !== right[key]);
+  const listed = changedKeys
+    .slice(0, MAX_LISTED)
+    .map((key) => `${key in left ? (key in right ? "~" : "-") : "+"}${key}`);
+  return `${listed.join(" ")}${changedKeys.length > MAX_LISTED ? ` and ${changedKeys.length - MAX_LISTED} more` : ""}`;
 }
 
 /** Returns text like "config nginx.conf changed, mounts +/data -/cache". */
@@ -184,15 +186,15 @@ function formatStrategy(value: unknown): string {
 /** Returns text like "ingress +shop.example.com/ ~api.example.com/", with a note if the change needs a proxy reload. */
 function describeIngressChanges(before: unknown, after: unknown): string {
   const [left, right] = [routesByKey(before), routesByKey(after)];
-  const changed = [...new Set([...left.keys(), ...right.keys()])]
+  const changedKeys = [...new Set([...left.keys(), ...right.keys()])]
     .sort()
     .filter((key) => !deepEqual(left.get(key), right.get(key)));
-  const listed = changed.slice(0, MAX_LISTED).map((key) => {
+  const listed = changedKeys.slice(0, MAX_LISTED).map((key) => {
     const { host = "", path = "" } = right.get(key) ?? left.get(key) ?? {};
     return `${left.has(key) ? (right.has(key) ? "~" : "-") : "+"}${host}${path}`;
   });
-  const more = changed.length > MAX_LISTED ? ` and ${changed.length - MAX_LISTED} more` : "";
-  return `ingress ${listed.join(" ")}${more}${reloadNote(changed.flatMap((key) => right.get(key) ?? []))}`;
+  const omittedNote = changedKeys.length > MAX_LISTED ? ` and ${changedKeys.length - MAX_LISTED} more` : "";
+  return `ingress ${listed.join(" ")}${omittedNote}${reloadNote(changedKeys.flatMap((key) => right.get(key) ?? []))}`;
 }
 
 /** Describes the routes of a new service. */

@@ -19,12 +19,12 @@ export function resolveSecrets(
   state: State,
   stack: string,
   services: readonly ServiceSpec[],
-  incoming: readonly IncomingSecret[],
+  incomingSecrets: readonly IncomingSecret[],
 ): readonly ServiceSpec[] {
-  if (incoming.length === 0 && services.every(({ template }) => secretUses(template.container).length === 0))
+  if (incomingSecrets.length === 0 && services.every(({ template }) => secretUses(template.container).length === 0))
     return services;
-  throwIfInvalid(`deploy ${stack}`, validateStackSecrets(state, stack, services, incoming));
-  const valueOf = secretValueLookup(state, incoming);
+  throwIfInvalid(`deploy ${stack}`, validateStackSecrets(state, stack, services, incomingSecrets));
+  const valueOf = secretValueLookup(state, incomingSecrets);
   throwIfInvalid(
     `deploy ${stack}`,
     services.flatMap((service) => validateSecretVariables(service, valueOf)),
@@ -32,13 +32,13 @@ export function resolveSecrets(
   return services.map((service) => withSecretValues(service, valueOf));
 }
 
-/** Returns a lookup of secret values by name. `incoming` values override the stored ones. */
+/** Returns a lookup of secret values by name. Values in `incomingSecrets` override the stored values. */
 export function secretValueLookup(
   state: State,
-  incoming: readonly IncomingSecret[],
+  incomingSecrets: readonly IncomingSecret[],
 ): (secret: string) => SecretValue | undefined {
   const values = new Map([...state.secret.values()].map(({ name, value }) => [name, state.secretValue.get(value)]));
-  for (const { name, value } of incoming) values.set(name, value);
+  for (const { name, value } of incomingSecrets) values.set(name, value);
   return (secret) => values.get(secret);
 }
 
@@ -62,23 +62,25 @@ export function withSecretValues(
 }
 
 /**
- * Stores the stack's own secrets, and removes those that it no longer uses, unless another service or a backup needs
- * them.
+ * Stores the stack's own secrets. Removes secrets that the stack no longer uses, unless another service or a backup
+ * needs them.
  */
 export function deploySecrets(
   deploy: DeployContext,
   services: readonly ServiceSpec[],
-  incoming: readonly IncomingSecret[],
+  incomingSecrets: readonly IncomingSecret[],
   removedVolumes: readonly Volume[] = [],
 ): void {
   const { state, stack, context, changeSet, steps, warnings } = deploy;
-  const inUse = new Set([
-    ...incoming.map(({ name }) => name),
+  const usedNames = new Set([
+    ...incomingSecrets.map(({ name }) => name),
     ...services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
   ]);
-  steps.push(...incoming.map((secret) => storeSecret(state, secret, stack, context, changeSet)));
-  const unused = [...state.secret.values()].filter((secret) => secret.stack === stack && !inUse.has(secret.name));
-  for (const secret of unused.sort(byName)) {
+  steps.push(...incomingSecrets.map((secret) => storeSecret(state, secret, stack, context, changeSet)));
+  const unusedSecrets = [...state.secret.values()].filter(
+    (secret) => secret.stack === stack && !usedNames.has(secret.name),
+  );
+  for (const secret of unusedSecrets.sort(byName)) {
     const users = [
       ...servicesUsingSecret(state, secret.name).filter((service) => service.stack !== stack),
       ...volumesUsingSecret(state, secret.name).filter(

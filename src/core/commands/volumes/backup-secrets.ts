@@ -24,7 +24,7 @@ export function ensureDefaultPassword(state: State, value: SecretValue, context:
   if (encryptedVolume !== undefined)
     throw new DavitError(
       "not_found",
-      `the secret ${PASSWORD_SECRET} is gone, with which ${encryptedVolume.name} was backed up`,
+      `the secret ${PASSWORD_SECRET} is missing, but the backups of ${encryptedVolume.name} are encrypted with it`,
       {
         hint: `create it again with its old value: davit secret create ${PASSWORD_SECRET}`,
       },
@@ -39,7 +39,10 @@ function passwordSecretOf({ backup }: Pick<Volume, "backup">): string {
   return backup?.password ?? PASSWORD_SECRET;
 }
 
-/** Returns the settings that a later restore needs to read the backups now written to `repository`. */
+/**
+ * Returns the settings that a later restore needs to read backups from `repository`. They are stored in the backup
+ * record's `used` field.
+ */
 export function repositoryAccess(repository: string, volume: Volume): NonNullable<VolumeBackup["used"]> {
   const { secretEnv, sshKey } = volume.backup ?? {};
   return {
@@ -66,7 +69,7 @@ export function backupSecrets(
     Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(secretNamed(state, name)?.value ?? "");
       if (value !== undefined) return [variable, unseal(value.sealed)];
-      throw new DavitError("not_found", `the backups of ${volume.name} need the secret ${name}, which is not there`, {
+      throw new DavitError("not_found", `the backups of ${volume.name} need the secret ${name}, which does not exist`, {
         hint: `create it: davit secret create ${name}`,
       });
     }),

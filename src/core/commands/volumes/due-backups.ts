@@ -1,5 +1,6 @@
 // Starts scheduled volume backups when they are due, and decides whether a run can proceed now. A run and the
-// schedule's next time are saved in one transaction. Of several missed times, only the newest causes a run. Pure.
+// schedule's next time are saved in one transaction. If several scheduled times were missed, only one run is started.
+// Pure.
 
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
@@ -15,7 +16,10 @@ import { backupOf, withReadSettings, repositoryOf, volumeEvent } from "./volume-
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
-/** A stored due time that is this much later than the schedule's next time was computed with a wrong clock. */
+/**
+ * If a stored due time exceeds the schedule's next time by more than this, the clock must have been wrong when it was
+ * computed.
+ */
 const CLOCK_ERROR_THRESHOLD_MS = 86_400_000;
 
 export type DueBackupsInput = {
@@ -26,8 +30,8 @@ export type DueBackupsInput = {
 };
 
 /**
- * Returns the next due time, or 0 if a schedule has not been evaluated yet. Times in the past are ignored, because they
- * wait for the active run.
+ * Returns the next due time, or 0 if a schedule has not been evaluated yet. Times in the past are ignored, because
+ * those runs are waiting for the active run to finish.
  */
 export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): number {
   let nextMs = Infinity;
@@ -63,7 +67,7 @@ export function startDueBackups(input: DueBackupsInput): (state: State) => Comma
           volumeEvent(
             volume,
             "volume.backup_overdue",
-            `the backup of volume ${volume.name} waits for more than an hour`,
+            `the backup of volume ${volume.name} has been waiting for more than an hour`,
           ),
         );
     }
@@ -71,7 +75,10 @@ export function startDueBackups(input: DueBackupsInput): (state: State) => Comma
   };
 }
 
-/** Advances the due times and starts a due run. Returns the same record if nothing has changed. */
+/**
+ * Advances the due times and starts a run if one is due. A verification needs an earlier backup (`record.last`).
+ * Returns the same record if nothing has changed.
+ */
 function advanceSchedules(
   { nowMs, nextRunTime, newId }: DueBackupsInput,
   { backup }: Volume,
@@ -86,9 +93,9 @@ function advanceSchedules(
     // An active run continues, and a run that has become due meanwhile starts after it.
     const isDue = due !== undefined && due.schedule === next?.schedule && (due.atMs ?? Infinity) <= nowMs;
     if (isDue && record.run !== undefined) continue;
-    const { [kind]: _before, ...others } = record.due ?? {};
+    const { [kind]: _before, ...otherDueTimes } = record.due ?? {};
     const { due: _due, ...rest } = record;
-    const dueTimes = next === undefined ? others : { ...others, [kind]: next };
+    const dueTimes = next === undefined ? otherDueTimes : { ...otherDueTimes, [kind]: next };
     record = { ...rest, ...(Object.keys(dueTimes).length === 0 ? {} : { due: dueTimes }) };
     if (isDue && (kind === "backup" || record.last !== undefined))
       record = { ...record, run: { id: newId(), kind, sinceMs: nowMs, isScheduled: true } };
@@ -96,7 +103,10 @@ function advanceSchedules(
   return record;
 }
 
-/** Returns the same object until its time is reached. A new schedule starts from now. */
+/**
+ * Returns a schedule's next run. Returns `before` itself while its time is still in the future. A changed schedule is
+ * evaluated from now.
+ */
 function nextDue(
   schedule: JobSchedule | undefined,
   before: NextScheduledRun | undefined,
@@ -124,7 +134,7 @@ function markIfOverdue({ worldOf, nowMs }: DueBackupsInput, state: State, record
 /** The next action for a backup run: proceed, wait or fail. */
 export type BackupStage =
   | {
-      readonly kind: "go";
+      readonly kind: "proceed";
       readonly volume: Volume;
       readonly node: Node;
       readonly repository: BackupRepository;
@@ -138,10 +148,11 @@ export type BackupStage =
 export function stageOfBackup(world: World, record: VolumeBackup, run: BackupRun): BackupStage {
   const { state } = world;
   const { nodeIds = [] } = state.volumePin.get(record.id) ?? {};
-  const [nodeId, ...others] = run.nodeId === undefined ? nodeIds : [run.nodeId];
-  if (nodeId === undefined) return fail("no node has data of it yet");
-  if (others.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
-  if (transferOf(state, record.id) !== undefined) return { kind: "wait", reason: "other data of it is on its way" };
+  const [nodeId, ...otherNodeIds] = run.nodeId === undefined ? nodeIds : [run.nodeId];
+  if (nodeId === undefined) return fail("no node has its data yet");
+  if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
+  if (transferOf(state, record.id) !== undefined)
+    return { kind: "wait", reason: "a transfer of its data is in progress" };
   return repositoryStage(world, record, nodeId, run.kind === "backup" ? "write" : "read");
 }
 
@@ -159,7 +170,9 @@ export function repositoryStage(
   const stageOfKind = (kind: BackupStage["kind"]): BackupStage | undefined =>
     stages.find((stage) => stage.kind === kind);
   return (
-    stageOfKind("go") ?? stageOfKind("wait") ?? accessStage(world, record, nodeId, withReadSettings(volume, record))
+    stageOfKind("proceed") ??
+    stageOfKind("wait") ??
+    accessStage(world, record, nodeId, withReadSettings(volume, record))
   );
 }
 
@@ -187,22 +200,22 @@ function accessStage({ state, presence }: World, record: VolumeBackup, nodeId: N
   if (node === undefined) return fail("the node with its data was removed");
   const repositoryText = repositoryOf(volume, record);
   const repository = repositoryText === undefined ? undefined : parseRepository(repositoryText);
-  if (repository === undefined) return fail("it is not known where its backups are");
+  if (repository === undefined) return fail("it has no backup repository");
   const isDisconnected = (candidate: Node): boolean => presence.get(candidate.id) !== "ready";
   if (isDisconnected(node)) return { kind: "wait", reason: `${node.name} does not answer` };
-  if (repository.kind !== "node") return { kind: "go", volume, node, repository };
+  if (repository.kind !== "node") return { kind: "proceed", volume, node, repository };
   const repositoryNode = [...state.node.values()].find(({ name }) => name === repository.node);
   if (repositoryNode === undefined) return fail(`there is no node ${repository.node}, where its backups are`);
   if (isDisconnected(repositoryNode))
     return { kind: "wait", reason: `${repositoryNode.name}, which has its backups, does not answer` };
-  return { kind: "go", volume, node, repository, repositoryNode };
+  return { kind: "proceed", volume, node, repository, repositoryNode };
 }
 
-/** Chooses a connected node for reading a volume's backups, preferably the one that has its data. */
+/** Chooses a connected node for reading a volume's backups, preferably the node that has the volume's data. */
 export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["id"]): Node | undefined {
   const { nodeIds = [] } = state.volumePin.get(id) ?? {};
-  const ready = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");
-  return ready.find((node) => nodeIds.includes(node.id)) ?? ready[0];
+  const readyNodes = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");
+  return readyNodes.find((node) => nodeIds.includes(node.id)) ?? readyNodes[0];
 }
 
 function fail(reason: string): BackupStage {

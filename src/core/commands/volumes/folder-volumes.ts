@@ -14,19 +14,19 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
   const folderVolumes = [...state.volume.values()].filter(
     ({ stack, folder }) => stack === spec.name && folder !== undefined,
   );
-  const declared = spec.volumes.filter(({ folder }) => folder === undefined);
-  for (const { name } of declared) throwIfNameConflict(folderVolumes.find((volume) => volume.name === name));
-  if (declared.length === spec.volumes.length) return spec;
+  const declaredVolumes = spec.volumes.filter(({ folder }) => folder === undefined);
+  for (const { name } of declaredVolumes) throwIfNameConflict(folderVolumes.find((volume) => volume.name === name));
+  if (declaredVolumes.length === spec.volumes.length) return spec;
   const byFolder = new Map(folderVolumes.map((volume) => [volume.folder?.path, volume]));
-  const taken = new Set([...declared, ...state.volume.values()].map(({ name }) => name));
+  const usedNames = new Set([...declaredVolumes, ...state.volume.values()].map(({ name }) => name));
   const names = new Map<string, string>();
   const volumes = spec.volumes.map((volume): VolumeSpec => {
     if (volume.folder === undefined) return volume;
     const { path, isDevice } = volume.folder;
-    const legacy = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
-    if (legacy !== undefined) return legacy;
+    const legacyVolume = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
+    if (legacyVolume !== undefined) return legacyVolume;
     const existing = byFolder.get(path);
-    const name = existing?.name ?? unusedVolumeName(volume.name, path, taken, hash);
+    const name = existing?.name ?? unusedVolumeName(volume.name, path, usedNames, hash);
     names.set(volume.name, name);
     return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };
   });
@@ -35,24 +35,28 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
 }
 
 /**
- * Returns the existing volume if it was deployed before a `device` path could mean a folder on the user's machine. Its
- * node then has such a folder too, so the volume is kept as it is.
+ * Returns the existing volume if an earlier release created it. Those releases treated a `device` path as a folder on
+ * the node, not on the user's machine, so the volume is kept as it is.
  */
 function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSpec | undefined {
-  const legacy = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);
-  if (legacy === undefined || legacy.folder !== undefined || legacy.driverOpts["device"]?.startsWith("/") !== true)
+  const legacyVolume = [...state.volume.values()].find((volume) => volume.name === name && volume.stack === stack);
+  if (
+    legacyVolume === undefined ||
+    legacyVolume.folder !== undefined ||
+    legacyVolume.driverOpts["device"]?.startsWith("/") !== true
+  )
     return undefined;
-  const { id: _id, index: _index, createdAtMs: _created, ...spec } = legacy;
+  const { id: _id, index: _index, createdAtMs: _created, ...spec } = legacyVolume;
   return spec;
 }
 
 /** Drops the initial files of volumes that already exist. */
 function withoutUnneededFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
   const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);
-  const used = mountedConfigs(spec.services.map(({ template }) => template));
-  const kept = new Set(partsOf(volumes));
-  const unneeded = new Set(partsOf(spec.volumes).filter((id) => !kept.has(id) && !used.has(id)));
-  return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !unneeded.has(id)) };
+  const mountedIds = mountedConfigs(spec.services.map(({ template }) => template));
+  const initialFileIds = new Set(partsOf(volumes));
+  const unneededIds = new Set(partsOf(spec.volumes).filter((id) => !initialFileIds.has(id) && !mountedIds.has(id)));
+  return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !unneededIds.has(id)) };
 }
 
 /** Throws because a declared volume has the same name as this folder volume. Does nothing if `volume` is undefined. */
@@ -73,8 +77,8 @@ function withRenamedVolumes(service: ServiceSpec, names: ReadonlyMap<string, str
   const { mounts } = template.container;
   if (!mounts.some((mount) => mount.kind === "volume" && (names.get(mount.volume) ?? mount.volume) !== mount.volume))
     return service;
-  const renamed = mounts.map((mount): Mount =>
+  const renamedMounts = mounts.map((mount): Mount =>
     mount.kind === "volume" ? { ...mount, volume: names.get(mount.volume) ?? mount.volume } : mount,
   );
-  return { ...service, template: { ...template, container: { ...template.container, mounts: renamed } } };
+  return { ...service, template: { ...template, container: { ...template.container, mounts: renamedMounts } } };
 }

@@ -1,5 +1,7 @@
 // Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID. So
-// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. Pure.
+// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. In a
+// volume pin, `madeOn` lists the nodes where the volume was created, and `old` lists the nodes with stale data. In a
+// pending deletion, `copies` lists the nodes that must still delete the data. Pure.
 
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
@@ -27,11 +29,17 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
 }
 
 /**
- * A node that a volume was pinned to but never created on has no data. An external volume, or one whose node a user
- * chose, may have existed there already.
+ * Whether only this node has the volume's data. Being pinned to the node is not enough: the volume must have been
+ * created there. An external volume may have existed there already, and so may a volume whose node a user chose
+ * (`isRenewed`).
  */
-function isOnlyOn(state: State, volume: Volume, { nodeIds, madeOn = [], isRenewed }: VolumePin, id: NodeId): boolean {
-  if (!nodeIds.includes(id) || !(madeOn.includes(id) || volume.external || isRenewed === true)) return false;
+function isOnlyOn(
+  state: State,
+  volume: Volume,
+  { nodeIds, madeOn: createdOnNodeIds = [], isRenewed }: VolumePin,
+  id: NodeId,
+): boolean {
+  if (!nodeIds.includes(id) || !(createdOnNodeIds.includes(id) || volume.external || isRenewed === true)) return false;
   return !nodeIds.some((other) => other !== id && state.node.has(other));
 }
 
@@ -40,7 +48,7 @@ function isOnlyOn(state: State, volume: Volume, { nodeIds, madeOn = [], isRenewe
  * one is still needed.
  */
 export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemoval, nowMs: number): readonly Change[] {
-  const pins = [...state.volumePin.values()].flatMap((pin) => pinWithout(state, pin, node.id, removal.deleted));
+  const pins = [...state.volumePin.values()].flatMap((pin) => removeNodeFromPin(state, pin, node.id, removal.deleted));
   // Drop pending deletions on this node, unless the data is known to exist there.
   const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
     removeNodeFromDeletion(deletion, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(deletion.id)),
@@ -55,36 +63,47 @@ export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemova
 
 type PinChange = Extract<Change, { kind: "volumePin" }>;
 
-function pinWithout(state: State, pin: VolumePin, id: NodeId, deleted: ReadonlySet<string>): readonly PinChange[] {
+function removeNodeFromPin(
+  state: State,
+  pin: VolumePin,
+  id: NodeId,
+  deletedNames: ReadonlySet<string>,
+): readonly PinChange[] {
   const volume = state.volume.get(pin.id);
-  const isDeleted = volume === undefined || (deleted.has(volume.name) && !volume.external);
+  const isDeleted = volume === undefined || (deletedNames.has(volume.name) && !volume.external);
   if (!nodeIdsOf(pin).has(id) || (!isDeleted && isOnlyOn(state, volume, pin, id))) return [];
-  const old = (pin.old ?? []).filter((other) => other !== id || !isDeleted);
+  const staleNodeIds = (pin.old ?? []).filter((other) => other !== id || !isDeleted);
   return [
     putPin({
       ...pin,
       nodeIds: pin.nodeIds.filter((other) => other !== id),
       madeOn: (pin.madeOn ?? []).filter((other) => other !== id),
-      old,
+      old: staleNodeIds,
     }),
   ];
 }
 
 /** Returns a change that saves a volume pin, or deletes it if it lists no node. */
-export function putPin({ id, nodeIds, madeOn = [], old = [], isRenewed }: VolumePin): PinChange {
-  if (nodeIds.length + old.length === 0) return { op: "delete", kind: "volumePin", id };
+export function putPin({
+  id,
+  nodeIds,
+  madeOn: createdOnNodeIds = [],
+  old: staleNodeIds = [],
+  isRenewed,
+}: VolumePin): PinChange {
+  if (nodeIds.length + staleNodeIds.length === 0) return { op: "delete", kind: "volumePin", id };
   const record: VolumePin = {
     id,
     nodeIds,
-    ...(madeOn.length === 0 ? {} : { madeOn }),
-    ...(old.length === 0 ? {} : { old }),
+    ...(createdOnNodeIds.length === 0 ? {} : { madeOn: createdOnNodeIds }),
+    ...(staleNodeIds.length === 0 ? {} : { old: staleNodeIds }),
     ...(isRenewed === undefined ? {} : { isRenewed }),
   };
   return { op: "put", kind: "volumePin", record };
 }
 
-function nodeIdsOf({ nodeIds, madeOn = [], old = [] }: VolumePin): ReadonlySet<NodeId> {
-  return new Set([...nodeIds, ...madeOn, ...old]);
+function nodeIdsOf({ nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [] }: VolumePin): ReadonlySet<NodeId> {
+  return new Set([...nodeIds, ...createdOnNodeIds, ...staleNodeIds]);
 }
 
 /** True if a removed node's record must be kept: its host still needs cleaning, or has data that a volume refers to. */
@@ -94,7 +113,7 @@ export function isRemovedNodeNeeded(
 ): boolean {
   if (cleanup !== undefined) return true;
   if ([...state.volumePin.values()].some((pin) => nodeIdsOf(pin).has(id))) return true;
-  return [...state.volumeDeletion.values()].some(({ copies }) => copies.some(({ nodeId }) => nodeId === id));
+  return [...state.volumeDeletion.values()].some(({ copies: targets }) => targets.some(({ nodeId }) => nodeId === id));
 }
 
 /** The properties by which a joining host is recognised. */
@@ -114,28 +133,28 @@ export type HostIdentity = {
 export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
   const byFormerId = state.removedNode.get(formerId ?? "");
   if (byFormerId !== undefined) return byFormerId;
-  const removed = [...state.removedNode.values()].sort(
+  const removedNodes = [...state.removedNode.values()].sort(
     (a, b) => b.removedAtMs - a.removedAtMs || (a.id < b.id ? -1 : 1),
   );
-  const atAddress = removed.find(
+  const nodeAtAddress = removedNodes.find(
     (candidate) => candidate.address.host === address.host && candidate.address.port === address.port,
   );
-  const withSameKey = removed.filter((candidate) => candidate.hostKey === hostKey);
-  const isKeyShared = withSameKey.length > 1 || [...state.node.values()].some((node) => node.hostKey === hostKey);
-  return isKeyShared ? atAddress : (withSameKey[0] ?? atAddress);
+  const nodesWithSameKey = removedNodes.filter((candidate) => candidate.hostKey === hostKey);
+  const isKeyShared = nodesWithSameKey.length > 1 || [...state.node.values()].some((node) => node.hostKey === hostKey);
+  return isKeyShared ? nodeAtAddress : (nodesWithSameKey[0] ?? nodeAtAddress);
 }
 
 /** Returns the names of the volumes whose data a joining host may have. */
 export function volumesOnRemovedNodes(state: State): readonly string[] {
   const isRemoved = (id: NodeId): boolean => state.removedNode.has(id);
-  const pinned = [...state.volume.values()].filter(({ id }) => {
+  const pinnedVolumes = [...state.volume.values()].filter(({ id }) => {
     const pin = state.volumePin.get(id);
     return pin !== undefined && [...nodeIdsOf(pin)].some(isRemoved);
   });
-  const deleted = [...state.volumeDeletion.values()].filter(({ copies }) =>
-    copies.some(({ nodeId }) => isRemoved(nodeId)),
+  const pendingDeletions = [...state.volumeDeletion.values()].filter(({ copies: targets }) =>
+    targets.some(({ nodeId }) => isRemoved(nodeId)),
   );
-  return [...new Set([...pinned.map(({ name }) => name), ...deleted.map(({ id }) => id)])].sort();
+  return [...new Set([...pinnedVolumes.map(({ name }) => name), ...pendingDeletions.map(({ id }) => id)])].sort();
 }
 
 export type RecoveredData = {
@@ -147,12 +166,12 @@ export type RecoveredData = {
 };
 
 /**
- * Reassigns a removed node's volume data to the new node of the same host. `volumes` states for each queried volume
- * whether the host still has it.
+ * Reassigns a removed node's volume data to the new node of the same host. `volumes` maps each queried volume name to
+ * whether the host still has that volume.
  */
 export function recoverData(
   state: State,
-  removed: RemovedNode,
+  removedNode: RemovedNode,
   id: NodeId,
   volumes: ReadonlyMap<string, boolean>,
 ): RecoveredData {
@@ -160,14 +179,14 @@ export function recoverData(
   const found: string[] = [];
   const missing: string[] = [];
   const withNewId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
-    ids.map((nodeId) => (nodeId === removed.id ? id : nodeId));
+    ids.map((nodeId) => (nodeId === removedNode.id ? id : nodeId));
   const withoutOldId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
-    ids.filter((nodeId) => nodeId !== removed.id);
+    ids.filter((nodeId) => nodeId !== removedNode.id);
   for (const volume of state.volume.values()) {
     const pin = state.volumePin.get(volume.id);
-    if (pin === undefined || !nodeIdsOf(pin).has(removed.id)) continue;
+    if (pin === undefined || !nodeIdsOf(pin).has(removedNode.id)) continue;
     const isOnHost = volumes.get(volume.name);
-    const isPinnedHere = pin.nodeIds.includes(removed.id);
+    const isPinnedHere = pin.nodeIds.includes(removedNode.id);
     if (isOnHost === true) {
       changes.push(
         putPin({ ...pin, nodeIds: withNewId(pin.nodeIds), madeOn: withNewId(pin.madeOn), old: withNewId(pin.old) }),
@@ -177,20 +196,20 @@ export function recoverData(
     else if (isOnHost === false) changes.push(putPin({ ...pin, old: withoutOldId(pin.old) }));
   }
   for (const deletion of state.volumeDeletion.values()) {
-    const copies = deletion.copies.flatMap((target) => {
-      if (target.nodeId !== removed.id) return [target];
+    const targets = deletion.copies.flatMap((target) => {
+      if (target.nodeId !== removedNode.id) return [target];
       return volumes.get(deletion.id) === false ? [] : [{ ...target, nodeId: id }];
     });
-    if (deletion.copies.some(({ nodeId }) => nodeId === removed.id))
-      changes.push(...putDeletion({ ...deletion, copies }));
+    if (deletion.copies.some(({ nodeId }) => nodeId === removedNode.id))
+      changes.push(...putDeletion({ ...deletion, copies: targets }));
   }
   // The join has cleaned the host.
-  const { cleanup: _cleanup, ...rest } = removed;
+  const { cleanup: _cleanup, ...rest } = removedNode;
   const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { isWithoutData: true }) };
   changes.push(
     isRemovedNodeNeeded(stateAfter(state, changes), record)
       ? { op: "put", kind: "removedNode", record }
-      : { op: "delete", kind: "removedNode", id: removed.id },
+      : { op: "delete", kind: "removedNode", id: removedNode.id },
   );
   return { changes, found: found.sort(), missing: missing.sort() };
 }

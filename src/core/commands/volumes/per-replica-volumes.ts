@@ -43,7 +43,9 @@ function validateMounts(
   return template.container.mounts.flatMap((mount) => {
     if (mount.kind !== "volume") return [];
     if (perReplicaNames.has(mount.volume) !== (mount.perReplica === true))
-      return [validationError(name, `mounts volume ${mount.volume}, and only one of both has perReplica`)];
+      return [
+        validationError(name, `mounts volume ${mount.volume}, but the mount and the volume disagree on perReplica`),
+      ];
     if (mount.perReplica !== true || mode.kind === "replicated") return [];
     const hint = mode.kind === "global" ? ": a global service has a separate volume on each node anyway" : "";
     return [
@@ -55,7 +57,10 @@ function validateMounts(
   });
 }
 
-/** Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. */
+/**
+ * Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. `replica.of` is the
+ * name of a per-replica volume's declared volume.
+ */
 export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeSpec): void {
   const baseName = /^(.*)\.\d+$/.exec(name)?.[1];
   if ([...state.volume.values()].some((volume) => volume.name === baseName && volume.perReplica === true))
@@ -67,13 +72,13 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
       },
     );
   if (perReplica !== true) return;
-  const conflicting = [...state.volume.values()].find(
+  const conflictingVolume = [...state.volume.values()].find(
     (volume) => volume.replica?.of !== name && volume.name.startsWith(`${name}.`) && /\.\d+$/.test(volume.name),
   );
-  if (conflicting !== undefined)
+  if (conflictingVolume !== undefined)
     throw new DavitError(
       "conflict",
-      `cannot create volume ${name}: a replica's own volume would be ${conflicting.name}`,
+      `cannot create volume ${name}: a replica's own volume would be ${conflictingVolume.name}`,
       {
         hint: "give the volume another name",
       },
@@ -102,13 +107,13 @@ export function retainedDataNote(
   const perReplicaMounts = template.container.mounts.flatMap((mount) =>
     mount.kind === "volume" && mount.perReplica ? [mount] : [],
   );
-  const retained = [...volumes].filter((volume) =>
+  const retainedVolumes = [...volumes].filter((volume) =>
     perReplicaMounts.some((mount) => {
       const slot = volume.name.startsWith(`${mount.volume}.`) ? volume.name.slice(mount.volume.length + 1) : "";
       return /^\d+$/.test(slot) && Number(slot) > mode.replicas;
     }),
   );
-  if (retained.length === 0) return undefined;
-  const names = retained.map((volume) => volume.name).sort();
+  if (retainedVolumes.length === 0) return undefined;
+  const names = retainedVolumes.map((volume) => volume.name).sort();
   return `${name}: ${names.join(", ")} ${names.length === 1 ? "keeps its" : "keep their"} data for when you scale up again; davit volume rm deletes it`;
 }

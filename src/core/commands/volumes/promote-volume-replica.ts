@@ -17,7 +17,10 @@ import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { nodeName } from "./volume-deletions.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
 
-/** A host that is only rebooting returns within this time, with all of its data. */
+/**
+ * How long the primary node must be silent before its replica is promoted automatically. A host that is only rebooting
+ * returns within this time, with all of its data.
+ */
 const AUTO_PROMOTE_DELAY_MS = 300_000;
 
 /**
@@ -46,6 +49,10 @@ export function promoteVolumeReplica(ref: string, worldOf: (state: State) => Wor
   };
 }
 
+/**
+ * Returns why the replica cannot be promoted now, or undefined. `arrivedAtMs` is set while newly synced data is being
+ * swapped in.
+ */
 function promotionBlocker(
   world: World,
   { nodeId, volumeIds, arrivedAtMs }: VolumeReplica,
@@ -53,7 +60,7 @@ function promotionBlocker(
 ): string | undefined {
   const name = nodeName(world.state, nodeId);
   if (world.presence.get(nodeId) !== "ready") return `${name} does not answer`;
-  if (arrivedAtMs !== undefined) return `a newer copy takes its place on ${name}: try again in a moment`;
+  if (arrivedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
   return targetNodeProblem(world, nowMs, volumeIds, nodeId);
 }
 
@@ -86,6 +93,10 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
 }
 
+/**
+ * Pins the volumes to the replica's node (`madeOn`: they exist there), and marks the previous nodes as holding stale
+ * data (`old`).
+ */
 function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
   const { id, volumeIds, nodeId } = replica;
   const changeSet = new ChangeSet();
@@ -103,7 +114,7 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
-    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: what was written in the last ${age} is only on ${lostNodeNames}`;
+    const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${age} is only on ${lostNodeNames}`;
     changeSet.event({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);

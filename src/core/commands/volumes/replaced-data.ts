@@ -1,5 +1,5 @@
-// Keeps the data that an import or a restore replaces. It becomes a volume of its own on the same node, which no service uses. So the usual
-// commands list, export and delete it. Pure.
+// Preserves the data that an import or a restore replaces. That data becomes a separate, unused volume on the same
+// node, so the usual commands can list, export and delete it. Pure.
 
 import { asId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
@@ -7,15 +7,21 @@ import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { ChangeSet } from "../change-set.ts";
 import { putPin } from "./node-data.ts";
 
-/** The same for each try of a transfer, so that a later try finds what an earlier one has kept. */
+/**
+ * Returns the name of the volume for the replaced data. The name is the same for every attempt of a transfer, so a
+ * retry finds the data that an earlier attempt saved.
+ */
 export function replacedDataName(volume: Volume, transfer: VolumeTransfer): string {
   return `${volume.name}.replaced-${transfer.id.slice(0, 8)}`;
 }
 
-/** Records the volume that holds the replaced data on the target node of the transfer. */
-export function recordReplacedData(draft: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
+/**
+ * Records the volume that holds the replaced data. `replacedIn` names the original volume, and `madeOn` records that
+ * the data exists on the transfer's target node.
+ */
+export function recordReplacedData(changeSet: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
   const id = asId<"volume">(transfer.id);
-  draft.create("volume", {
+  changeSet.create("volume", {
     id,
     name: replacedDataName(volume, transfer),
     ...(volume.stack === undefined ? {} : { stack: volume.stack }),
@@ -26,5 +32,5 @@ export function recordReplacedData(draft: ChangeSet, volume: Volume, transfer: V
     replacedIn: volume.name,
     createdAtMs: transfer.startedAtMs,
   });
-  draft.change(putPin({ id, nodeIds: [transfer.to], madeOn: [transfer.to] }));
+  changeSet.change(putPin({ id, nodeIds: [transfer.to], madeOn: [transfer.to] }));
 }

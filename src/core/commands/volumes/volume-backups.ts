@@ -35,7 +35,7 @@ export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUp
     const before = backupOf(state, volume.id);
     const prefix = `cannot back up ${volume.name}`;
     if (repository !== undefined && parseRepository(repository) === undefined)
-      throw new DavitError("invalid_input", `${prefix}: '${repository}' is no place for backups`, {
+      throw new DavitError("invalid_input", `${prefix}: '${repository}' is not a valid backup repository`, {
         hint: `write one of ${REPOSITORY_FORMS}`,
       });
     if (repository !== undefined && volume.backup !== undefined && volume.backup.repository !== repository)
@@ -48,8 +48,8 @@ export function backUpVolume({ ref, repository, node: nodeRef, worldOf }: BackUp
       );
     const next = repository === undefined || volume.backup !== undefined ? before : { ...before, repository };
     if (repositoryOf(volume, next) === undefined)
-      throw new DavitError("conflict", `${prefix}: it is not known where backups go`, {
-        hint: `name a place: davit volume backup ${volume.name} --to NODE:/PATH`,
+      throw new DavitError("conflict", `${prefix}: it has no backup repository`, {
+        hint: `name a repository: davit volume backup ${volume.name} --to NODE:/PATH`,
       });
     return requestRun(next, volume, { kind: "backup", nodeId: node.id }, context);
   };
@@ -84,14 +84,14 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     const prefix = `cannot restore ${volume.name}`;
     const before = backupOf(state, volume.id);
     if (!/^(latest|[0-9a-f]{4,64})$/.test(snapshot))
-      throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is no id of a backup`, {
+      throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
         hint: `see them: davit volume snapshots ${volume.name}`,
       });
     if (repositoryOf(withReadSettings(volume, before), before) === undefined)
       throw new DavitError("conflict", `${prefix}: it has no backups`, { hint: "see davit volume ls" });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef).id;
-    const [primaryNodeId = "", ...others] = state.volumePin.get(volume.id)?.nodeIds ?? [];
-    if (node === undefined && others.length === 0 && primaryNodeId !== "" && !input.isConnected(primaryNodeId))
+    const [primaryNodeId = "", ...otherNodeIds] = state.volumePin.get(volume.id)?.nodeIds ?? [];
+    if (node === undefined && otherNodeIds.length === 0 && primaryNodeId !== "" && !input.isConnected(primaryNodeId))
       throw new DavitError(
         "unavailable",
         `${prefix}: ${state.node.get(primaryNodeId)?.name ?? "its node"} does not answer`,
@@ -135,13 +135,13 @@ function requestRun(
   run: Pick<BackupRun, "kind" | "nodeId" | "snapshot">,
   { nowMs, newId }: CommandContext,
 ): CommandOutcome<Volume> {
-  const { run: active } = before;
-  if (active !== undefined && RUN_PRIORITY[active.kind] >= RUN_PRIORITY[run.kind]) {
-    if (active.kind === run.kind && active.snapshot === run.snapshot && active.nodeId === run.nodeId)
+  const { run: activeRun } = before;
+  if (activeRun !== undefined && RUN_PRIORITY[activeRun.kind] >= RUN_PRIORITY[run.kind]) {
+    if (activeRun.kind === run.kind && activeRun.snapshot === run.snapshot && activeRun.nodeId === run.nodeId)
       return unchanged(volume);
-    if (active.kind !== "backup" || run.kind !== "backup")
-      throw new DavitError("conflict", `${volume.name}: a ${active.kind} of it is under way`, {
-        hint: `wait for its end: davit volume inspect ${volume.name}`,
+    if (activeRun.kind !== "backup" || run.kind !== "backup")
+      throw new DavitError("conflict", `${volume.name}: a ${activeRun.kind} of it is under way`, {
+        hint: `wait until it finishes: davit volume inspect ${volume.name}`,
       });
   }
   const changeSet = new ChangeSet();
@@ -164,23 +164,25 @@ export function repositoryOf(
 }
 
 /**
- * Returns the volume with the settings needed to read its backups. If the Compose file no longer has any, those of the
- * last backup are used.
+ * Returns the volume with the settings needed to read its backups. If the Compose file no longer has backup settings,
+ * this falls back to the settings of the last backup (`used`).
  */
-export function withReadSettings(volume: Volume, { used }: VolumeBackup): Volume {
-  return volume.backup !== undefined || used === undefined ? volume : { ...volume, backup: used };
+export function withReadSettings(volume: Volume, { used: lastUsedSettings }: VolumeBackup): Volume {
+  return volume.backup !== undefined || lastUsedSettings === undefined
+    ? volume
+    : { ...volume, backup: lastUsedSettings };
 }
 
 type Update = (state: State) => CommandOutcome<void>;
 
-type RunEnd = {
+type FinishedRun = {
   readonly id: VolumeId;
   readonly runId: BackupRun["id"];
   readonly nowMs: number;
 };
 
-export type CompletedBackup = RunEnd & {
-  readonly used: NonNullable<VolumeBackup["used"]>;
+export type CompletedBackup = FinishedRun & {
+  readonly usedSettings: NonNullable<VolumeBackup["used"]>;
   readonly snapshot: string;
   readonly bytes: number;
   /** A summary for the event, like "2 MiB of 10 MiB were new". */
@@ -191,7 +193,7 @@ export type CompletedBackup = RunEnd & {
 
 /** Records a completed backup, even if another run was requested meanwhile. */
 export function recordBackup(backup: CompletedBackup): Update {
-  const { id, runId, nowMs, used, snapshot, bytes, description, unmarked = [] } = backup;
+  const { id, runId, nowMs, usedSettings: used, snapshot, bytes, description, unmarked = [] } = backup;
   return (state) => {
     const { failedSpan: _span, unmarked: _unmarked, ...rest } = withoutRun(backupOf(state, id), runId, "backup");
     const before = rest.used?.repository === used.repository ? rest : withoutDamage(rest);
@@ -220,7 +222,7 @@ function withoutDamage({ failed = {}, ...rest }: VolumeBackup): VolumeBackup {
   return others.length === 0 ? rest : { ...rest, failed: Object.fromEntries(others) };
 }
 
-export type CompletedVerification = RunEnd & { readonly files: number; readonly bytes: number };
+export type CompletedVerification = FinishedRun & { readonly files: number; readonly bytes: number };
 
 export function recordVerification({ id, runId, nowMs, files, bytes }: CompletedVerification): Update {
   return (state) => {
@@ -235,7 +237,7 @@ export function recordVerification({ id, runId, nowMs, files, bytes }: Completed
  * Records that the restored data is in the staging volume. The volume's services then stop until the data is in place.
  */
 export function recordRestoreStaged(
-  { id, runId, snapshot }: RunEnd & { readonly snapshot?: string },
+  { id, runId, snapshot }: FinishedRun & { readonly snapshot?: string },
   input: Pick<RestoreInput, "isConnected" | "worldOf">,
   context: CommandContext,
 ): Update {
@@ -245,15 +247,15 @@ export function recordRestoreStaged(
     const { run } = before;
     if (run?.id !== runId || run.nodeId === undefined || volume === undefined) return unchanged(undefined);
     const { worldOf } = input;
-    const abandoned = abandonOtherData(state, volume, run.nodeId, input, context);
-    const imported = importVolume({ ref: id, node: run.nodeId, worldOf })(abandoned.state, context);
-    const finished = saveWithEvent(state, withoutRun(before, runId, "restore"), "volume.restoring", (name) => {
+    const abandonOutcome = abandonOtherData(state, volume, run.nodeId, input, context);
+    const importOutcome = importVolume({ ref: id, node: run.nodeId, worldOf })(abandonOutcome.state, context);
+    const finishOutcome = saveWithEvent(state, withoutRun(before, runId, "restore"), "volume.restoring", (name) => {
       return `backup ${snapshot ?? run.snapshot ?? ""} of volume ${name} has arrived on ${state.node.get(run.nodeId ?? "")?.name}`;
     });
     return {
-      ...finished,
-      changes: [...abandoned.changes, ...imported.changes, ...finished.changes],
-      events: [...abandoned.events, ...finished.events],
+      ...finishOutcome,
+      changes: [...abandonOutcome.changes, ...importOutcome.changes, ...finishOutcome.changes],
+      events: [...abandonOutcome.events, ...finishOutcome.events],
     };
   };
 }
@@ -270,7 +272,7 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
 }
 
 /** Records a failed attempt. `isPermanent` means that a retry would fail in the same way. */
-export function recordRunFailure({ id, runId, nowMs }: RunEnd, message: string, isPermanent: boolean): Update {
+export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: string, isPermanent: boolean): Update {
   return (state) => {
     const stored = backupOf(state, id);
     const { run } = stored;
@@ -297,12 +299,12 @@ export function recordRunFailure({ id, runId, nowMs }: RunEnd, message: string, 
 
 /** Returns the record without the finished run, and without the earlier failure of its kind. */
 function withoutRun(record: VolumeBackup, runId: BackupRun["id"], kind: BackupOperation): VolumeBackup {
-  const { run, failed = {}, ...rest } = record;
-  const { [kind]: _cleared, ...others } = failed;
+  const { run, failed: failuresByKind = {}, ...rest } = record;
+  const { [kind]: _cleared, ...otherFailures } = failuresByKind;
   return {
     ...rest,
     ...(run === undefined || run.id === runId ? {} : { run }),
-    ...(Object.keys(others).length === 0 ? {} : { failed: others }),
+    ...(Object.keys(otherFailures).length === 0 ? {} : { failed: otherFailures }),
   };
 }
 

@@ -1,5 +1,6 @@
-// Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty. Data
-// that cannot be deleted now is retried later. Pure.
+// Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty. A
+// deletion's `copies` field lists the nodes that must still delete the data. Deletions that are not possible now are
+// retried later. Pure.
 
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -9,25 +10,32 @@ import type { State, World } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 
-/** Agents of the first release cannot run commands, so they cannot delete data. */
+/** The first protocol version that supports commands. Older agents cannot run commands, so they cannot delete data. */
 export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];
   /** The names of the nodes whose data will be deleted, including removed nodes. */
-  readonly deletedOn: readonly string[];
+  readonly deletingNodeNames: readonly string[];
   /** The names of the nodes that keep their data because their agent is too old to delete it. */
-  readonly keptOn: readonly string[];
+  readonly outdatedNodeNames: readonly string[];
 };
 
-/** Marks a volume's data for deletion on every node. */
+/**
+ * Marks a volume's data for deletion on every node. Data is known to exist where the volume was created (`madeOn`) and
+ * where stale data is left (`old`).
+ */
 export function planDataDeletion(state: State, volume: Volume, nowMs: number): DeletionPlan {
-  const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
-  const used = new Set([...madeOn, ...old, ...nodeIds.filter((id) => isRemoved(state, id))]);
+  const { nodeIds = [], madeOn: createdOnNodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  const nodesWithData = new Set([
+    ...createdOnNodeIds,
+    ...staleNodeIds,
+    ...nodeIds.filter((id) => isRemoved(state, id)),
+  ]);
   return planDeletionOn(
     state,
     volume,
-    used,
+    nodesWithData,
     nowMs,
     [...state.node.values()].map(({ id }) => id),
   );
@@ -37,30 +45,45 @@ function isRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
 }
 
-/** Marks the volume's data on the `used` nodes for deletion, and anything that davit created for it on `others`. */
+/**
+ * Marks the volume's data for deletion on `nodesWithData`. On `otherNodeIds`, the volume is deleted only if davit
+ * created it. `askedAtMs` is the time of the request.
+ */
 export function planDeletionOn(
   state: State,
   volume: Volume,
-  used: ReadonlySet<NodeId>,
+  nodesWithData: ReadonlySet<NodeId>,
   nowMs: number,
-  others: readonly NodeId[] = [],
+  otherNodeIds: readonly NodeId[] = [],
 ): DeletionPlan {
   const existingTargets = state.volumeDeletion.get(volume.name)?.copies ?? [];
-  const ids = new Set([...others, ...used, ...existingTargets.map(({ nodeId }) => nodeId)]);
-  const copies: PendingDataDeletion[] = [];
-  const keptOn: string[] = [];
+  const ids = new Set([...otherNodeIds, ...nodesWithData, ...existingTargets.map(({ nodeId }) => nodeId)]);
+  const targets: PendingDataDeletion[] = [];
+  const outdatedNodeNames: string[] = [];
   for (const nodeId of [...ids].sort()) {
     const wasUsed =
-      used.has(nodeId) || existingTargets.some((target) => target.nodeId === nodeId && target.wasUsed === true);
+      nodesWithData.has(nodeId) ||
+      existingTargets.some((target) => target.nodeId === nodeId && target.wasUsed === true);
     const canDelete =
       isRemoved(state, nodeId) || (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
-    if (canDelete) copies.push({ nodeId, ...(wasUsed ? { wasUsed } : {}) });
-    else if (wasUsed) keptOn.push(nodeName(state, nodeId));
+    if (canDelete) targets.push({ nodeId, ...(wasUsed ? { wasUsed } : {}) });
+    else if (wasUsed) outdatedNodeNames.push(nodeName(state, nodeId));
   }
-  const deletedOn = copies.filter(({ wasUsed }) => wasUsed === true).map(({ nodeId }) => nodeName(state, nodeId));
+  const deletingNodeNames = targets
+    .filter(({ wasUsed }) => wasUsed === true)
+    .map(({ nodeId }) => nodeName(state, nodeId));
   const { name, stack } = volume;
-  const record: VolumeDeletion = { id: name, copies, askedAtMs: nowMs, ...(stack === undefined ? {} : { stack }) };
-  return { changes: putDeletion(record), deletedOn: deletedOn.sort(), keptOn: keptOn.sort() };
+  const record: VolumeDeletion = {
+    id: name,
+    copies: targets,
+    askedAtMs: nowMs,
+    ...(stack === undefined ? {} : { stack }),
+  };
+  return {
+    changes: putDeletion(record),
+    deletingNodeNames: deletingNodeNames.sort(),
+    outdatedNodeNames: outdatedNodeNames.sort(),
+  };
 }
 
 /** Saves a pending deletion, or removes it when nothing is left to delete. */
@@ -78,8 +101,8 @@ export function removeNodeFromDeletion(
   id: NodeId,
   shouldKeep: (target: PendingDataDeletion) => boolean = () => false,
 ): readonly Change[] {
-  const copies = deletion.copies.filter((target) => target.nodeId !== id || shouldKeep(target));
-  return copies.length === deletion.copies.length ? [] : putDeletion({ ...deletion, copies });
+  const targets = deletion.copies.filter((target) => target.nodeId !== id || shouldKeep(target));
+  return targets.length === deletion.copies.length ? [] : putDeletion({ ...deletion, copies: targets });
 }
 
 /** Records that a node no longer has data of a removed volume. `isDeleted` is true if it had any. */
@@ -113,9 +136,9 @@ export function recordDeletionFailure(
     const deletion = state.volumeDeletion.get(volume);
     const target = deletion?.copies.find((entry) => entry.nodeId === nodeId);
     if (deletion === undefined || target === undefined || target.failure === failure) return unchanged(undefined);
-    const copies = deletion.copies.map((entry) => (entry === target ? { ...target, failure } : entry));
+    const targets = deletion.copies.map((entry) => (entry === target ? { ...target, failure } : entry));
     const changeSet = new ChangeSet();
-    for (const change of putDeletion({ ...deletion, copies })) changeSet.change(change);
+    for (const change of putDeletion({ ...deletion, copies: targets })) changeSet.change(change);
     changeSet.event({
       type: "volume.data_kept",
       subject: { kind: "volume", id: volume, name: volume },

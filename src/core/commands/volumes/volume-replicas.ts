@@ -15,26 +15,31 @@ import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
 import { volumeGroupOf } from "./volume-transfers.ts";
 
-/** Returns the changes that make the replica records match the volumes' settings. */
+/** Returns the changes that make the replica records (`volumeCopy`) match the volumes' replica settings (`copy`). */
 export function planVolumeReplicas(world: World, nowMs: number): readonly Change[] {
   const { state } = world;
   const changes: Change[] = [];
-  const replicated = [...state.volume.values()].filter(
+  const replicatedVolumes = [...state.volume.values()].filter(
     ({ copy: replica, perReplica }) => replica !== undefined && perReplica !== true,
   );
   for (const replica of state.volumeCopy.values())
-    if (!replicated.some(({ id }) => replica.volumeIds.includes(id)))
+    if (!replicatedVolumes.some(({ id }) => replica.volumeIds.includes(id)))
       changes.push({ op: "delete", kind: "volumeCopy", id: replica.id });
-  const seen = new Set<string>();
-  for (const volume of replicated.sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    const { nodeIds = [], madeOn = [] } = state.volumePin.get(volume.id) ?? {};
+  const plannedIds = new Set<string>();
+  for (const volume of replicatedVolumes.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+    const { nodeIds = [], madeOn: createdOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
     const [primaryNodeId] = nodeIds;
-    // Leave the replica unchanged unless the volume has data on exactly one existing node.
-    if (seen.has(volume.id) || nodeIds.length !== 1 || primaryNodeId === undefined || !madeOn.includes(primaryNodeId))
+    // Leave the replica unchanged unless the volume has been created (`madeOn`) on exactly one existing node.
+    if (
+      plannedIds.has(volume.id) ||
+      nodeIds.length !== 1 ||
+      primaryNodeId === undefined ||
+      !createdOnNodeIds.includes(primaryNodeId)
+    )
       continue;
     if (!state.node.has(primaryNodeId)) continue;
     const volumes = volumeGroupOf(state, volume, primaryNodeId);
-    for (const { id } of volumes) seen.add(id);
+    for (const { id } of volumes) plannedIds.add(id);
     changes.push(...planReplica(world, nowMs, volumes, primaryNodeId));
   }
   return changes;
@@ -114,19 +119,22 @@ function updateReplica(
   };
 }
 
-/** Records that all changes up to `atMs` are staged on the replica's node. */
+/** Records that all changes up to `atMs` are staged on the replica's node (stored as `arrivedAtMs`). */
 export function recordReplicaStaged(replica: VolumeReplica, atMs: number): Update {
   return updateReplica(replica, (existing) => ({ ...existing, arrivedAtMs: atMs }));
 }
 
-/** Records that the staged data has replaced the previous replica. */
+/**
+ * Records that the staged data has replaced the previous replica. The replica's node is added to the pin's `old` list,
+ * which holds the nodes with data other than the primary data.
+ */
 export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
-  return updateReplica(replica, ({ failure, arrivedAtMs, ...existing }, changeSet, state) => {
+  return updateReplica(replica, ({ failure, arrivedAtMs: stagedAtMs, ...existing }, changeSet, state) => {
     for (const id of existing.volumeIds) {
       const pin = state.volumePin.get(id);
-      const { old = [] } = pin ?? {};
-      if (pin !== undefined && !old.includes(existing.nodeId))
-        changeSet.change(putPin({ ...pin, old: [...old, existing.nodeId] }));
+      const { old: staleNodeIds = [] } = pin ?? {};
+      if (pin !== undefined && !staleNodeIds.includes(existing.nodeId))
+        changeSet.change(putPin({ ...pin, old: [...staleNodeIds, existing.nodeId] }));
     }
     if (existing.atMs === undefined || failure !== undefined)
       addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
@@ -134,7 +142,7 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
       ...existing,
       doneAtMs: nowMs,
       hasEmptyVolumes: true,
-      ...(arrivedAtMs === undefined ? {} : { atMs: arrivedAtMs }),
+      ...(stagedAtMs === undefined ? {} : { atMs: stagedAtMs }),
     };
   });
 }
@@ -142,7 +150,7 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
 export function recordReplicaFailure(replica: VolumeReplica, failure: string): Update {
   return updateReplica(replica, (existing, changeSet, state) => {
     if (existing.failure === undefined)
-      addReplicaEvents(state, changeSet, existing, "volume.copy_failed", `could not be renewed: ${failure}`);
+      addReplicaEvents(state, changeSet, existing, "volume.copy_failed", `could not be synced: ${failure}`);
     return { ...existing, failure };
   });
 }

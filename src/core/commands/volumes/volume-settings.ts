@@ -1,6 +1,6 @@
-// Decides which settings of an existing volume a deployment changes. Only one stack's Compose file controls a volume's
-// backups and replica: the owner's or, for a volume without an owner, that of the stack that set them. Other stacks
-// only mount the volume. Pure.
+// Decides which settings of an existing volume a deployment changes. Only one stack controls a volume's `backup`
+// settings and replica settings (`copy`). That stack is the volume's owner or, if there is no owner, the stack that set
+// them. Other stacks only mount the volume. Pure.
 
 import { deepEqual } from "../../model/canonical.ts";
 import type { Volume } from "../../model/records.ts";
@@ -40,9 +40,11 @@ export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
 export function settingsOwnerOf(state: State, volume: Volume): string | undefined {
   const owner = ownerOf(volume);
   if (owner !== undefined && [...state.service.values()].some(({ stack }) => stack === owner)) return owner;
-  const setter = volume.settingsStack ?? volume.stack;
-  return setter !== undefined && hasBackupOrReplica(volume) && stacksMounting(state, volume).has(setter)
-    ? setter
+  const configuringStack = volume.settingsStack ?? volume.stack;
+  return configuringStack !== undefined &&
+    hasBackupOrReplica(volume) &&
+    stacksMounting(state, volume).has(configuringStack)
+    ? configuringStack
     : undefined;
 }
 
@@ -57,8 +59,8 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
   const base = { ...(spec.external || isFolder ? existingSpec : spec), id, createdAtMs };
   const isOwner = ownerOf(base) === stack;
   if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {
-    const kept = withSettings(base, { ...existing, labels: base.labels });
-    return settingsStack === undefined ? kept : { ...kept, settingsStack };
+    const withExistingSettings = withSettings(base, { ...existing, labels: base.labels });
+    return settingsStack === undefined ? withExistingSettings : { ...withExistingSettings, settingsStack };
   }
   const next = withSettings(base, { ...spec, labels: base.labels });
   return isOwner || !hasBackupOrReplica(next) ? next : { ...next, settingsStack: stack };
@@ -67,23 +69,29 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
 /** True if a stack that does not own the volume may replace its settings with those in `spec`. */
 function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
   // Version 0.2.0 did not store which stack set the settings.
-  const isSetterUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
+  const isConfiguringStackUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
   if (!hasBackupOrReplica(spec))
-    return isSetterUnknown
+    return isConfiguringStackUnknown
       ? (existing.stack ?? stack) === stack && [...stacksMounting(state, existing)].every((other) => other === stack)
       : existing.settingsStack === stack;
-  return (settingsOwnerOf(state, existing) ?? stack) === stack || (isSetterUnknown && hasSameSettings(existing, spec));
+  return (
+    (settingsOwnerOf(state, existing) ?? stack) === stack ||
+    (isConfiguringStackUnknown && hasSameSettings(existing, spec))
+  );
 }
 
-/** Returns the volume with the labels, backup settings and replica settings of another one. */
-export function withSettings<One extends Settings>(volume: One, { labels, backup, copy }: Settings): One {
+/** Returns the volume with its labels, backup settings and replica settings replaced by the given ones. */
+export function withSettings<VolumeLike extends Settings>(
+  volume: VolumeLike,
+  { labels, backup, copy }: Settings,
+): VolumeLike {
   const { backup: _backup, copy: _copy, ...rest } = volume;
   return {
     ...rest,
     labels,
     ...(backup === undefined ? {} : { backup }),
     ...(copy === undefined ? {} : { copy }),
-  } as One;
+  } as VolumeLike;
 }
 
 /** Describes a change for the deployment plan, like "its backups end, its second copy changed". */

@@ -1,5 +1,7 @@
 // Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
-// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. Pure.
+// transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. A
+// transfer's `isHeld` means that its volumes are locked and their services must stop. In a volume pin, `madeOn` lists
+// the nodes where the volume was created, and `old` lists the nodes with stale data. Pure.
 
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
@@ -47,7 +49,7 @@ export function moveVolume({ ref, node, worldOf }: MoveInput): Command<Volume> {
       return endTransfer(existing.id, `stays on ${from.name}, as you asked`, volume)(state);
     if (existing?.to === to.id || (existing === undefined && from.id === to.id)) return unchanged(volume);
     if (existing !== undefined)
-      throw new DavitError("conflict", `${prefix}: other data of it is on its way`, {
+      throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
         hint: `see davit volume ls; davit volume move ${volume.name} ${from.name} ends a move`,
       });
     for (const item of volumes)
@@ -77,7 +79,7 @@ function chooseTargetNode(world: World, nowMs: number, volumes: readonly Volume[
   if (node !== undefined) return node;
   throw new DavitError(
     "conflict",
-    `${prefix}: no other node takes it: ${"reason" in placement ? placement.reason : ""}`,
+    `${prefix}: no other node is suitable: ${"reason" in placement ? placement.reason : ""}`,
     {
       hint: "davit service explain SERVICE shows what its tasks need",
     },
@@ -87,27 +89,27 @@ function chooseTargetNode(world: World, nowMs: number, volumes: readonly Volume[
 /** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
 function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
   const { nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  const [id, ...others] = nodeIds;
-  if (others.length > 0)
+  const [id, ...otherNodeIds] = nodeIds;
+  if (otherNodeIds.length > 0)
     throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
       hint: "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move",
     });
   const node = id === undefined ? undefined : state.node.get(id);
   if (node !== undefined) return node;
-  throw new DavitError("conflict", `${prefix}: no node has data of it yet`, {
-    hint: "start a service that uses it. To bring data in before, name a node with --node",
+  throw new DavitError("conflict", `${prefix}: no node has its data yet`, {
+    hint: "start a service that uses it. To import data before that, name a node with --node",
   });
 }
 
 /** Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. */
 export function volumeGroupOf(state: State, volume: Volume, from: NodeId): readonly Volume[] {
   const group = new Set([volume]);
-  const others = [...state.volume.values()].filter(({ id }) => state.volumePin.get(id)?.nodeIds.includes(from));
+  const volumesOnNode = [...state.volume.values()].filter(({ id }) => state.volumePin.get(id)?.nodeIds.includes(from));
   const services = [...state.service.values()];
   // The loop also visits the volumes that it adds to the set.
   for (const member of group)
     for (const service of services.filter((candidate) => mountsVolume(state, candidate, member)))
-      for (const other of others)
+      for (const other of volumesOnNode)
         if (mountsVolume(state, service, other) && canMountTogether(member, other)) group.add(other);
   return [...group].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
@@ -169,8 +171,10 @@ export function resolveImportTarget(
   checkNodeCanCopy(worldOf(state), node, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   if (transferOf(state, volume.id) !== undefined)
-    throw new DavitError("conflict", `${prefix}: other data of it is on its way`, { hint: "see davit volume ls" });
-  const { nodeIds = [], madeOn = [], old = [] } = state.volumePin.get(volume.id) ?? {};
+    throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
+      hint: "see davit volume ls",
+    });
+  const { nodeIds = [], madeOn: createdOnNodeIds = [], old: staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const isGlobal = [...state.service.values()].some(
     (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
   );
@@ -178,7 +182,7 @@ export function resolveImportTarget(
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
       hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
     });
-  return { volume, node, replaces: [...nodeIds, ...madeOn, ...old].includes(node.id) };
+  return { volume, node, replaces: [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id) };
 }
 
 /** Records that the upload is complete. The volume's services then stop until the data is in place. */
@@ -201,7 +205,7 @@ export function importVolume(input: ImportInput): Command<Volume> {
   };
 }
 
-/** The next action for a transfer. */
+/** The next action for a transfer: copy the data, swap it into place, or wait. */
 export type TransferStage =
   | { readonly kind: "copy" | "place" | "wait" }
   /** The transfer can no longer complete. */
@@ -210,7 +214,7 @@ export type TransferStage =
   | { readonly kind: "release"; readonly reason: string };
 
 export function transferStage({ state, presence }: World, transfer: VolumeTransfer): TransferStage {
-  const { volumeIds, from, to, isHeld } = transfer;
+  const { volumeIds, from, to, isHeld: isLocked } = transfer;
   const isStillOnSource = (id: VolumeId): boolean =>
     from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
   if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "end", reason: "ended: the volume was removed" };
@@ -218,10 +222,10 @@ export function transferStage({ state, presence }: World, transfer: VolumeTransf
   if (!volumeIds.every(isStillOnSource)) return { kind: "end", reason: "ended: the data was given up" };
   const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
   if (disconnectedId !== undefined)
-    return isHeld === true && from !== undefined
+    return isLocked === true && from !== undefined
       ? { kind: "release", reason: `${state.node.get(disconnectedId)?.name ?? "a node"} does not answer` }
       : { kind: "wait" };
-  if (isHeld !== true) return { kind: "copy" };
+  if (isLocked !== true) return { kind: "copy" };
   return { kind: isInUse(state, transfer) ? "wait" : "place" };
 }
 
@@ -242,8 +246,11 @@ export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: 
   };
 }
 
-/** Each of these failures interrupts the services, so a transfer is abandoned after this many. */
-const MAX_FAILED_STOPS = 3;
+/**
+ * The maximum number of failed cutovers (`failedStops`) before a transfer is abandoned. Each cutover interrupts the
+ * services.
+ */
+const MAX_FAILED_CUTOVERS = 3;
 
 /**
  * Records a failed attempt. After a failed move, the services restart on the old node. After a failed import, they wait
@@ -253,23 +260,29 @@ export function recordTransferFailure(id: VolumeTransfer["id"], failure: string)
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
-    const { isHeld, ...rest } = transfer;
+    const { isHeld: isLocked, ...rest } = transfer;
     const failedTries = (transfer.failedTries ?? 0) + 1;
-    const failedStops = (transfer.failedStops ?? 0) + (isHeld === true ? 1 : 0);
-    if (failedStops >= MAX_FAILED_STOPS)
+    const failedStops = (transfer.failedStops ?? 0) + (isLocked === true ? 1 : 0);
+    if (failedStops >= MAX_FAILED_CUTOVERS)
       return endTransfer(id, `given up after ${failedStops} failures: ${failure}`)(state);
-    const staysHeld = isHeld === true && transfer.from === undefined;
+    const staysLocked = isLocked === true && transfer.from === undefined;
     const changeSet = new ChangeSet();
     const record = {
       ...rest,
       failure,
       failedTries,
       ...(failedStops > 0 ? { failedStops } : {}),
-      ...(staysHeld ? { isHeld } : {}),
+      ...(staysLocked ? { isHeld: true as const } : {}),
     };
     changeSet.change({ op: "put", kind: "volumeTransfer", record });
-    if (transfer.failure === undefined || isHeld === true)
-      addEvents(changeSet, state, transfer, "volume.transfer_failed", `a try failed and will be repeated: ${failure}`);
+    if (transfer.failure === undefined || isLocked === true)
+      addEvents(
+        changeSet,
+        state,
+        transfer,
+        "volume.transfer_failed",
+        `an attempt failed and will be retried: ${failure}`,
+      );
     return changeSet.finish(undefined);
   };
 }
@@ -280,8 +293,11 @@ function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
   return changeSet.finish(undefined);
 }
 
-/** The data is in place: services use it from now on. What a move leaves behind becomes an old copy. `keepsReplaced`: the node has kept the data that an import replaced. */
-export function completeTransfer(id: VolumeTransfer["id"], keepsReplaced = false): Update {
+/**
+ * Completes a transfer whose data is in place, so that services use the new data. After a move, the data on the source
+ * node becomes stale data. `hasSavedReplacedData` is true if the node saved the data that an import replaced.
+ */
+export function completeTransfer(id: VolumeTransfer["id"], hasSavedReplacedData = false): Update {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
@@ -302,13 +318,17 @@ export function completeTransfer(id: VolumeTransfer["id"], keepsReplaced = false
       if (volume === undefined) continue;
       const pin = state.volumePin.get(volumeId) ?? { id: volumeId, nodeIds: [] };
       changeSet.change(from === undefined ? importedPin(pin, to) : movedPin(pin, from, to));
-      if (keepsReplaced) recordReplacedData(changeSet, volume, transfer);
-      const kept = keepsReplaced
+      if (hasSavedReplacedData) recordReplacedData(changeSet, volume, transfer);
+      const replacedDataNote = hasSavedReplacedData
         ? `; its previous data stays as volume ${replacedDataName(volume, transfer)} until davit volume prune`
         : "";
       changeSet.event(
         from === undefined
-          ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${kept}`)
+          ? transferEvent(
+              volume,
+              "volume.imported",
+              `volume ${volume.name} has its new data on ${toName}${replacedDataNote}`,
+            )
           : transferEvent(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}`),
       );
     }
@@ -316,17 +336,20 @@ export function completeTransfer(id: VolumeTransfer["id"], keepsReplaced = false
   };
 }
 
-function importedPin({ nodeIds, madeOn = [], old = [], ...pin }: VolumePin, to: NodeId): Change {
+function importedPin(
+  { nodeIds, madeOn: createdOnNodeIds = [], old: staleNodeIds = [], ...pin }: VolumePin,
+  to: NodeId,
+): Change {
   return putPin({
     ...pin,
     nodeIds: [...new Set([...nodeIds, to])],
-    madeOn: [...new Set([...madeOn, to])],
-    old: old.filter((id) => id !== to),
+    madeOn: [...new Set([...createdOnNodeIds, to])],
+    old: staleNodeIds.filter((id) => id !== to),
   });
 }
 
-function movedPin({ id, old = [] }: VolumePin, from: NodeId, to: NodeId): Change {
-  const staleNodeIds = new Set([...old, from]);
+function movedPin({ id, old: previousStaleNodeIds = [] }: VolumePin, from: NodeId, to: NodeId): Change {
+  const staleNodeIds = new Set([...previousStaleNodeIds, from]);
   staleNodeIds.delete(to);
   return putPin({ id, nodeIds: [to], madeOn: [to], old: [...staleNodeIds], isRenewed: true });
 }

@@ -46,7 +46,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
         hint: "try again when it has stopped",
       });
     const changeSet = new ChangeSet();
-    for (const member of volumes) removeOne(state, changeSet, member, withData, nowMs);
+    for (const member of volumes) removeSingleVolume(state, changeSet, member, withData, nowMs);
     return changeSet.finish(volume);
   };
 }
@@ -57,24 +57,30 @@ function hasReplica({ mode }: Service, { replica }: Volume): boolean {
 }
 
 /**
- * Returns the volumes to remove: the volume and its per-replica volumes. The last per-replica volume also removes its
- * template, if no service mounts that any more.
+ * Returns the volumes to remove: the volume and its per-replica volumes. When the last per-replica volume is removed,
+ * its template (`replica.of`) is removed too, unless a service still mounts the template.
  */
 function volumesToRemove(state: State, volume: Volume): readonly Volume[] {
-  const declared = [...state.volume.values()].find(({ name }) => name === volume.replica?.of);
+  const templateVolume = [...state.volume.values()].find(({ name }) => name === volume.replica?.of);
   const isLast =
-    declared !== undefined &&
-    perReplicaVolumesOf(state, declared).length === 1 &&
-    ![...state.service.values()].some((service) => mountsVolume(state, service, declared));
-  return [volume, ...perReplicaVolumesOf(state, volume), ...(isLast ? [declared] : [])];
+    templateVolume !== undefined &&
+    perReplicaVolumesOf(state, templateVolume).length === 1 &&
+    ![...state.service.values()].some((service) => mountsVolume(state, service, templateVolume));
+  return [volume, ...perReplicaVolumesOf(state, volume), ...(isLast ? [templateVolume] : [])];
 }
 
-function removeOne(state: State, changeSet: ChangeSet, volume: Volume, withData: boolean, nowMs: number): void {
+function removeSingleVolume(
+  state: State,
+  changeSet: ChangeSet,
+  volume: Volume,
+  withData: boolean,
+  nowMs: number,
+): void {
   changeSet.remove("volume", volume);
   changeSet.change({ op: "delete", kind: "volumePin", id: volume.id });
   let consequence = "forgotten; its data stays on the node";
   if (withData && !volume.external) {
-    const { changes, deletedOn, keptOn } = planDataDeletion(state, volume, nowMs);
+    const { changes, deletingNodeNames: deletedOn, outdatedNodeNames: keptOn } = planDataDeletion(state, volume, nowMs);
     throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, keptOn);
     for (const change of changes) changeSet.change(change);
     consequence = deletedOn.length === 0 ? "it had no data" : `its data on ${deletedOn.join(", ")} is deleted`;
@@ -93,13 +99,19 @@ export function removeStaleData(ref: string): Command<Volume> {
     const pin = state.volumePin.get(volume.id);
     const staleNodeIds = staleDataNodesOf(state, volume);
     if (pin === undefined || staleNodeIds.length === 0) return unchanged(volume);
-    const { changes, deletedOn, keptOn } = planDeletionOn(state, volume, new Set(staleNodeIds), nowMs);
+    const {
+      changes,
+      deletingNodeNames: deletedOn,
+      outdatedNodeNames: keptOn,
+    } = planDeletionOn(state, volume, new Set(staleNodeIds), nowMs);
     throwIfAgentsTooOld(`delete old copies of ${volume.name}`, keptOn);
     const changeSet = new ChangeSet();
-    // Keep the pin even if it lists no node: `isRenewed` records that terminated tasks prove nothing about new data.
+    // Remove the nodes from the pin's list of nodes with stale data (`old`). Keep the pin even if it then lists no
+    // node, because its `isRenewed` flag stops terminated tasks from being taken as evidence of current data.
     const { id, nodeIds } = pin;
-    const old = (pin.old ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
-    if (nodeIds.length + old.length > 0) changeSet.change(putPin({ ...pin, old }));
+    const remainingStaleNodeIds = (pin.old ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
+    if (nodeIds.length + remainingStaleNodeIds.length > 0)
+      changeSet.change(putPin({ ...pin, old: remainingStaleNodeIds }));
     else changeSet.change({ op: "put", kind: "volumePin", record: { id, nodeIds, isRenewed: true } });
     for (const change of changes) changeSet.change(change);
     changeSet.event({
@@ -122,8 +134,8 @@ function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
 export type ForgetInput = {
   readonly ref: string;
   /**
-   * The node on which to use the volume from now on, with its data there or empty. If absent, the volume starts empty
-   * on any suitable node.
+   * The node on which to use the volume from now on. The volume keeps any data that it has there. If absent, the volume
+   * starts empty on any suitable node.
    */
   readonly node?: string | undefined;
   readonly isConnected: (id: NodeId) => boolean;
@@ -186,9 +198,16 @@ export function stopTasksOnOtherNodes(
   }
 }
 
-/** Pins the volume to `to`, or to no node. Nodes that still have data are recorded as having stale data. */
-function repin({ id, nodeIds, madeOn = [], old = [] }: VolumePin, isExternal: boolean, to?: NodeId): VolumePin {
-  const staleNodeIds = new Set([...madeOn, ...old, ...(isExternal ? nodeIds : [])]);
+/**
+ * Pins the volume to node `to`, or to no node. Other nodes where it was created (`madeOn`) are recorded as having stale
+ * data.
+ */
+function repin(
+  { id, nodeIds, madeOn: createdOnNodeIds = [], old: previousStaleNodeIds = [] }: VolumePin,
+  isExternal: boolean,
+  to?: NodeId,
+): VolumePin {
+  const staleNodeIds = new Set([...createdOnNodeIds, ...previousStaleNodeIds, ...(isExternal ? nodeIds : [])]);
   return {
     id,
     nodeIds: to === undefined ? [] : [to],

@@ -25,21 +25,26 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
   planRunHistory(context);
 }
 
-/** Returns the initial state of a new job. Earlier successes of the jobs in its `after` list do not start it. */
+/**
+ * Returns the initial state of a new job. `followed` records the existing successes of the jobs in its `after` list, so
+ * that they do not start it. `made` is the key of the last deployment that started a run.
+ */
 function initialJobState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
-  const followed = view.successesOf(spec.after);
-  return { id: service.id, runs: 0, succeeded: 0, requested: 0, made: "", scheduleKey: "", followed };
+  const handledSuccesses = view.successesOf(spec.after);
+  return { id: service.id, runs: 0, succeeded: 0, requested: 0, made: "", scheduleKey: "", followed: handledSuccesses };
 }
 
 /** Removes runs beyond the history limit: first their tasks, then the run itself. */
 function planRunHistory(context: JobContext): void {
   const { builder, runs, spec, snapshot } = context;
-  const ended = runs.filter(({ state }) => state !== "running");
-  const skipped = ended.filter(({ state }) => state === "skipped");
-  const executed = ended.filter(({ state }) => state !== "skipped");
+  const endedRuns = runs.filter(({ state }) => state !== "running");
+  const skippedRuns = endedRuns.filter(({ state }) => state === "skipped");
+  const executedRuns = endedRuns.filter(({ state }) => state !== "skipped");
   // Skipped runs have a separate limit, so that they do not push executed runs out of the history.
-  const excess = [skipped, executed].flatMap((list) => list.slice(0, Math.max(0, list.length - spec.keptRuns)));
-  for (const run of excess) {
+  const excessRuns = [skippedRuns, executedRuns].flatMap((list) =>
+    list.slice(0, Math.max(0, list.length - spec.keptRuns)),
+  );
+  for (const run of excessRuns) {
     const runTasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
     for (const task of runTasks) if (task.hasEnded) pruneTask(builder, task);
     if (runTasks.length === 0) builder.steps.push({ kind: "forgetRun", run });
@@ -47,8 +52,8 @@ function planRunHistory(context: JobContext): void {
   // The container of an ended task would block the deletion of volume data for as long as its run is kept.
   for (const task of snapshot.tasks) {
     if (!task.hasEnded || !builder.view.usesVolumePendingDeletion(task.record)) continue;
-    if (ended.some((run) => run.number === task.record.run && !excess.includes(run))) pruneTask(builder, task);
+    if (endedRuns.some((run) => run.number === task.record.run && !excessRuns.includes(run))) pruneTask(builder, task);
   }
   // A task may have been created just before its run ended.
-  for (const run of ended) stopRunTasks(context, run, "its run is over");
+  for (const run of endedRuns) stopRunTasks(context, run, "its run is over");
 }

@@ -63,9 +63,9 @@ export function planRun(context: JobContext, run: JobRun): void {
   const tasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
   for (const task of tasks) stopIfNodeUnavailable(builder, task);
   const slots = slotsOf(view, run, version, tasks);
-  const failed = slots.find(({ state }) => state.kind === "failed");
-  if (failed?.state.kind === "failed")
-    return finishRun(context, run, "failed", describeFailure(view, failed.state.task));
+  const failedSlot = slots.find(({ state }) => state.kind === "failed");
+  if (failedSlot?.state.kind === "failed")
+    return finishRun(context, run, "failed", describeFailure(view, failedSlot.state.task));
   if (slots.every(({ state }) => state.kind === "done")) return finishRun(context, run, "succeeded", "");
   if (failIfStartDeadlineMissed(context, run, tasks)) return;
   for (const task of tasks)
@@ -163,7 +163,7 @@ function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void 
   // A task that failed on a dead node does not fail the run. It must be stopped, or every plan would replace it again.
   if (task.status?.exhausted === true && (hasSucceeded(task) || hasFailedPermanently(task))) return;
   if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
-  if (task.isOnLostNode) builder.stopGracefully(task, view.whyLost(task));
+  if (task.isOnLostNode) builder.stopGracefully(task, view.lostReason(task));
   else if (mustLeaveDrainingNode(view, task) && withdrawal === undefined)
     builder.stopGracefully(task, `${view.nodeName(nodeId)} is draining`);
 }
@@ -188,18 +188,19 @@ function fillOpenSlots(
   { spec: { mode } }: ServiceVersion,
   slots: readonly RunSlot[],
 ): void {
-  const active = slots.filter(({ state }) => state.kind === "active").length;
+  const activeCount = slots.filter(({ state }) => state.kind === "active").length;
   const limit = mode.kind === "replicated-job" && mode.concurrency > 0 ? mode.concurrency : slots.length;
-  let budget = limit - active;
+  let budget = limit - activeCount;
   for (const { slot, onlyNode, state } of slots) {
     if (state.kind !== "open" || budget-- <= 0) continue;
-    const replaced = state.replaces?.record;
+    const replacedTask = state.replaces?.record;
     builder.create(snapshot, {
       slot,
       run: run.number,
       version: run.specVersion,
-      reason: replaced === undefined ? `run ${run.number}` : `again for run ${run.number}: ${replaced.desiredReason}`,
-      replaces: replaced?.id,
+      reason:
+        replacedTask === undefined ? `run ${run.number}` : `again for run ${run.number}: ${replacedTask.desiredReason}`,
+      replaces: replacedTask?.id,
       onlyNode,
     });
   }
@@ -211,7 +212,7 @@ function failIfStartDeadlineMissed(context: JobContext, run: JobRun, tasks: read
   if (run.tickAtMs === undefined || tasks.length === 0) return false;
   if (tasks.some(({ record }) => record.nodeId !== undefined || record.desired !== "running")) return false;
   if (!builder.view.isDue(run.tickAtMs + spec.startingDeadlineMs)) return false;
-  const reason = tasks.find(({ record }) => record.waiting !== undefined)?.record.waiting ?? "no node took it";
+  const reason = tasks.find(({ record }) => record.waiting !== undefined)?.record.waiting ?? "no node was eligible";
   finishRun(context, run, "failed", `it could not start within ${spec.startingDeadlineMs / 1_000} s: ${reason}`);
   return true;
 }

@@ -20,21 +20,24 @@ const SCHEDULE_RESOLUTION_MS = 1_000;
  */
 const MAX_ACTIVE_RUNS = 50;
 
-/** Starts at most one run. The next planner pass sees it. */
+/**
+ * Starts at most one run, which becomes visible in the next planner pass. In the job state, `made` is the key of the
+ * last deployment that started a run, and `followed` holds the handled successes of `after` jobs.
+ */
 export function planStarts(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;
   const { service, version } = snapshot;
-  const control = service.job ?? { suspended: false, requested: 0 };
-  if (control.requested > job.requested) return startRun(context, "requested", { requested: control.requested });
-  const scheduleKey = scheduleKeyOf(context, control.suspended);
+  const jobControl = service.job ?? { suspended: false, requested: 0 };
+  if (jobControl.requested > job.requested) return startRun(context, "requested", { requested: jobControl.requested });
+  const scheduleKey = scheduleKeyOf(context, jobControl.suspended);
   if (scheduleKey !== job.scheduleKey)
     return void builder.steps.push({ kind: "job", job: rescheduledState(context, scheduleKey) });
-  if (control.suspended) return;
+  if (jobControl.suspended) return;
   if (spec.schedule !== undefined) return planScheduledRun(context);
   if (spec.after.length > 0) return planRunAfterJobs(context);
-  const made = deploymentKey(service, version);
-  if (made === job.made || builder.view.unmetDependency(snapshot) !== undefined) return;
-  startRun(context, "deployed", { made });
+  const currentDeploymentKey = deploymentKey(service, version);
+  if (currentDeploymentKey === job.made || builder.view.unmetDependency(snapshot) !== undefined) return;
+  startRun(context, "deployed", { made: currentDeploymentKey });
 }
 
 function scheduleKeyOf({ spec }: JobContext, suspended: boolean): string {
@@ -44,8 +47,8 @@ function scheduleKeyOf({ spec }: JobContext, suspended: boolean): string {
 }
 
 /**
- * Runs with a scheduled time up to this far ahead were handled before the clock was set back. For runs further ahead,
- * the clock was wrong at that time.
+ * The largest backward clock correction that is tolerated. A stored run with a scheduled time up to this far in the
+ * future counts as already handled. A run even further ahead was created with a wrong clock and is ignored.
  */
 const MAX_CLOCK_SETBACK_MS = 86_400_000;
 
@@ -67,12 +70,12 @@ function rescheduledState(context: JobContext, scheduleKey: string): JobState {
 }
 
 /**
- * Returns the successes of `after` jobs that count as already handled. Earlier successes of newly listed jobs trigger
- * no run, and after a suspension no earlier success does.
+ * Returns the successes of `after` jobs that count as already handled. For a newly listed job, all earlier successes
+ * count as handled. After a suspension, that applies to every listed job.
  */
 function handledSuccesses({ builder, spec, job }: JobContext): JobState["followed"] {
-  const seen = job.scheduleKey === "suspended" ? {} : job.followed;
-  return { ...builder.view.successesOf(spec.after), ...seen };
+  const previouslyHandled = job.scheduleKey === "suspended" ? {} : job.followed;
+  return { ...builder.view.successesOf(spec.after), ...previouslyHandled };
 }
 
 function planScheduledRun(context: JobContext): void {
@@ -80,38 +83,40 @@ function planScheduledRun(context: JobContext): void {
   const { nowMs } = builder.view;
   const { schedule } = spec;
   if (schedule === undefined || job.nextTickAtMs === undefined || !builder.view.isDue(job.nextTickAtMs)) return;
-  const { tickAtMs, missed } = latestDueTime(nextRunTime, schedule, job.nextTickAtMs, nowMs);
+  const { tickAtMs, missedCount } = latestDueTime(nextRunTime, schedule, job.nextTickAtMs, nowMs);
   const next = nextRunTime(schedule, nowMs);
   const { nextTickAtMs: _, ...rest } = job;
   const updatedContext: JobContext = {
     ...context,
     job: { ...rest, ...(next === undefined ? {} : { nextTickAtMs: next }) },
   };
-  const scheduleFields = { tickAtMs, ...(missed === 0 ? {} : { missed }) };
+  const scheduleFields = { tickAtMs, ...(missedCount === 0 ? {} : { missed: missedCount }) };
   const lateMs = nowMs - tickAtMs;
   if (lateMs > spec.startingDeadlineMs)
     return skipRun(
       updatedContext,
       scheduleFields,
-      `it was ${Math.round(lateMs / 1_000)} s late, and may be ${spec.startingDeadlineMs / 1_000} s`,
+      `it was ${Math.round(lateMs / 1_000)} s late, and the limit is ${spec.startingDeadlineMs / 1_000} s`,
     );
-  const active = runs.find(({ state }) => state === "running");
-  if (active !== undefined && spec.overlap === "forbid")
-    return skipRun(updatedContext, scheduleFields, `run ${active.number} was still running`);
+  const activeRun = runs.find(({ state }) => state === "running");
+  if (activeRun !== undefined && spec.overlap === "forbid")
+    return skipRun(updatedContext, scheduleFields, `run ${activeRun.number} was still running`);
   startRun(updatedContext, "scheduled", {}, scheduleFields);
 }
 
-/** Returns the latest scheduled time that has passed, and how many were missed since `first`. The count is capped. */
+/**
+ * Returns the latest scheduled time that has passed, and how many were missed since `firstDueMs`. The count is capped.
+ */
 function latestDueTime(
   nextRunTime: NextRunTime,
   schedule: JobSchedule,
-  first: number,
+  firstDueMs: number,
   nowMs: number,
-): { readonly tickAtMs: number; readonly missed: number } {
-  let tickAtMs = first;
-  for (let missed = 0; missed < MAX_MISSED_COUNT; missed++) {
+): { readonly tickAtMs: number; readonly missedCount: number } {
+  let tickAtMs = firstDueMs;
+  for (let missedCount = 0; missedCount < MAX_MISSED_COUNT; missedCount++) {
     const next = nextRunTime(schedule, tickAtMs);
-    if (next === undefined || next > nowMs) return { tickAtMs, missed };
+    if (next === undefined || next > nowMs) return { tickAtMs, missedCount };
     tickAtMs = next;
   }
   // Binary search for the latest scheduled time up to now.
@@ -122,7 +127,7 @@ function latestDueTime(
     if (next === undefined || next > nowMs) to = middle;
     else [from, tickAtMs] = [middle, next];
   }
-  return { tickAtMs, missed: MAX_MISSED_COUNT };
+  return { tickAtMs, missedCount: MAX_MISSED_COUNT };
 }
 
 function skipRun(context: JobContext, scheduleFields: Partial<JobRun>, reason: string): void {
@@ -154,12 +159,13 @@ function startRun(
   const { service, version } = context.snapshot;
   const { view } = context.builder;
   const number = job.runs + 1;
-  const active = runs.filter(({ state }) => state === "running");
+  const activeRuns = runs.filter(({ state }) => state === "running");
   // A deployment cancels older runs, unless runs may overlap.
   const cancelsActiveRuns = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");
-  if (cancelsActiveRuns) for (const run of active) finishRun(context, run, "cancelled", `run ${number} replaces it`);
-  if (!cancelsActiveRuns && active.length > 0 && spec.overlap === "forbid") {
-    const [first] = active;
+  if (cancelsActiveRuns)
+    for (const run of activeRuns) finishRun(context, run, "cancelled", `run ${number} replaces it`);
+  if (!cancelsActiveRuns && activeRuns.length > 0 && spec.overlap === "forbid") {
+    const [first] = activeRuns;
     createRun(
       context,
       {
@@ -173,14 +179,14 @@ function startRun(
     );
     return;
   }
-  if (!cancelsActiveRuns && active.length >= MAX_ACTIVE_RUNS) {
-    const message = `${active.length} runs are active, which is the limit`;
+  if (!cancelsActiveRuns && activeRuns.length >= MAX_ACTIVE_RUNS) {
+    const message = `${activeRuns.length} runs are active, which is the limit`;
     createRun(context, { cause, state: "skipped", message, endedAtMs: view.nowMs, ...scheduleFields }, changes);
     return;
   }
   const nodeIds = version.spec.mode.kind === "global-job" ? view.eligibleNodes(version, []) : undefined;
   if (nodeIds?.length === 0) {
-    const message = `no node that ${service.name} is for can be reached`;
+    const message = `no eligible node for ${service.name} can be reached`;
     createRun(context, { cause, state: "failed", message, endedAtMs: view.nowMs, ...scheduleFields }, changes);
     return;
   }

@@ -20,7 +20,7 @@ export type SlotProgress = {
   /** Slots whose task of the current template failed. The rollout does not wait for them. */
   readonly failed: readonly Slot[];
   /** How many of the failed slots failed in this rollout, within the allowed failure ratio. */
-  readonly tolerated: number;
+  readonly toleratedFailures: number;
   /** Slots that have only tasks of an older template, or whose last task had an older template. */
   readonly outdated: readonly Slot[];
   /** Slots whose old task runs while its replacement is prepared. */
@@ -30,8 +30,8 @@ export type SlotProgress = {
 };
 
 /**
- * Starts as many slot updates as the policy allows now, and prepares up to as many of the next tasks. If `isDue` is
- * false, tasks are only prepared. Returns true if any update started.
+ * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If `isDue` is false,
+ * tasks are only prepared. Returns true if any update started.
  */
 export function planBatch(
   builder: PlanBuilder,
@@ -45,7 +45,7 @@ export function planBatch(
   const allowedUpdates = policy.parallelism === 0 ? pendingCount : policy.parallelism - progress.changing.length;
   const budget = new BatchBudget(isDue ? allowedUpdates : 0, stoppableCount(policy, progress));
   for (const slot of unhealthyFirst([...preparing, ...failed]))
-    if (slot.active.some(isPrepared) && budget.tryConsume(isInService(slot)))
+    if (slot.active.some(isPrepared) && budget.tryConsume(hasHealthyTask(slot)))
       stopOutdatedTasks(builder, snapshot, slot);
   let remainingPreparations = policy.parallelism === 0 ? pendingCount : policy.parallelism - preparing.length;
   for (const slot of unhealthyFirst(outdated)) {
@@ -55,7 +55,7 @@ export function planBatch(
       if (remainingPreparations <= 0) break;
       prepareReplacement(builder, snapshot, slot, action);
       remainingPreparations -= 1;
-    } else if (!budget.tryConsume(action.kind === "stop-first" && isInService(slot))) remainingPreparations -= 1;
+    } else if (!budget.tryConsume(action.kind === "stop-first" && hasHealthyTask(slot))) remainingPreparations -= 1;
     else if (action.kind === "resize") resizeInPlace(builder, snapshot, action.task);
     else replaceTask(builder, snapshot, slot, action.kind);
   }
@@ -89,7 +89,7 @@ class BatchBudget {
 
 /**
  * Handles new tasks that wait because no node had room while the old task was running. If a new task would fit in the
- * old one's place, it is prepared there or the old task is stopped. Returns true if any step was added.
+ * old task's place, it is prepared there, or else the old task is stopped. Returns true if any step was added.
  */
 export function planHandovers(
   builder: PlanBuilder,
@@ -103,15 +103,15 @@ export function planHandovers(
   for (const slot of progress.changing) {
     const { active, onlyNode } = slot;
     const replacement = active.find(({ record, isCurrent }) => record.nodeId === undefined && isCurrent);
-    const old = active.find(({ record, isOnLostNode }) => record.nodeId !== undefined && !isOnLostNode);
-    if (replacement === undefined || old === undefined || old.isCurrent) continue;
+    const oldTask = active.find(({ record, isOnLostNode }) => record.nodeId !== undefined && !isOnLostNode);
+    if (replacement === undefined || oldTask === undefined || oldTask.isCurrent) continue;
     const { specVersion } = replacement.record;
-    const placed = view.placeFor(snapshot.service, specVersion, { slot: slot.slot, onlyNode, insteadOf: old });
+    const placed = view.placeFor(snapshot.service, specVersion, { slot: slot.slot, onlyNode, insteadOf: oldTask });
     if (placed === undefined) continue;
-    if (mayBePrepared(view, replacement.template, placed, old))
-      builder.prepareWaiting(snapshot, replacement, placed, old.record);
-    else if (!isInService({ active }) || remainingStops-- > 0)
-      builder.handOver(snapshot, old, `updated to version ${specVersion}`);
+    if (mayBePrepared(view, replacement.template, placed, oldTask))
+      builder.prepareWaiting(snapshot, replacement, placed, oldTask.record);
+    else if (!hasHealthyTask({ active }) || remainingStops-- > 0)
+      builder.handOver(snapshot, oldTask, `updated to version ${specVersion}`);
   }
   return builder.steps.length > stepCountBefore;
 }
@@ -120,47 +120,47 @@ export function planHandovers(
  * Returns how many healthy tasks may be stopped now. Tolerated failures count as healthy, or the rollout would stall.
  */
 function stoppableCount(policy: UpdatePolicy, progress: SlotProgress): number {
-  const { done, failed, tolerated, outdated, preparing, changing } = progress;
+  const { done, failed, toleratedFailures: tolerated, outdated, preparing, changing } = progress;
   const slotCount = done.length + failed.length + outdated.length + preparing.length + changing.length;
   if (policy.parallelism === 0) return slotCount;
-  const inService = [...outdated, ...preparing, ...changing].filter(isInService).length;
-  return inService + done.length + tolerated - (slotCount - policy.parallelism);
+  const healthyCount = [...outdated, ...preparing, ...changing].filter(hasHealthyTask).length;
+  return healthyCount + done.length + tolerated - (slotCount - policy.parallelism);
 }
 
-function isInService({ active }: Pick<Slot, "active">): boolean {
+function hasHealthyTask({ active }: Pick<Slot, "active">): boolean {
   return active.some(({ isHealthy }) => isHealthy);
 }
 
 function unhealthyFirst(slots: readonly Slot[]): readonly Slot[] {
-  return [...slots.filter((slot) => !isInService(slot)), ...slots.filter(isInService)];
+  return [...slots.filter((slot) => !hasHealthyTask(slot)), ...slots.filter(hasHealthyTask)];
 }
 
 /** The next action for a slot with an outdated task. */
 type SlotAction =
   | { readonly kind: "start-first" | "stop-first" | "wait" }
-  | { readonly kind: "prepare"; readonly placed: Allocation; readonly old: EvaluatedTask }
+  | { readonly kind: "prepare"; readonly placed: Allocation; readonly oldTask: EvaluatedTask }
   | { readonly kind: "resize"; readonly task: EvaluatedTask };
 
 function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, policy: UpdatePolicy): SlotAction {
   const { service, version } = snapshot;
-  const resizable = resizableTask(view, snapshot, slot);
-  if (resizable !== undefined) return { kind: "resize", task: resizable };
-  const old = taskToReplace(slot);
-  if (old?.record.nodeId === undefined) return { kind: "stop-first" };
+  const taskToResize = resizableTask(view, snapshot, slot);
+  if (taskToResize !== undefined) return { kind: "resize", task: taskToResize };
+  const oldTask = taskToReplace(slot);
+  if (oldTask?.record.nodeId === undefined) return { kind: "stop-first" };
   const { template } = version.spec;
   const target = { slot: slot.slot, onlyNode: slot.onlyNode };
   const mayOverlap = policy.order === "start-first" && !needsStopFirst(template);
   if (mayOverlap && view.wouldFit(service, version.version, target)) return { kind: "start-first" };
-  const placed = view.placeFor(service, version.version, { ...target, insteadOf: old });
+  const placed = view.placeFor(service, version.version, { ...target, insteadOf: oldTask });
   if (placed === undefined) return { kind: "wait" };
-  return mayBePrepared(view, template, placed, old) ? { kind: "prepare", placed, old } : { kind: "stop-first" };
+  return mayBePrepared(view, template, placed, oldTask) ? { kind: "prepare", placed, oldTask } : { kind: "stop-first" };
 }
 
 function prepareReplacement(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   { slot, onlyNode }: Slot,
-  { placed, old }: Extract<SlotAction, { kind: "prepare" }>,
+  { placed, oldTask: old }: Extract<SlotAction, { kind: "prepare" }>,
 ): void {
   const { version } = snapshot.service;
   const input = { slot, onlyNode, version, reason: updateReason(version, old), replaces: old.record.id };
@@ -181,18 +181,18 @@ function replaceTask(
 ): void {
   const { service, version } = snapshot;
   const { view } = builder;
-  const old = taskToReplace(slot) ?? slot.ended.at(-1);
-  if (old === undefined) return;
+  const oldTask = taskToReplace(slot) ?? slot.ended.at(-1);
+  if (oldTask === undefined) return;
   builder.create(snapshot, {
     slot: slot.slot,
     version: service.version,
-    reason: updateReason(service.version, old),
-    replaces: old.record.id,
+    reason: updateReason(service.version, oldTask),
+    replaces: oldTask.record.id,
     onlyNode: slot.onlyNode,
     // An unplaced task does not need to stop, but its predecessor may still be terminating.
     waitReason:
-      order === "stop-first" && mustStop(old)
-        ? view.waitForStop(old.record)
+      order === "stop-first" && mustStop(oldTask)
+        ? view.waitForStop(oldTask.record)
         : reasonToWait(view, slot.terminating, version.spec.template),
   });
   for (const task of slot.active)
@@ -221,20 +221,20 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
   const preparing: Slot[] = [];
   const changing: Slot[] = [];
   for (const slot of slots) {
-    const current = slot.active.filter(({ isCurrent }) => isCurrent);
-    const hasWorkingTask = current.some((task) => (task.isHealthy && !task.isResizing) || task.isCompleted);
+    const currentTasks = slot.active.filter(({ isCurrent }) => isCurrent);
+    const hasWorkingTask = currentTasks.some((task) => (task.isHealthy && !task.isResizing) || task.isCompleted);
     const isStoppingOutdated = slot.terminating.some(({ isCurrent }) => !isCurrent);
     // The slot's last task has an older template, and there is no new task yet.
     const isLastOutdated = lastTasks(slot).at(-1)?.isCurrent === false;
-    if (hasWorkingTask && current.length === slot.active.length) done.push(slot);
-    else if (current.length === 0 && !isStoppingOutdated && isLastOutdated) outdated.push(slot);
+    if (hasWorkingTask && currentTasks.length === slot.active.length) done.push(slot);
+    else if (currentTasks.length === 0 && !isStoppingOutdated && isLastOutdated) outdated.push(slot);
     else if (lastTasks(slot).some(isFailedCurrentTask)) failed.push(slot);
     else if (isBeingPrepared(slot)) preparing.push(slot);
     else changing.push(slot);
   }
   const failedInThisRollout = (slot: Slot): boolean =>
     lastTasks(slot).some(({ record }) => rollout.failedTaskIds.includes(record.id));
-  return { done, failed, tolerated: failed.filter(failedInThisRollout).length, outdated, preparing, changing };
+  return { done, failed, toleratedFailures: failed.filter(failedInThisRollout).length, outdated, preparing, changing };
 }
 
 /**

@@ -20,7 +20,10 @@ const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
   "watching",
 ]);
 
-/** Records new task failures, and fails the rollout if there are too many. Returns true if it added a step. */
+/**
+ * Records new task failures, and fails the rollout if there are too many. `forgiven` is the number of failures that are
+ * ignored because a user resumed the rollout. Returns true if it added a step.
+ */
 export function planFailures(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -33,12 +36,12 @@ export function planFailures(
   const hasFailureAction = rollout.fromVersion !== undefined && policy.failureAction !== "continue";
   const taskExists = (id: TaskId): boolean => snapshot.tasks.some(({ record }) => record.id === id);
   const knownFailureIds = hasFailureAction ? rollout.failedTaskIds : rollout.failedTaskIds.filter(taskExists);
-  const failed = failedTasks(builder.view, snapshot, rollout);
-  const newFailures = failed.filter(({ record }) => !knownFailureIds.includes(record.id));
+  const currentFailures = failedTasks(builder.view, snapshot, rollout);
+  const newFailures = currentFailures.filter(({ record }) => !knownFailureIds.includes(record.id));
   const failedTaskIds: readonly TaskId[] = [...knownFailureIds, ...newFailures.map(({ record }) => record.id)];
   const failureCount = failedTaskIds.length - (rollout.forgiven ?? 0);
   if (hasFailureAction && failureCount > 0 && failureCount > policy.maxFailureRatio * slotCount) {
-    const reason = failureReason(builder.view, failed.at(-1));
+    const reason = failureReason(builder.view, currentFailures.at(-1));
     failRollout(builder, snapshot, { ...rollout, failedTaskIds }, policy, reason);
     return true;
   }
@@ -69,7 +72,7 @@ function failureReason(view: ClusterView, task: EvaluatedTask | undefined): stri
   if (task?.status === undefined) return "too many of its tasks failed";
   const { record, status } = task;
   const exit = status.exitCode === undefined ? "" : ` with exit code ${status.exitCode}`;
-  const reason = status.reason === "" ? `an attempt of it ended${exit}` : status.reason;
+  const reason = status.reason === "" ? `an attempt ended${exit}` : status.reason;
   return `${view.taskName(record)} on ${view.nodeName(record.nodeId)}: ${reason}`;
 }
 
@@ -89,10 +92,13 @@ function failRollout(
   const target = shouldRollBack ? lastGoodVersion(versionOf, rollout) : undefined;
   if (target === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
-    const paused = { from: rollout.state, atMs: nowMs, byHand: false };
-    // Earlier resume requests do not apply to this pause.
-    const answered = { promotions: rollout.answered?.promotions ?? 0, resumes: service.asked?.resumes ?? 0 };
-    builder.saveRollout({ ...rollout, state, paused, answered, message: `paused: ${reason}` }, reason);
+    const pauseInfo = { from: rollout.state, atMs: nowMs, byHand: false };
+    // Mark all earlier resume requests (`asked`) as handled (`answered`), so that they do not end this pause.
+    const handledRequests = { promotions: rollout.answered?.promotions ?? 0, resumes: service.asked?.resumes ?? 0 };
+    builder.saveRollout(
+      { ...rollout, state, paused: pauseInfo, answered: handledRequests, message: `paused: ${reason}` },
+      reason,
+    );
   } else {
     const rollbackReason = `version ${rollout.toVersion} failed: ${reason}`;
     builder.steps.push({ kind: "rollback", service, toVersion: target.version, atMs: nowMs, reason: rollbackReason });
@@ -109,11 +115,13 @@ function removeUnplacedTasks(builder: PlanBuilder, { tasks }: ServiceSnapshot, {
   }
 }
 
-/** Records progress if more slots are done or the total has changed. Returns true if it added a step. */
-export function recordProgress(builder: PlanBuilder, rollout: Rollout, done: number, of: number): boolean {
+/**
+ * Records progress if more slots are done or the total (stored as `of`) has changed. Returns true if it added a step.
+ */
+export function recordProgress(builder: PlanBuilder, rollout: Rollout, doneCount: number, total: number): boolean {
   const { progress } = rollout;
-  if (done <= (progress?.done ?? 0) && [0, of].includes(progress?.of ?? 0)) return false;
-  const next: Rollout = { ...rollout, progress: { done, of, atMs: builder.view.nowMs } };
+  if (doneCount <= (progress?.done ?? 0) && [0, total].includes(progress?.of ?? 0)) return false;
+  const next: Rollout = { ...rollout, progress: { done: doneCount, of: total, atMs: builder.view.nowMs } };
   builder.steps.push({ kind: "progress", rollout: next });
   return true;
 }

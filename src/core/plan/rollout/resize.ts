@@ -29,7 +29,10 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
   );
 }
 
-/** Returns the slot's task if it can be resized in place and its node has room for the new size. */
+/**
+ * Returns the slot's task if it can be resized in place and its node has room for the new size. `unresizedTo` is a
+ * version whose limits the engine already refused.
+ */
 export function resizableTask(
   view: ClusterView,
   { service, version }: ServiceSnapshot,

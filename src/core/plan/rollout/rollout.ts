@@ -56,8 +56,8 @@ export function planRollout(
 }
 
 /**
- * Whether the rollout waits for a dependency. The reason is saved as the rollout's message, and its timers stop in the
- * meantime.
+ * Whether the rollout waits for a dependency. If so, it is marked as blocked (`isHeld`), the reason is saved as its
+ * message, and its timers stop. In `progress`, `of` is the total number of slots.
  */
 function waitsForDependency(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
   const reason = builder.view.unmetDependency(snapshot);
@@ -97,14 +97,14 @@ function advance(
   progress: SlotProgress,
 ): void {
   const { done, failed, outdated, preparing, changing } = progress;
-  const remaining = [...changing, ...preparing, ...outdated];
-  if (remaining.length === 0) {
+  const remainingSlots = [...changing, ...preparing, ...outdated];
+  if (remainingSlots.length === 0) {
     // A first deployment finishes only when all tasks are healthy, however long that takes.
     if (failed.length === 0 || rollout.fromVersion !== undefined)
       converge(builder, snapshot, rollout, policy, progress);
     return;
   }
-  const total = done.length + failed.length + remaining.length;
+  const total = done.length + failed.length + remainingSlots.length;
   if (rollout.fromVersion !== undefined && recordProgress(builder, rollout, done.length + failed.length, total)) return;
   if (planHandovers(builder, snapshot, policy, progress)) return;
   const stepCountBefore = builder.steps.length;
@@ -116,14 +116,19 @@ function advance(
     }
   }
   if (builder.steps.length === stepCountBefore && isProgressDeadlineExceeded(builder.view, rollout, policy))
-    failOnProgressDeadline(builder, snapshot, rollout, policy, remaining);
+    failOnProgressDeadline(builder, snapshot, rollout, policy, remainingSlots);
 }
 
-/** Whether no old task works and none has a stable version. All tasks are then replaced at once. */
+/**
+ * Whether all old tasks are broken and none of them belongs to a stable version. All tasks are then replaced at once.
+ */
 function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProgress): boolean {
   const slots = [...progress.outdated, ...progress.preparing, ...progress.changing];
-  const old = slots.flatMap(({ active }) => active.filter(({ isCurrent }) => !isCurrent));
-  return old.length > 0 && old.every((task) => !isWorking(task) && versionOf(task.record.specVersion)?.stable !== true);
+  const oldTasks = slots.flatMap(({ active }) => active.filter(({ isCurrent }) => !isCurrent));
+  return (
+    oldTasks.length > 0 &&
+    oldTasks.every((task) => !isWorking(task) && versionOf(task.record.specVersion)?.stable !== true)
+  );
 }
 
 /**
@@ -153,15 +158,21 @@ function converge(
 ): void {
   const { service, version } = snapshot;
   const { nowMs } = builder.view;
-  const failures = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
-  const finished = failures === "" ? rollout : { ...rollout, unhealthy: failed.length };
+  const failureText = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
+  const finishedRollout = failureText === "" ? rollout : { ...rollout, unhealthy: failed.length };
   if (rollout.state === "rolling_back") {
     const message = `rolled back to version ${rollout.toVersion}: ${service.changeReason.replace(/^rolled back /, "")}`;
-    complete(builder, snapshot, finished, "rolled_back", failures === "" ? message : `${message}; ${failures}`);
+    complete(
+      builder,
+      snapshot,
+      finishedRollout,
+      "rolled_back",
+      failureText === "" ? message : `${message}; ${failureText}`,
+    );
     return;
   }
-  if (failures !== "") {
-    complete(builder, snapshot, finished, "completed", failures);
+  if (failureText !== "") {
+    complete(builder, snapshot, finishedRollout, "completed", failureText);
     return;
   }
   if (policy.monitorMs === 0 || version.stable) {
@@ -188,6 +199,10 @@ function finishMonitoring(
   complete(builder, snapshot, rollout, "completed", "the new version is stable");
 }
 
+/**
+ * Completes the rollout. The version becomes stable if it had no failures except those that a user dismissed by
+ * resuming (`forgiven`).
+ */
 function complete(
   builder: PlanBuilder,
   { service, versionOf }: ServiceSnapshot,

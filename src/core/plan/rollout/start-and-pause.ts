@@ -1,6 +1,7 @@
 // Starts a rollout, and pauses or resumes it on request. Canary and blue-green updates start with a trial phase, in
-// which new tasks run alongside the old ones; rollbacks and forced restarts skip it. The service record holds the
-// user's requests, and the rollout record holds which of them were handled. Pure.
+// which new tasks run alongside the old ones; rollbacks and forced restarts skip it. `service.asked` holds the user's
+// requests, and `rollout.answered` counts those already handled. In `progress`, `of` is the total number of slots.
+// Pure.
 
 import { runsBothVersions, isPaused, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
@@ -13,7 +14,7 @@ export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout 
   const { service, rollout } = snapshot;
   if (runsBothVersions(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
     // A trial restarts its timers, because the new change may configure other durations.
-    const { answered: _answered, healthySinceMs: _since, ...rest } = rollout;
+    const { answered: _handledRequests, healthySinceMs: _since, ...rest } = rollout;
     const progress = { done: 0, of: 0, ...rollout.progress, atMs: nowMs };
     return { ...rest, toVersion: service.version, message: service.changeReason, progress };
   }
@@ -41,9 +42,9 @@ function previousVersionOf({ service, rollout }: ServiceSnapshot): number | unde
 function initialStateOf(snapshot: ServiceSnapshot, fromVersion: number | undefined): RolloutState {
   const { service, version, versionOf, tasks } = snapshot;
   if (service.isRollback) return "rolling_back";
-  const previous = fromVersion === undefined ? undefined : versionOf(fromVersion);
-  const hasTrial = version.spec.update.strategy !== undefined && previous !== undefined;
-  if (!hasTrial || previous.templateHash === version.templateHash) return "updating";
+  const previousVersion = fromVersion === undefined ? undefined : versionOf(fromVersion);
+  const hasTrial = version.spec.update.strategy !== undefined && previousVersion !== undefined;
+  if (!hasTrial || previousVersion.templateHash === version.templateHash) return "updating";
   const isAlreadyRunning = tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
   return isAlreadyRunning && !wasOnTrial(snapshot) ? "updating" : "trial";
 }
@@ -70,17 +71,17 @@ export function isPausable({ state, fromVersion }: Rollout): boolean {
  * service.
  */
 export function applyRequests(builder: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): boolean {
-  const { asked } = service;
+  const { asked: requests } = service;
   if (!isPaused(rollout)) {
-    if (asked?.paused !== true || !isPausable(rollout)) return false;
+    if (requests?.paused !== true || !isPausable(rollout)) return false;
     pause(builder, rollout);
     return true;
   }
   const shouldResume =
     rollout.paused?.byHand === true
-      ? asked?.paused !== true
-      : asked?.paused !== true && (asked?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
-  if (shouldResume) resume(builder, rollout, asked?.resumes ?? 0);
+      ? requests?.paused !== true
+      : requests?.paused !== true && (requests?.resumes ?? 0) > (rollout.answered?.resumes ?? 0);
+  if (shouldResume) resume(builder, rollout, requests?.resumes ?? 0);
   return shouldResume;
 }
 
@@ -103,7 +104,8 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
 };
 
 /**
- * Resumes a rollout. The paused time does not count towards its timers, and the failures that paused it are ignored.
+ * Resumes a rollout. The paused time does not count towards its timers. After a pause that was not manual (`byHand`),
+ * the failures so far are ignored (`forgiven`).
  */
 function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   const { nowMs } = builder.view;

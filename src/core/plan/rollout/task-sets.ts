@@ -40,13 +40,13 @@ export function taskSetsOf(
   const newTaskCount =
     phaseOf(rollout) === "switched" ? countedSlots.length : trialCount(strategy, countedSlots.length);
   // Slots that already have a new task keep it.
-  const chosen = new Set(
+  const chosenSlots = new Set(
     [...countedSlots.filter(hasNewTask), ...countedSlots.filter((slot) => !hasNewTask(slot))].slice(0, newTaskCount),
   );
   return {
     oldSlots: oldSlots.map((slot) => filterSlot(slot, (task) => !isNewTask(task))),
-    newSlots: countedSlots.filter((slot) => chosen.has(slot)).map((slot) => filterSlot(slot, isNewTask)),
-    surplus: countedSlots.filter((slot) => !chosen.has(slot)).flatMap((slot) => slot.active.filter(isNewTask)),
+    newSlots: countedSlots.filter((slot) => chosenSlots.has(slot)).map((slot) => filterSlot(slot, isNewTask)),
+    surplus: countedSlots.filter((slot) => !chosenSlots.has(slot)).flatMap((slot) => slot.active.filter(isNewTask)),
   };
 }
 
@@ -71,18 +71,18 @@ export function planTaskSets(
   const hasPreviousVersion = rollout.fromVersion !== undefined && snapshot.versionOf(rollout.fromVersion) !== undefined;
   const taskSet = { isNew: true, weight: isSwitched ? FULL_WEIGHT : trialWeight(snapshot.version.spec.update) };
   const budgets = {
-    old: new MoveBudget(builder.view, snapshot, taskSets.oldSlots),
-    fresh: new MoveBudget(builder.view, snapshot, taskSets.newSlots),
+    oldTasks: new MoveBudget(builder.view, snapshot, taskSets.oldSlots),
+    newTasks: new MoveBudget(builder.view, snapshot, taskSets.newSlots),
   };
   for (const task of taskSets.surplus) builder.stopGracefully(task, "the trial needs fewer tasks");
   for (const slot of taskSets.oldSlots) {
     // Old tasks are not replaced if they are kept only for a rollback, or if their version was deleted.
     if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);
-    else planSlot(builder, { ...snapshot, taskSet: { isNew: false, weight: FULL_WEIGHT } }, slot, budgets.old);
+    else planSlot(builder, { ...snapshot, taskSet: { isNew: false, weight: FULL_WEIGHT } }, slot, budgets.oldTasks);
   }
   for (const slot of taskSets.newSlots) {
     if (isPausedByFailure(rollout)) stopWithoutReplacement(builder, slot);
-    else planSlot(builder, { ...snapshot, taskSet }, slot, budgets.fresh);
+    else planSlot(builder, { ...snapshot, taskSet }, slot, budgets.newTasks);
   }
 }
 
@@ -103,8 +103,10 @@ export function workingSlots(slots: readonly Slot[]): readonly Slot[] {
 
 /** Corrects the load-balancing weights of tasks. */
 export function planWeights(builder: PlanBuilder, snapshot: ServiceSnapshot): void {
-  const outdated = snapshot.tasks.filter((task) => task.isActive && weightOf(snapshot, task) !== task.record.weight);
-  for (const [weight, tasks] of Map.groupBy(outdated, (task) => weightOf(snapshot, task)))
+  const tasksWithWrongWeight = snapshot.tasks.filter(
+    (task) => task.isActive && weightOf(snapshot, task) !== task.record.weight,
+  );
+  for (const [weight, tasks] of Map.groupBy(tasksWithWrongWeight, (task) => weightOf(snapshot, task)))
     builder.steps.push({ kind: "weigh", taskIds: tasks.map(({ record }) => record.id), weight });
 }
 
@@ -131,16 +133,16 @@ export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, 
   const rolloutTemplateHash = versionOf(rollout.toVersion)?.templateHash;
   const isNewTask = ({ record }: EvaluatedTask): boolean =>
     record.force >= rollout.force && versionOf(record.specVersion)?.templateHash === rolloutTemplateHash;
-  const active = tasks.filter(({ isActive }) => isActive);
+  const activeTasks = tasks.filter(({ isActive }) => isActive);
   if (phaseOf(rollout) === "trial") {
-    for (const task of active)
+    for (const task of activeTasks)
       if (isNewTask(task) && !task.isCurrent)
         builder.stopGracefully(task, `version ${rollout.toVersion} is not on trial any more`);
     return;
   }
-  for (const task of active) {
+  for (const task of activeTasks) {
     if (isNewTask(task) || task.isCurrent) continue;
-    builder.stopGracefully(task, `nothing returns to version ${task.record.specVersion} any more`);
+    builder.stopGracefully(task, `version ${task.record.specVersion} is no longer a rollback target`);
   }
 }
 

@@ -23,13 +23,13 @@ export function planTrial(
     promote(builder, rollout, "the update continues in batches: its policy has no trial any more", strategy);
     return;
   }
-  const working = workingSlots(newSlots).length;
+  const workingCount = workingSlots(newSlots).length;
   // There are no slots for new tasks while all nodes are lost, so the trial waits.
   const expectsTasks =
     oldSlots.length > 0 || snapshot.tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
-  if (working < newSlots.length || (newSlots.length === 0 && expectsTasks)) {
-    if (rollout.healthySinceMs !== undefined) resetHealthyTimer(builder, rollout, working, newSlots.length);
-    else if (recordProgress(builder, rollout, working, newSlots.length)) return;
+  if (workingCount < newSlots.length || (newSlots.length === 0 && expectsTasks)) {
+    if (rollout.healthySinceMs !== undefined) resetHealthyTimer(builder, rollout, workingCount, newSlots.length);
+    else if (recordProgress(builder, rollout, workingCount, newSlots.length)) return;
     else if (isProgressDeadlineExceeded(builder.view, rollout, policy))
       failOnProgressDeadline(builder, snapshot, rollout, policy, newSlots);
     return;
@@ -39,7 +39,7 @@ export function planTrial(
     return;
   }
   if (rollout.healthySinceMs === undefined) {
-    promote(builder, rollout, "there is nothing to try", strategy);
+    promote(builder, rollout, "there are no new tasks to test", strategy);
   } else if (isPromotionRequested(snapshot, rollout)) {
     promote(builder, markPromotionHandled(snapshot, rollout), "promoted by a user", strategy);
   } else if (strategy.holdMs !== undefined && builder.view.isDue(rollout.healthySinceMs + strategy.holdMs)) {
@@ -48,22 +48,28 @@ export function planTrial(
   }
 }
 
-/** Resets the healthy timer, because a new task has stopped working. */
-function resetHealthyTimer(builder: PlanBuilder, rollout: Rollout, working: number, of: number): void {
+/**
+ * Resets the healthy timer, because a new task has stopped working. In `progress`, `of` is the total number of new
+ * tasks.
+ */
+function resetHealthyTimer(builder: PlanBuilder, rollout: Rollout, workingCount: number, total: number): void {
   const { healthySinceMs: _since, ...rest } = rollout;
-  const message = `${working} of ${of} new tasks are healthy: the wait starts again when all are`;
-  builder.saveRollout({ ...rest, message, progress: { done: working, of, atMs: builder.view.nowMs } }, message);
+  const message = `${workingCount} of ${total} new tasks are healthy: the wait starts again when all are`;
+  builder.saveRollout(
+    { ...rest, message, progress: { done: workingCount, of: total, atMs: builder.view.nowMs } },
+    message,
+  );
 }
 
-function startHealthyTimer(builder: PlanBuilder, rollout: Rollout, { strategy }: UpdatePolicy, of: number): void {
-  const healthText = of === 1 ? "the new task is healthy" : `all ${of} new tasks are healthy`;
+function startHealthyTimer(builder: PlanBuilder, rollout: Rollout, { strategy }: UpdatePolicy, total: number): void {
+  const healthText = total === 1 ? "the new task is healthy" : `all ${total} new tasks are healthy`;
   const action = strategy?.kind === "blue-green" ? "switches over" : "is promoted";
   const holdMs = strategy?.holdMs;
   const message =
     holdMs === undefined
       ? `${healthText}; it waits to be promoted`
       : `${healthText}; it ${action} ${describeDelay(holdMs)}`;
-  const progress = { done: of, of, atMs: builder.view.nowMs };
+  const progress = { done: total, of: total, atMs: builder.view.nowMs };
   builder.saveRollout({ ...rollout, message, progress, healthySinceMs: builder.view.nowMs }, message);
 }
 
@@ -99,6 +105,7 @@ export function planSwitched(
   builder.saveRollout(next, message);
 }
 
+/** Whether users have requested (`asked`) more promotions than the rollout has handled (`answered`). */
 function isPromotionRequested({ service }: ServiceSnapshot, rollout: Rollout): boolean {
   return (service.asked?.promotions ?? 0) > (rollout.answered?.promotions ?? 0);
 }

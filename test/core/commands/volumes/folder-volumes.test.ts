@@ -29,7 +29,7 @@ function mounted(state: MutableState): readonly string[] {
   );
 }
 
-test("a folder keeps the volume from its first deploy, even if a later deploy uses another volume name", () => {
+test("a mounted local folder keeps the volume from its first deploy, even if a later deploy uses another volume name", () => {
   const state = initialState();
   expect(deploy(state, stack("shop_data"))).toEqual(["create shop_data", "create shop_web"]);
   expect(deploy(state, stack("shop_data"))).toEqual(["unchanged shop_data", "unchanged shop_web"]);
@@ -37,7 +37,7 @@ test("a folder keeps the volume from its first deploy, even if a later deploy us
   expect(mounted(state)).toEqual(["shop_data"]);
 });
 
-test("a folder does not reuse a formerly declared volume whose data is still kept", () => {
+test("a mounted local folder does not reuse the volume of a removed declaration while that volume's data is still kept", () => {
   const state = initialState();
   deploy(state, stack("shop_data", {}));
   deploy(state, stack("shop_data"));
@@ -46,7 +46,7 @@ test("a folder does not reuse a formerly declared volume whose data is still kep
   expect(folder).toMatch(/^shop_data-[0-9a-f]{8}$/);
 });
 
-test("a declared volume cannot take over the data of a folder volume", () => {
+test("a declared volume cannot take over the data of a volume that was created from a local folder", () => {
   const state = initialState();
   deploy(state, stack("shop_data"));
   expect(() => deploy(state, stack("shop_data", {}))).toThrow(
@@ -81,12 +81,12 @@ test("a deploy is rejected if the files of a folder volume are missing or have p
   const id = createHash("sha256").update(data).digest("hex");
   const spec = stack("shop_data", { folder: { path: "./data", parts: [id] } });
   expect(() => deploy(initialState(), { ...spec, configs: [{ id, data: data.toString("base64") }] })).toThrow(
-    "they are not what davit writes",
+    "their format is invalid",
   );
   expect(() => deploy(initialState(), spec)).toThrow("not all of its files came with the stack");
 });
 
-test("an existing volume that binds a device on a node stays unchanged when a later deploy describes it as a folder volume", () => {
+test("when a later deploy describes an existing device-backed volume as a local folder, the volume stays unchanged", () => {
   const state = initialState();
   const driverOpts = { type: "none", o: "bind", device: "/home/ann/shop/data" };
   deploy(state, stack("shop_data", { driverOpts }));

@@ -25,7 +25,7 @@ describe("removal of a node that has volume data", () => {
     expect(shop.world.state.removedNode.get(shop.dataNode)).toMatchObject({ name: shop.dataNode, cleanup: {} });
   });
 
-  test("a volume whose data was deleted or never written is recreated on another node when its node is removed", () => {
+  test("when a volume's node is removed, the volume is recreated on another node if its data was deleted or never written", () => {
     const deleted = new Shop();
     expect(deleted.remove(deleted.dataNode, ["data"])).toEqual([]);
     expect(deleted.place).toBe(deleted.other);
@@ -79,7 +79,7 @@ describe("rejoin of a removed host", () => {
     expect([shop.other, "back"]).toContain(shop.place);
   });
 
-  test("among hosts that share a host key, only one with the known address or the former node ID is recognised as the removed node", () => {
+  test("when several hosts share an SSH host key, a removed node is recognised only by its known address or its former node ID", () => {
     const shop = new Shop();
     const { state } = shop.world;
     shop.remove(shop.dataNode);
@@ -94,7 +94,7 @@ describe("rejoin of a removed host", () => {
 });
 
 describe("volume forget", () => {
-  test("after volume forget the service starts empty elsewhere, and the stale data is reused only when the user names its node", () => {
+  test("after `volume forget`, the service starts with an empty volume on another node, and the old data is reused only if the user names its node", () => {
     const shop = new Shop();
     shop.world.lose(shop.dataNode);
     shop.world.run(2_000);

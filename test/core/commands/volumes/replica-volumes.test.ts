@@ -124,7 +124,7 @@ describe("per-replica volumes", () => {
   });
 });
 
-test("a deploy rejects volumes that cannot be per-replica volumes or cannot be replicated", () => {
+test("a deploy is rejected if it asks for per-replica volumes or replication on a volume that cannot support them", () => {
   const shop = new Shop(1);
   const refusal = (spec: StackSpec): string => {
     try {

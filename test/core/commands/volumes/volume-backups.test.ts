@@ -46,7 +46,7 @@ class ShopWithBackups extends Shop {
     const { run } = this.record;
     if (run === undefined) return "none";
     const stage = stageOfBackup(this.world.world(), this.record, run);
-    return stage.kind === "go" ? run.kind : `${stage.kind}: ${stage.reason}`;
+    return stage.kind === "proceed" ? run.kind : `${stage.kind}: ${stage.reason}`;
   }
 
   /** Advances the clock and starts the backups that are due, as the coordinator does periodically. */
@@ -69,7 +69,7 @@ class ShopWithBackups extends Shop {
     this.run(() =>
       recordBackup({
         ...this.currentRun,
-        used: { repository: "x", password: "x" },
+        usedSettings: { repository: "x", password: "x" },
         snapshot,
         bytes: 5,
         description: "",
@@ -83,7 +83,7 @@ class ShopWithBackups extends Shop {
   }
 }
 
-test("a backup schedule starts at its deploy, and several missed times cause only one backup", () => {
+test("a backup schedule starts when it is deployed, and several missed backups are made up with a single one", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   expect(shop.record.run).toBeUndefined();
   expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.due?.backup?.atMs);
@@ -101,7 +101,7 @@ test("a backup schedule starts at its deploy, and several missed times cause onl
   expect(shop.record.due?.backup?.atMs).toBeGreaterThan(shop.world.nowMs);
 });
 
-test("a backup time that a wrong clock has put far in the future is corrected", () => {
+test("when a wrong clock has scheduled the next backup far in the future, the time is corrected", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   shop.startDue(1_000 * HOUR_MS);
   shop.completeBackup("aa");
@@ -136,7 +136,7 @@ test("a failed backup run is tried three times in total, and a permanent failure
   expect(shop.record.failed).toBeUndefined();
 });
 
-test("a restore replaces a running backup, but a backup cannot replace a running restore", () => {
+test("a volume restore supersedes a running backup, but a backup cannot supersede a running restore", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   const { currentRun } = shop;
@@ -150,7 +150,7 @@ test("a restore replaces a running backup, but a backup cannot replace a running
   shop.run(() =>
     recordBackup({
       ...currentRun,
-      used: { repository: "x", password: "x" },
+      usedSettings: { repository: "x", password: "x" },
       snapshot: "aa",
       bytes: 5,
       description: "",
@@ -189,9 +189,9 @@ test("a volume whose node is lost can be restored to another node, and is then p
 test("backup commands are rejected with a clear message if the repository is missing, invalid or conflicting, or there is no backup to verify", () => {
   const shop = new Shop();
   const worldOf = (state: State): World => ({ ...shop.world.world(), state });
-  expect(() => shop.run(backUpVolume({ ref: "data", worldOf }))).toThrow("it is not known where backups go");
+  expect(() => shop.run(backUpVolume({ ref: "data", worldOf }))).toThrow("it has no backup repository");
   expect(() => shop.run(backUpVolume({ ref: "data", repository: "nowhere", worldOf }))).toThrow(
-    "is no place for backups",
+    "is not a valid backup repository",
   );
   expect(() => shop.run(verifyBackup({ ref: "data", worldOf }))).toThrow("it has no backup yet");
   const safe = new ShopWithBackups();
@@ -218,7 +218,7 @@ test("a backup to a damaged repository warns about the damage, and a backup to a
   shop.run(recordRunFailure(shop.currentRun, "ciphertext verification failed", true));
   const backUpTo = (repository: string): string | undefined => {
     shop.backUp();
-    const made = { used: { repository, password: "x" }, snapshot: "bb", bytes: 5, description: "done" };
+    const made = { usedSettings: { repository, password: "x" }, snapshot: "bb", bytes: 5, description: "done" };
     const record = recordBackup({ ...shop.currentRun, ...made });
     const [event] = record(shop.world.state).events;
     shop.run(record);

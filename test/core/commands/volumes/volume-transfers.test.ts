@@ -66,7 +66,7 @@ describe("volume move", () => {
     expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ failure: "no answer" });
   });
 
-  test("a volume move releases the service and waits when its target is lost, and ends when the volume is no longer pinned", () => {
+  test("when a volume move's target node is lost, the service resumes and the move waits; the move ends if the volume is no longer pinned", () => {
     const shop = new Shop();
     const transfer = startMove(shop);
     hold(shop, transfer);
@@ -79,7 +79,7 @@ describe("volume move", () => {
     expect(stage(shop)).toBe("end");
   });
 
-  test("repeating a volume move continues it, and moving to the node that has the data cancels it", () => {
+  test("requesting the same volume move again continues it, and requesting a move back to the source node cancels it", () => {
     const shop = new Shop();
     const transfer = startMove(shop);
     expect(move(shop, shop.other)).toBe(transfer);

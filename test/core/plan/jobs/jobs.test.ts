@@ -18,7 +18,7 @@ describe("a job without a schedule", () => {
     expect(jobs.states("seed")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("a job runs at most its concurrency of tasks at once until it reaches its number of completions", () => {
+  test("a job starts tasks, within its concurrency limit, until it reaches the required number of completions", () => {
     const jobs = new Jobs();
     jobs.job("parts", {}, { kind: "replicated-job", completions: 5, concurrency: 2 });
     expect(jobs.live("parts")).toHaveLength(2);
@@ -30,7 +30,7 @@ describe("a job without a schedule", () => {
     expect(jobs.live("parts"), "what has completed is kept for its logs, and is not to run").toEqual([]);
   });
 
-  test("a job run fails when one task exhausts its retries, stops the other tasks, and reports the task and the reason", () => {
+  test("when one task of a job exhausts its retries, the run fails, stops its other tasks, and reports the failed task and the reason", () => {
     const jobs = new Jobs();
     jobs.job("parts", {}, { kind: "replicated-job", completions: 3, concurrency: 0 });
     const [first] = jobs.live("parts");

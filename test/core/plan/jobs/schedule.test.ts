@@ -10,7 +10,7 @@ import { EACH_MINUTE, Jobs, MINUTE_MS } from "./jobs-model.ts";
 const calendar = createCalendar();
 
 describe("job schedules", () => {
-  test("a scheduled job runs at each scheduled time but not at its deploy, and the plan reports when it is next due", () => {
+  test("a scheduled job runs at each scheduled time but not when it is deployed, and the planner reports the next run time", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     expect(jobs.runs("tick")).toEqual([]);
@@ -119,7 +119,7 @@ describe("job schedules", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded"]);
   });
 
-  test("a clock set back while a job is suspended repeats no run, and a step back of days does not block the schedule", () => {
+  test("setting the clock back while a job is suspended repeats no run, and setting it back by days does not block the schedule", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.advance(30_000);
@@ -136,7 +136,7 @@ describe("job schedules", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("each scheduled time is run or counted as missed exactly once, however planning is interrupted", () => {
+  test("each scheduled run of a job is either started or counted as missed, exactly once, even when planning is interrupted", () => {
     const pauses = fc.array(fc.integer({ min: 1, max: 400_000 }), { minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(pauses, fc.constantFrom("allow", "replace"), (waits, overlap) => {

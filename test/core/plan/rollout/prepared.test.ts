@@ -76,7 +76,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2, 2, 2]);
   });
 
-  test("a stop-first update that is reverted while a task is prepared stops no running task", () => {
+  test("when a stop-first update is reverted while the new task is only prepared, no running task is stopped", () => {
     const world = oneOnOneNode();
     const before = world.running("web").map(({ id }) => id);
     update(world, one);
@@ -169,7 +169,7 @@ describe("stop-first updates", () => {
     expect([now?.onlyPrepare, now?.startsAfter, now?.waiting]).toEqual([undefined, undefined, undefined]);
   });
 
-  test("the parallelism is respected when a newer update replaces a prepared task that is about to start", () => {
+  test("the update parallelism is respected even when a newer update replaces a prepared task just before it starts", () => {
     const world = new WorldModel();
     const node = world.node("n1");
     world.deploy("web", three, template());
@@ -203,7 +203,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("a stop-first update prepares no task on an old agent, which would run both tasks", () => {
+  test("a stop-first update does not prepare the new task in advance on an old agent, because that agent would run both tasks", () => {
     const world = oneOnOneNode();
     world.useOldAgent(asId("n1"));
     update(world, one);
@@ -231,7 +231,7 @@ describe("the last serving task", () => {
     return { world, old: world.state.task.get(before?.id ?? "") ?? expect.fail("no old task") };
   }
 
-  test("the last serving task stays in the routes until it has stopped, and does not wait for open connections", () => {
+  test("during a stop-first update, a service's last working task keeps receiving traffic until it stops, and does not wait for open connections", () => {
     const { world, old } = stopping();
     expect(old).toMatchObject({ desired: "shutdown", isLastServing: true });
     expect(endpointStatesOf(world.state, [old], false)).toEqual(["in"]);
@@ -240,7 +240,7 @@ describe("the last serving task", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("the last serving task leaves the routes and waits for its connections if a drain time is configured", () => {
+  test("with a drain time configured, a stop-first update stops routing to a service's last working task and waits for its open connections", () => {
     const { world, old } = stopping(5_000);
     expect(old.withdrawal).toBeDefined();
     expect(endpointStatesOf(world.state, [old], false)).toEqual(["out"]);

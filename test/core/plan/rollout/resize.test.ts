@@ -108,7 +108,7 @@ describe("in-place changes of resource limits", () => {
     expectSteadyState(world);
   });
 
-  test("a change of limits that the engine rejects is applied by replacing the task", () => {
+  test("when Docker rejects new resource limits for a running container, the task is replaced instead", () => {
     const world = running(sized(0.5), 2);
     world.rigid.add("web:v1");
     const before = ids(world);
@@ -122,7 +122,7 @@ describe("in-place changes of resource limits", () => {
     expectSteadyState(world);
   });
 
-  test("a task that fails after its limits changed pauses the update, but earlier failures do not count", () => {
+  test("an update of resource limits pauses when a task fails after the change, but ignores earlier failures", () => {
     const world = running(sized(0.5, 1_000), 3);
     for (const task of world.live("web")) world.status(task.id, { attempt: 2, healthy: true });
     world.deploy("web", replicated(3), sized(0.5, 10));

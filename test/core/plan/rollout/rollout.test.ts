@@ -34,7 +34,7 @@ describe("a first deploy", () => {
 });
 
 describe("a failed version", () => {
-  test("a failed version gets no more tasks, so slots are refilled with the previous version while the rollout is paused", () => {
+  test("while a failed rollout is paused, missing tasks are created from the previous version, not from the failed one", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), { parallelism: 2 });
     world.planUntilIdle();
@@ -48,7 +48,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the task of a failed version leaves a drained node without flapping", () => {
+  test("when a node is drained, a task of a failed version leaves it without being repeatedly created and removed", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }));
     world.run(1_000);
@@ -76,7 +76,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a rollback that fails pauses and is never rolled back itself", () => {
+  test("when a rollback fails, it pauses instead of being rolled back in turn", () => {
     const world = running();
     world.broken.add("web:v2").add("web:v1");
     world.deploy("web", three, template({ image: "web:v2" }), { failureAction: "rollback", parallelism: 0 });
@@ -101,7 +101,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a forced restart that fails pauses, because there is no other version to roll back to", () => {
+  test("when a forced restart fails, it pauses, because there is no other version to roll back to", () => {
     const world = running();
     const service = world.state.service.get("web");
     if (service === undefined) expect.fail("no service");
@@ -145,7 +145,7 @@ describe("failures that the update policy tolerates", () => {
 });
 
 describe("availability during a rollout", () => {
-  test("an update that fits on no node stops no task, and continues once a node is eligible", () => {
+  test("when a new version fits on no node, the update stops no task, and continues once a node is eligible", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2", placement: ON_SSD }));
     world.run(10_000, () => expect(world.running("web").length).toBe(3));
@@ -211,7 +211,7 @@ describe("lost nodes during a rollout", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("an outdated task on a returning node is stopped, however briefly its replacement has been running", () => {
+  test("when a lost node returns with an outdated task, that task is stopped, even if its replacement has only just started", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), { parallelism: 0 });
     world.lose(asId("n2"));
@@ -243,7 +243,7 @@ describe("a new task that fails in a start-first update", () => {
 });
 
 describe("slots in restart backoff", () => {
-  test("an update also fills empty slots that are waiting out the restart backoff of a failed version", () => {
+  test("an update starts replicas that were still waiting for the restart backoff of a failed version", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.broken.add("web:v1");

@@ -16,7 +16,7 @@ describe("a stop-first update whose new task fits on no node", () => {
     return world;
   }
 
-  test("a waiting stop-first update never runs both tasks at once when an eligible node joins", () => {
+  test("when a stop-first update is waiting for a node and one joins, the old and new tasks never run at the same time", () => {
     const world = waiting();
     world.node("n4", { disk: "ssd" });
     world.run(20_000, () => expect(world.running("queue").length).toBeLessThanOrEqual(1));
@@ -53,7 +53,7 @@ test("with a fixed host port, an update stops the old task first even if its ord
 });
 
 describe("updates of a task that writes to a volume", () => {
-  test("an update that waits for its volume's node reports the reason, and updates it when the node's state changes", () => {
+  test("while an update waits for the node that has its volume, the reported reason follows that node's state", () => {
     const world = new WorldModel();
     const home = world.node("n1");
     world.node("n2");
@@ -110,7 +110,7 @@ describe("updates of a task that writes to a volume", () => {
     expect(world.state.task.get(next.id)).toEqual(next);
   });
 
-  test("an update that supersedes an unplaced one waits for the original volume writer to stop", () => {
+  test("when an update supersedes another whose task was never placed, it still waits for the original task to stop writing to the volume", () => {
     const world = new WorldModel();
     world.useOldAgent(world.node("n1"));
     world.volume("data");

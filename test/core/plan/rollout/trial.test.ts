@@ -139,7 +139,7 @@ describe("canaries", () => {
     expectSteadyState(world);
   });
 
-  test("during the canary phase, added slots and slots of a lost node get the old version", () => {
+  test("during the canary phase, added replicas and replacements for a lost node's tasks run the old version", () => {
     const world = withSecondVersion(CANARY);
     world.scale("web", 6);
     world.run(3_000);
@@ -194,7 +194,7 @@ describe("canaries", () => {
 });
 
 describe("blue-green updates", () => {
-  test("the time in which a blue-green update keeps the old tasks does not count towards its progress deadline", () => {
+  test("the time for which old tasks are kept after a blue-green switch does not count towards the progress deadline", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     const one = { kind: "replicated", replicas: 1 } as const;
@@ -298,7 +298,7 @@ describe("blue-green updates", () => {
     expect(rollout(world).state).toBe("switched");
   });
 
-  test("with manual promotion, the first promote switches a blue-green update and the second removes the old tasks", () => {
+  test("with manual promotion of a blue-green update, the first promotion switches the traffic and the second removes the old tasks", () => {
     const world = withSecondVersion({ kind: "blue-green", keepMs: 3_600_000 });
     world.run(20_000);
     expect(rollout(world).state).toBe("trial");

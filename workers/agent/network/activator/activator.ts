@@ -1,6 +1,6 @@
-// Accepts connections for services that are asleep (scaled to zero), with one listener per service port on the gateway
-// address of the node's bridge. It holds each connection, notifies the coordinator, and proxies the connections in
-// batches once the service has an endpoint. It does no access control: the firewall sends only permitted clients here.
+// Accepts connections for services that are scaled to zero, with one listener per service port on the gateway address
+// of the node's bridge. It holds each connection, notifies the coordinator, and proxies the connections in batches once
+// the service has an endpoint. It does no access control: the firewall sends only permitted clients here.
 
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
@@ -11,13 +11,13 @@ import type { Activation, NetworkView } from "../../../../src/ports/node-network
 import { activeEndpoints } from "../firewall/balance.ts";
 import { gatewayOf } from "../firewall/rule-inputs.ts";
 
-/** A client that stays connected this long without sending data is assumed to wait for the server to send first. */
+/** How long to wait for a client's first data. After that, the client is assumed to expect the server to send first. */
 const SILENT_CLIENT_WAIT_MS = 100;
 /** The longest time a connection is held. By then the service has a problem, which `davit ps` shows. */
 const HOLD_TIMEOUT_MS = 60_000;
 /** Limit on held connections per service on one node. */
 const MAX_HELD_CONNECTIONS = 512;
-/** Limit on connections per service that were passed to an endpoint and have no response yet. */
+/** Limit on connections per service that are waiting for an endpoint's first response. */
 const MAX_AWAITING_RESPONSE = 32;
 /** After this time, a connection without a response no longer counts towards that limit. */
 const RESPONSE_TIMEOUT_MS = 1_000;
@@ -52,18 +52,21 @@ export class Activator {
     this.#events = events;
   }
 
-  /** Updates listeners and endpoints to match the view. Returns the listening address and ports of each service. */
+  /**
+   * Updates listeners and endpoints to match the view. Returns the listening address and ports of each service.
+   * `waking` lists the ports on which a connection wakes a service; only services that can scale to zero have it.
+   */
   update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
     const address = gatewayOf(view.node.subnet);
-    const idleServices = new Map(
+    const scaleToZeroServices = new Map(
       view.services.filter(({ waking }) => waking !== undefined).map((service) => [service.serviceId, service]),
     );
     for (const [id, activator] of this.#services) {
-      if (idleServices.has(id) && activator.address === address) continue;
+      if (scaleToZeroServices.has(id) && activator.address === address) continue;
       activator.close();
       this.#services.delete(id);
     }
-    for (const [id, { name, waking = [], endpoints }] of idleServices) {
+    for (const [id, { name, waking = [], endpoints }] of scaleToZeroServices) {
       const activator = this.#services.get(id) ?? this.#addService(id, name, address);
       activator.update(
         waking,
@@ -74,7 +77,7 @@ export class Activator {
   }
 
   /** The services that have held or proxied connections on this node. */
-  get active(): readonly ServiceId[] {
+  get activeServices(): readonly ServiceId[] {
     return [...this.#services].filter(([, activator]) => activator.isInUse).map(([id]) => id);
   }
 
@@ -185,14 +188,14 @@ class ServiceActivator {
       if (this.#listeners.get(port) === listener) this.#listeners.delete(port);
     });
     server.listen({ host: this.address, port: 0 }, () => {
-      const bound = server.address();
-      listener.localPort = typeof bound === "object" ? bound?.port : undefined;
+      const boundAddress = server.address();
+      listener.localPort = typeof boundAddress === "object" ? boundAddress?.port : undefined;
       this.#events.onListening();
     });
   }
 
   /**
-   * Holds a connection once it sends data or stays open briefly. A port probe, which connects and closes without data,
+   * Holds a connection once it sends data or stays open briefly. A port probe connects and closes without data, so it
    * does not wake the service.
    */
   #accept(socket: Socket, port: number): void {

@@ -1,6 +1,6 @@
-// Reports to the coordinator which scale-to-zero services receive traffic on this node. Services with waiting
-// connections are reported immediately, the others every few seconds. If traffic cannot be measured, all services are
-// reported as active, because staying awake longer costs little.
+// Reports to the coordinator which scale-to-zero services receive traffic on this node. These are the services with
+// `waking` ports. Services with waiting connections are reported immediately, the others every few seconds. If traffic
+// cannot be measured, all services are reported as active, because running longer costs little.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -18,8 +18,8 @@ export type ServiceActivityContext = {
   readonly clock: Clock;
   readonly log: Log;
   /**
-   * Each source (the kernel's firewall rules, the ingress proxy) returns those of the given services for which it has
-   * seen traffic.
+   * The sources of traffic data: the kernel's connection table and the ingress proxy. Each filters the given services
+   * down to those with traffic.
    */
   readonly trafficSources: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
 };
@@ -71,13 +71,13 @@ export class ServiceActivity {
     this.#isPolling = services.length > 0;
     if (!this.#isPolling) return undefined;
     const activeBySource = await Promise.all(trafficSources.map((source) => source(services)));
-    const active = new Set([...activeBySource.flat(), ...activator.active]);
+    const active = new Set([...activeBySource.flat(), ...activator.activeServices]);
     if (active.size > 0) this.#report([], [...active]);
     return POLL_INTERVAL_MS;
   }
 
   #reportAllActive(error: unknown): void {
-    this.#context.log.warn("cannot see who is called", { reason: reasonOf(error) });
+    this.#context.log.warn("cannot detect which services receive traffic", { reason: reasonOf(error) });
     this.#report(
       [],
       this.#services.map(({ serviceId }) => serviceId),

@@ -9,7 +9,7 @@ const MAX_STREAMS = 4;
 /** Socket timeout. No measurement takes longer. */
 const STREAM_TIMEOUT_SECONDS = 15;
 
-type Stream = { bytes: number };
+type StreamState = { bytes: number };
 
 export class EchoServer {
   #address: string | undefined;
@@ -49,7 +49,7 @@ export class EchoServer {
   }
 
   #listenForStreams(address: string): { stop(closeAll: boolean): void } {
-    return Bun.listen<Stream>({
+    return Bun.listen<StreamState>({
       hostname: address,
       port: ECHO_PORT,
       allowHalfOpen: true,
@@ -63,7 +63,7 @@ export class EchoServer {
         data(socket, bytes) {
           socket.data.bytes += bytes.length;
         },
-        end: (socket: Socket<Stream>) => void socket.end(`${socket.data.bytes}\n`),
+        end: (socket: Socket<StreamState>) => void socket.end(`${socket.data.bytes}\n`),
         timeout: (socket) => socket.terminate(),
         close: () => {
           this.#streamCount--;

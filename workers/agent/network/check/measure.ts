@@ -22,7 +22,10 @@ const CHUNK = new Uint8Array(64 * 1024);
 /** Size of the IPv4 and UDP headers. */
 const HEADER_BYTES = 28;
 
-/** `withThroughput` also measures throughput, which takes a second and saturates the link. */
+/**
+ * Measures the connection to a peer. `withThroughput` also measures throughput, which takes a second and saturates the
+ * link. In the result, `back` counts the echoed packets, and `hostAnswers` means that the host is reachable.
+ */
 export async function measurePeer(
   run: HostCommand,
   mesh: MeshRoutes,
@@ -32,16 +35,22 @@ export async function measurePeer(
 ): Promise<PeerMeasurement> {
   const link = mesh.encryption === "wireguard" ? MESH_LINK : TUNNEL_LINK;
   const mtuBytes = Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
-  const small = await measureRoundTrips(self.meshAddress, peer.meshAddress, SMALL_PACKET_BYTES, SMALL_PACKET_COUNT);
-  const full =
-    small.times.length === 0
+  const smallEchoes = await measureRoundTrips(
+    self.meshAddress,
+    peer.meshAddress,
+    SMALL_PACKET_BYTES,
+    SMALL_PACKET_COUNT,
+  );
+  const fullEchoes =
+    smallEchoes.times.length === 0
       ? { times: [] }
       : await measureRoundTrips(self.meshAddress, peer.meshAddress, mtuBytes - HEADER_BYTES, FULL_PACKET_COUNT);
-  const bitsPerSecond = withThroughput && full.times.length > 0 ? await measureThroughput(peer.meshAddress) : undefined;
+  const bitsPerSecond =
+    withThroughput && fullEchoes.times.length > 0 ? await measureThroughput(peer.meshAddress) : undefined;
   const handshakeAgoS = await secondsSinceHandshake(run, peer);
-  const hostAnswers = small.times.length > 0 ? true : await respondsToPing(run, peer.endpoint.host);
-  const sorted = small.times.toSorted((a, b) => a - b);
-  const medianMs = sorted[Math.floor(sorted.length / 2)];
+  const isHostReachable = smallEchoes.times.length > 0 ? true : await respondsToPing(run, peer.endpoint.host);
+  const sortedTimes = smallEchoes.times.toSorted((a, b) => a - b);
+  const medianMs = sortedTimes[Math.floor(sortedTimes.length / 2)];
   return {
     nodeId: peer.nodeId,
     name: peer.name,
@@ -49,9 +58,9 @@ export async function measurePeer(
     encryption: mesh.encryption,
     hasKey: peer.meshKey !== undefined,
     ...(handshakeAgoS === undefined ? {} : { handshakeAgoS }),
-    ...(hostAnswers === undefined ? {} : { hostAnswers }),
-    small: { sent: SMALL_PACKET_COUNT, back: sorted.length, ...(medianMs === undefined ? {} : { medianMs }) },
-    full: { sent: FULL_PACKET_COUNT, back: full.times.length, bytes: mtuBytes },
+    ...(isHostReachable === undefined ? {} : { hostAnswers: isHostReachable }),
+    small: { sent: SMALL_PACKET_COUNT, back: sortedTimes.length, ...(medianMs === undefined ? {} : { medianMs }) },
+    full: { sent: FULL_PACKET_COUNT, back: fullEchoes.times.length, bytes: mtuBytes },
     ...(bitsPerSecond === undefined ? {} : { bitsPerSecond }),
   };
 }
@@ -113,7 +122,11 @@ async function measureThroughput(to: string): Promise<number | undefined> {
   const startedMs = performance.now();
   const untilMs = startedMs + STREAM_DURATION_MS;
   let reply = "";
-  const pump = (socket: { write(bytes: Uint8Array): number; end(): unknown; shutdown(half?: boolean): void }): void => {
+  const writeUntilFull = (socket: {
+    write(bytes: Uint8Array): number;
+    end(): unknown;
+    shutdown(half?: boolean): void;
+  }): void => {
     while (performance.now() < untilMs) if (socket.write(CHUNK) < CHUNK.length) return;
     socket.shutdown();
   };
@@ -123,8 +136,8 @@ async function measureThroughput(to: string): Promise<number | undefined> {
       port: ECHO_PORT,
       allowHalfOpen: true,
       socket: {
-        open: pump,
-        drain: pump,
+        open: writeUntilFull,
+        drain: writeUntilFull,
         data(_, bytes) {
           reply += Buffer.from(bytes).toString("latin1");
           if (!reply.endsWith("\n")) return;

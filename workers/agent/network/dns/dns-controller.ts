@@ -23,7 +23,7 @@ const DNS_PORT = 53;
  */
 export const DNS_FALLBACK_PORT = 7353;
 const DNS_REDIRECT_TABLE = "davit_names";
-/** Delay between attempts to bind. The bridge and its address exist only once the node's first task is started. */
+/** Delay between attempts to bind. The bridge and its address do not exist until the node's first task starts. */
 const ADDRESS_RETRY_MS = 100;
 
 export type DnsControllerDeps = {
@@ -42,8 +42,8 @@ export class DnsController implements NetworkController {
   readonly #forwarder: Forwarder;
   #state: ResolverState | undefined;
   #gateways: ReadonlySet<string> = new Set();
-  #listening: { readonly address: string; readonly port: number; readonly server: NameServer } | undefined;
-  #retry: Timer | undefined;
+  #listener: { readonly address: string; readonly port: number; readonly server: NameServer } | undefined;
+  #retryTimer: Timer | undefined;
   #hasTasks = false;
   #rotation = 0;
 
@@ -63,9 +63,9 @@ export class DnsController implements NetworkController {
   }
 
   async remove(): Promise<void> {
-    this.#retry?.cancel();
-    this.#listening?.server.close();
-    this.#listening = undefined;
+    this.#retryTimer?.cancel();
+    this.#listener?.server.close();
+    this.#listener = undefined;
     await this.#deps.run(["nft", "delete", "table", "ip", DNS_REDIRECT_TABLE]);
     await rm(this.#deps.directory, { recursive: true, force: true });
   }
@@ -78,13 +78,13 @@ export class DnsController implements NetworkController {
   }
 
   async #ensureListening(address: string): Promise<void> {
-    if (this.#listening?.address === address) {
-      if (this.#listening.port === DNS_FALLBACK_PORT) await this.#ensureRedirect(address);
+    if (this.#listener?.address === address) {
+      if (this.#listener.port === DNS_FALLBACK_PORT) await this.#ensureRedirect(address);
       return;
     }
-    this.#listening?.server.close();
-    this.#listening = undefined;
-    this.#retry?.cancel();
+    this.#listener?.server.close();
+    this.#listener = undefined;
+    this.#retryTimer?.cancel();
     try {
       await this.#listenOn(address, DNS_PORT);
       await this.#deps.run(["nft", "delete", "table", "ip", DNS_REDIRECT_TABLE]);
@@ -99,8 +99,8 @@ export class DnsController implements NetworkController {
   async #listenOn(address: string, port: number): Promise<void> {
     const getState = (): ResolverState => this.#state as ResolverState;
     const server = await listen(address, port, getState, this.#forwarder, this.#deps.clock);
-    this.#listening = { address, port, server };
-    this.#deps.log.info("DNS queries are answered", { address, port });
+    this.#listener = { address, port, server };
+    this.#deps.log.info("the DNS server is listening", { address, port });
   }
 
   /**
@@ -109,9 +109,9 @@ export class DnsController implements NetworkController {
    */
   #scheduleRetry(address: string): void {
     if (!this.#hasTasks) return;
-    this.#retry = this.#deps.clock.after(ADDRESS_RETRY_MS, () => {
+    this.#retryTimer = this.#deps.clock.after(ADDRESS_RETRY_MS, () => {
       this.#ensureListening(address).catch((error: unknown) =>
-        this.#deps.log.error("DNS queries are not answered", { address, reason: reasonOf(error) }),
+        this.#deps.log.error("cannot start the DNS server", { address, reason: reasonOf(error) }),
       );
     });
   }
@@ -186,9 +186,9 @@ function listenError(address: string, cause: unknown): DavitError {
 
 /** Overwrites a file without replacing its inode. A container's bind mount refers to the inode, not to the path. */
 async function writeInPlace(path: string, text: string): Promise<void> {
-  const current = await readIfExists(path);
-  if (current === text) return;
-  if (current === undefined) {
+  const currentText = await readIfExists(path);
+  if (currentText === text) return;
+  if (currentText === undefined) {
     await writeFile(path, text, { mode: 0o600, flush: true });
     // The agent's umask restricts the mode at creation, but programs of any user must be able to read the file.
     await chmod(path, 0o644);

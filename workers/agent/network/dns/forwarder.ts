@@ -12,8 +12,8 @@ import { parseNameservers } from "./resolv-conf.ts";
 const SERVER_TIMEOUT_MS = 1_500;
 const MAX_SERVERS = 3;
 /**
- * Limits on pending queries, in total and per client. A container that floods the resolver must not block DNS for the
- * others.
+ * Limits on pending queries, in total and per client. They keep one container from blocking DNS for the others with a
+ * flood of queries.
  */
 const MAX_PENDING = 512;
 const MAX_PENDING_PER_CLIENT = 128;
@@ -59,9 +59,9 @@ export class Forwarder {
     try {
       let errorResponse: Uint8Array | undefined;
       for (const server of (servers ?? (await this.#hostServers())).slice(0, MAX_SERVERS)) {
-        const answer = await this.#queryServer(server, query, transport);
-        if (answer !== undefined && !isServerError(answer)) return answer;
-        errorResponse ??= answer;
+        const response = await this.#queryServer(server, query, transport);
+        if (response !== undefined && !isServerError(response)) return response;
+        errorResponse ??= response;
       }
       return errorResponse ?? serverFailureFor(query);
     } finally {
@@ -95,9 +95,9 @@ export class Forwarder {
     const { promise, resolve } = Promise.withResolvers<Uint8Array | undefined>();
     const onMessage = (bytes: Uint8Array): void => {
       if (!isResponseTo(upstreamQuery, bytes)) return;
-      const answer = Buffer.from(bytes);
-      query.slice(0, 2).forEach((byte, offset) => (answer[offset] = byte));
-      resolve(answer);
+      const response = Buffer.from(bytes);
+      query.slice(0, 2).forEach((byte, offset) => (response[offset] = byte));
+      resolve(response);
     };
     const timer = this.#clock.after(SERVER_TIMEOUT_MS, () => resolve(undefined));
     const close = await (transport === "udp" ? queryOverUdp : queryOverTcp)(
@@ -178,8 +178,8 @@ const queryOverTcp: SendQuery = async (server, port, query, onMessage, onFailure
  * Whether the response is SERVFAIL, NOTIMP or REFUSED, in which case the next server is tried. As in glibc, NXDOMAIN is
  * a final answer.
  */
-function isServerError(answer: Uint8Array): boolean {
-  return [2, 4, 5].includes((answer[3] ?? 0) & 0x0f);
+function isServerError(response: Uint8Array): boolean {
+  return [2, 4, 5].includes((response[3] ?? 0) & 0x0f);
 }
 
 /** Whether `bytes` is a response to `query`: it has the same id and, if it includes a question, the same question. */

@@ -14,7 +14,7 @@ import {
 } from "dns-packet";
 import type { DnsClient, Zone, ZoneRecord } from "./zone.ts";
 
-/** Short, because task readiness changes often and the resolver is local. */
+/** The TTL of all records. It is short because task readiness changes often and the resolver is local. */
 const TTL_SECONDS = 3;
 const HEADER_BYTES = 12;
 /** The opcode bits in the header's third byte. They are zero for a standard query. */
@@ -35,8 +35,8 @@ const RESPONSE_CODES = {
 type ResponseCode = (typeof RESPONSE_CODES)[keyof typeof RESPONSE_CODES];
 
 /**
- * The outcome of a query. `isNegative` marks an NXDOMAIN reply, which a fallback resolver delays so that the resolver
- * on the client's node answers first.
+ * The outcome of a query. `isNegative` marks an NXDOMAIN reply. A fallback resolver delays such a reply, so that the
+ * resolver on the client's node answers first.
  */
 export type Response =
   | { readonly kind: "reply"; readonly bytes: Uint8Array; readonly isNegative: boolean }
@@ -48,7 +48,7 @@ const MAX_CACHED_RESPONSES = 8_192;
 /** Longer queries are unusual and are not cached. */
 const MAX_CACHED_QUERY_BYTES = 128;
 
-/** Answers queries from one zone. A UDP query that equals an earlier one except for its id is answered from a cache. */
+/** Answers queries from one zone. Repeated UDP queries are answered from a cache, which ignores the query ID. */
 export class Responder {
   readonly #zone: Zone;
   readonly #cache = new Map<string, { readonly bytes: Buffer; readonly isNegative: boolean }>();
@@ -93,7 +93,8 @@ export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transp
   if (client.kind === "outside" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
   const answer = zone.answer(client, question.name.toLowerCase(), question.type);
   if (answer.kind === "unknown") return { kind: "forward" };
-  // The routes may list this client soon. SERVFAIL makes it retry, also with its other resolver.
+  // The routes do not list this client yet, but may soon. SERVFAIL makes the client retry, also with its other
+  // resolver.
   if (client.kind === "stranger") return reply(packet, RESPONSE_CODES.serverFailure);
   if (answer.kind === "absent") return reply(packet, RESPONSE_CODES.noSuchName);
   return reply(

@@ -1,13 +1,15 @@
 // Resolves the cluster's DNS names from the routes. A container is identified by its source address and can resolve
-// only the services that share a network with it. Other services' names do not exist for it. Pure.
+// only the services that share a network with it. An endpoint's `standing` is its state: "in" means ready, and "out"
+// means draining. Pure.
 
 import type { Endpoint, MeshRoutes, ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 
 /**
- * The sender of a query. Clients with the same `scope` get the same answers. A `stranger` has an address in the
- * cluster's pool that the routes do not list (yet). An `outside` client has an address outside the pool.
+ * The sender of a query. Clients with the same `scope` get the same answers. A `stranger` is an unknown client: its
+ * address is in the cluster's pool, but the routes do not list it (yet). An `outside` client has an address outside the
+ * pool.
  */
 export type DnsClient =
   | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isLocal: boolean; readonly scope: string }
@@ -31,8 +33,8 @@ export type ZoneAnswer =
   | { readonly kind: "unknown" };
 
 /**
- * One name of a service. If `network` is set, only members of that network can resolve it. `isExtra` marks an
- * additional name, such as a container name; another service's regular name takes precedence over it.
+ * One name of a service. If `network` is set, only members of that network can resolve the name. `isExtra` marks an
+ * additional name, such as a container name. Regular names of other services take precedence over additional names.
  */
 type NameEntry = { readonly service: ServiceRoutes; readonly network?: string; readonly isExtra?: boolean };
 
@@ -43,7 +45,7 @@ const REVERSE_SUFFIX = ".in-addr.arpa";
 export class Zone {
   readonly #entries = new Map<string, NameEntry[]>();
   readonly #clients = new Map<string, DnsClient>();
-  readonly #reverse = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
+  readonly #reverseRecords = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
   readonly #pool: { readonly base: number; readonly size: number };
   /** Reorders the addresses of an answer, differently on each call. */
   readonly #shuffle: <Item>(items: readonly Item[]) => readonly Item[];
@@ -67,13 +69,14 @@ export class Zone {
       for (const alias of aliases) this.#addName(alias, { service, network });
       for (const name of service.names ?? []) this.#addName(name, { service, network, isExtra: true });
     }
-    if (service.address !== undefined) this.#reverse.set(service.address, { service, name: qualifiedName(service) });
+    if (service.address !== undefined)
+      this.#reverseRecords.set(service.address, { service, name: qualifiedName(service) });
     for (const endpoint of service.endpoints) {
       const isLocal = endpoint.nodeId === ownNodeId;
       const scope = `${isLocal ? "own" : "foreign"} ${service.serviceId} `;
       this.#clients.set(endpoint.address, { kind: "task", service, isLocal, scope });
       if (endpoint.standing !== "out")
-        this.#reverse.set(endpoint.address, { service, name: taskName(service, endpoint) });
+        this.#reverseRecords.set(endpoint.address, { service, name: taskName(service, endpoint) });
     }
   }
 
@@ -102,8 +105,8 @@ export class Zone {
       const matchesType = type === "A" || type === "ANY";
       return { kind: "found", records: matchesType ? addressRecords(name, targets) : [], additional: [] };
     }
-    // Cluster names are not forwarded, so they do not leak. Single labels are not forwarded because they mean nothing
-    // outside the cluster.
+    // Cluster names are not forwarded, so they do not leak. Names without a dot are not forwarded either, because they
+    // mean nothing outside the cluster.
     return services !== undefined || !label.includes(".") ? ABSENT : { kind: "unknown" };
   }
 
@@ -114,14 +117,14 @@ export class Zone {
   #visibleServices(client: DnsClient, label: string): readonly ServiceRoutes[] | undefined {
     const entries = this.#entries.get(linkedName(client, label) ?? label);
     if (entries === undefined) return undefined;
-    const visible = entries.filter((entry) => canResolve(client, entry));
+    const visibleEntries = entries.filter((entry) => canResolve(client, entry));
     // A container name can also be a public domain name, which other clients must still be able to resolve.
-    if (visible.length === 0 && entries.every(({ isExtra }) => isExtra === true)) return undefined;
+    if (visibleEntries.length === 0 && entries.every(({ isExtra }) => isExtra === true)) return undefined;
     const stack = client.kind === "task" ? client.service.stack : undefined;
-    const sameStack = stack === undefined ? [] : visible.filter(({ service }) => service.stack === stack);
-    const preferred = sameStack.length > 0 ? sameStack : visible;
-    const regular = preferred.filter(({ isExtra }) => isExtra !== true);
-    return [...new Set((regular.length > 0 ? regular : preferred).map(({ service }) => service))];
+    const sameStack = stack === undefined ? [] : visibleEntries.filter(({ service }) => service.stack === stack);
+    const preferredEntries = sameStack.length > 0 ? sameStack : visibleEntries;
+    const regularEntries = preferredEntries.filter(({ isExtra }) => isExtra !== true);
+    return [...new Set((regularEntries.length > 0 ? regularEntries : preferredEntries).map(({ service }) => service))];
   }
 
   #addresses(service: ServiceRoutes, wantsTasks: boolean, slot: number | undefined): readonly string[] {
@@ -175,7 +178,7 @@ export class Zone {
   #answerReverse(client: DnsClient, name: string, type: string): ZoneAnswer {
     const address = name.slice(0, -REVERSE_SUFFIX.length).split(".").toReversed().join(".");
     if (!this.#isInPool(address)) return { kind: "unknown" };
-    const entry = this.#reverse.get(address);
+    const entry = this.#reverseRecords.get(address);
     if (entry === undefined || !canResolve(client, { service: entry.service })) return ABSENT;
     const matchesType = type === "PTR" || type === "ANY";
     return { kind: "found", records: matchesType ? [{ type: "PTR", name, target: entry.name }] : [], additional: [] };
@@ -199,9 +202,9 @@ function splitName(name: string): {
 } {
   if (name.startsWith(TASKS_PREFIX))
     return { label: name.slice(TASKS_PREFIX.length), wantsTasks: true, slot: undefined };
-  const numbered = /^(\d{1,6})\.tasks\.(.+)$/.exec(name);
-  if (numbered === null) return { label: name, wantsTasks: false, slot: undefined };
-  return { label: numbered[2] ?? "", wantsTasks: true, slot: Number(numbered[1]) };
+  const slotMatch = /^(\d{1,6})\.tasks\.(.+)$/.exec(name);
+  if (slotMatch === null) return { label: name, wantsTasks: false, slot: undefined };
+  return { label: slotMatch[2] ?? "", wantsTasks: true, slot: Number(slotMatch[1]) };
 }
 
 /** Hosts can resolve every name. A task can resolve its own service and the services that share a network with it. */

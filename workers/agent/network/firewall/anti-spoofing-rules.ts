@@ -1,6 +1,6 @@
 // Plans the anti-spoofing rules that restrict each bridge port to its container's IP and MAC address. They have their
-// own table, `bridge davit`, which sees a frame before the bridge learns from it or forwards it. A port whose container
-// is not identified yet is checked only against the node's subnet, like all ports in `ip davit`. Pure.
+// own table, `bridge davit`, which sees a frame before the bridge learns from it or forwards it. Until a port's
+// container is identified, only the subnet check in `ip davit` applies to that port. Pure.
 
 import type { Ruleset } from "./ruleset.ts";
 
@@ -19,7 +19,8 @@ export type BridgePort = {
 export const ANTI_SPOOFING_TABLE = "bridge davit";
 
 /**
- * Plans the table. ARP probes are allowed: their sender address is 0.0.0.0, so they cannot change a neighbour's cache.
+ * Plans the table. The set `seats` holds the identified bridge ports, and the chain `check_seat` checks their
+ * addresses. ARP probes are allowed: their sender address is 0.0.0.0, so they cannot change a neighbour's cache.
  */
 export function planAntiSpoofing(bridgePorts: readonly BridgePort[]): Ruleset {
   const elements = (key: (bridgePort: BridgePort) => string): ReadonlyMap<string, string> =>

@@ -1,6 +1,6 @@
 // Stops containers from using each other's addresses. It lists the bridge's ports, asks Docker which container each new
-// port belongs to, and adds anti-spoofing rules for it. It blocks only traffic that is known to be wrong: a port stays
-// unrestricted while it cannot be identified or Docker does not respond.
+// port belongs to, and adds anti-spoofing rules for that port. A port stays unrestricted while it cannot be identified
+// or Docker does not respond.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { NetworkMember } from "../../../../src/ports/container-engine.ts";
@@ -25,7 +25,7 @@ export class AntiSpoofing {
   readonly #host: BridgePortHost;
   readonly #log: Log;
   #bridgePorts: readonly BridgePort[] = [];
-  /** The list of ports at the last check that identified all of them. */
+  /** A key for the list of ports, as of the last check that identified every port. */
   #identifiedPortsKey: string | undefined;
   #appliedRules: Ruleset | undefined;
   #error: string | undefined;
@@ -38,12 +38,12 @@ export class AntiSpoofing {
   }
 
   /** Explains why spoofing is currently not prevented. Undefined if the last check succeeded. */
-  get trouble(): string | undefined {
+  get error(): string | undefined {
     return this.#error;
   }
 
   /** Whether every port has been matched to a container and restricted to its address. */
-  get isSettled(): boolean {
+  get areAllPortsRestricted(): boolean {
     return this.#identifiedPortsKey !== undefined && this.#appliedRules !== undefined && this.#error === undefined;
   }
 
@@ -107,16 +107,16 @@ export class AntiSpoofing {
   }
 
   /**
-   * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
-   * table is reloaded.
+   * Loads only the changes since the applied rules. If the kernel rejects them, the loaded rules were not as expected,
+   * and the whole table is reloaded.
    */
-  async #applyRules(next: Ruleset): Promise<void> {
-    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, next);
+  async #applyRules(nextRules: Ruleset): Promise<void> {
+    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, nextRules);
     this.#appliedRules = undefined;
     const isApplied =
       difference !== undefined && (difference === "" || (await this.#host.load(difference)) === undefined);
-    const loadError = isApplied ? undefined : await this.#host.load(renderRuleset(next));
+    const loadError = isApplied ? undefined : await this.#host.load(renderRuleset(nextRules));
     if (loadError !== undefined) throw new Error(loadError);
-    this.#appliedRules = next;
+    this.#appliedRules = nextRules;
   }
 }

@@ -8,7 +8,7 @@ import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
 /** The number of hash buckets for client addresses. Weights are accurate to 1/128, and the map stays small. */
 const CLIENT_BUCKETS = 128;
 
-/** Returns the endpoints that receive new connections. */
+/** Returns the endpoints that receive new connections. `standing === "in"` means that the endpoint is ready. */
 export function activeEndpoints(endpoints: readonly Endpoint[]): readonly Endpoint[] {
   return endpoints.filter((endpoint) => endpoint.standing === "in" && endpoint.weight > 0);
 }
@@ -20,23 +20,23 @@ export function activeEndpoints(endpoints: readonly Endpoint[]): readonly Endpoi
 export type BalanceRule = { readonly condition: string; readonly target: string };
 
 /**
- * Returns the rules in order. The last one matches everything: when rules are replaced, the kernel empties their maps
- * while packets are still in flight, and a packet without a match would be rejected. `endpoints` is a non-empty result
- * of `activeEndpoints`. `port`, if given, is appended to each target.
+ * Returns the rules in order. The last rule matches everything, because a packet without a match would be rejected.
+ * That could otherwise happen while rules are replaced, when the kernel empties their maps. `endpoints` is a non-empty
+ * result of `activeEndpoints`. `port`, if given, is appended to each target.
  */
 export function balanceRules(
   endpoints: readonly Endpoint[],
   balance: "random" | "client",
   port?: number,
 ): readonly BalanceRule[] {
-  return balance === "random" ? byWeight(endpoints, port) : byClient(endpoints, port);
+  return balance === "random" ? weightedRandomRules(endpoints, port) : clientHashRules(endpoints, port);
 }
 
 /**
- * Each rule takes its endpoint's share of the connections that the earlier rules did not match. This needs no maps, so
- * the kernel loads a thousand such rules in half the time.
+ * Returns one rule per endpoint. Each rule takes its endpoint's share of the connections that the earlier rules did not
+ * match. This needs no maps, so the kernel loads a thousand such rules in half the time.
  */
-function byWeight(endpoints: readonly Endpoint[], port: number | undefined): readonly BalanceRule[] {
+function weightedRandomRules(endpoints: readonly Endpoint[], port: number | undefined): readonly BalanceRule[] {
   const unit = greatestCommonDivisor(endpoints.map(({ weight }) => weight));
   let remainingWeight = endpoints.reduce((sum, { weight }) => sum + weight / unit, 0);
   return endpoints.map((endpoint, index) => {
@@ -47,7 +47,7 @@ function byWeight(endpoints: readonly Endpoint[], port: number | undefined): rea
   });
 }
 
-function byClient(endpoints: readonly Endpoint[], port: number | undefined): readonly BalanceRule[] {
+function clientHashRules(endpoints: readonly Endpoint[], port: number | undefined): readonly BalanceRule[] {
   const [first, ...rest] = bucketRanges(endpoints);
   if (first === undefined) return [];
   const fallback = { condition: "", target: targetOf(first.endpoint, port, ":") };

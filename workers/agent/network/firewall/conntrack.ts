@@ -1,7 +1,7 @@
 // Reads and edits the kernel's connection tracking table with the `conntrack` program. It counts the open connections
-// to a container and deletes the entries of removed containers. For an endpoint that is only out of rotation, it
-// deletes UDP flows (which never expire while the client sends) and unanswered TCP attempts, so the client's next
-// packet is balanced again.
+// to a container and deletes the entries of removed containers. If an endpoint is only out of rotation, it deletes just
+// the UDP flows and unanswered TCP attempts, so that the client's next packet is balanced again. A UDP flow would never
+// expire while the client sends.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -12,7 +12,7 @@ import { activeEndpoints } from "./balance.ts";
 import { ACTIVITY_MARK } from "./names.ts";
 
 /**
- * One entry of the table. `to` is the address that the client sent to, and `answeredBy` is the address that replies,
+ * One entry of the table. `to` is the address that the client sent to, and `replySource` is the address that replies,
  * after NAT.
  */
 export type Connection = {
@@ -21,7 +21,7 @@ export type Connection = {
   readonly state: string | undefined;
   readonly from: string;
   readonly to: string;
-  readonly answeredBy: string;
+  readonly replySource: string;
   /**
    * The handshake started within the last eight seconds and is not complete. Lost handshake packets are resent after
    * one, three and seven seconds.
@@ -36,8 +36,9 @@ const BULK_DELETE_THRESHOLD = 16;
 
 const ENTRY_PATTERN = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
 /**
- * The TCP states in which an entry still forwards packets. TIME_WAIT is left out: there, the client's next connection
- * creates a new entry. `conntrack` deletes by port, so it would delete that new entry in place of the old one.
+ * The TCP states in which an entry still forwards packets. TIME_WAIT is left out, because in that state the client's
+ * next connection creates a new entry. `conntrack` deletes by port, so it would delete the new entry instead of the old
+ * entry.
  */
 const FORWARDING_STATES = new Set([
   "SYN_SENT",
@@ -60,8 +61,8 @@ function isConnecting(state: string | undefined, remainingSeconds: number): bool
 /** Parses the output of `conntrack -L`. Lines in another format are skipped. */
 export function parseConnections(output: string): readonly Connection[] {
   return output.split("\n").flatMap((line) => {
-    const [, protocol, remainingSeconds, state, from, to, answeredBy] = ENTRY_PATTERN.exec(line) ?? [];
-    if (protocol === undefined || from === undefined || to === undefined || answeredBy === undefined) return [];
+    const [, protocol, remainingSeconds, state, from, to, replySource] = ENTRY_PATTERN.exec(line) ?? [];
+    if (protocol === undefined || from === undefined || to === undefined || replySource === undefined) return [];
     const key = [...line.matchAll(/\b(?:src|dst|sport|dport)=(\S+)/g)].map(([, value]) => value).join();
     return [
       {
@@ -69,7 +70,7 @@ export function parseConnections(output: string): readonly Connection[] {
         state,
         from,
         to,
-        answeredBy,
+        replySource,
         isConnecting: isConnecting(state, Number(remainingSeconds)),
         key,
       },
@@ -78,8 +79,8 @@ export function parseConnections(output: string): readonly Connection[] {
 }
 
 /**
- * Returns, sorted, the endpoint addresses that still have connections balanced by this node but no longer receive new
- * ones.
+ * Returns the sorted addresses of stale endpoints. Such an endpoint receives no new connections, but still has
+ * connections that this node has balanced.
  */
 export function staleEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
   const activeAddresses = new Set([
@@ -87,11 +88,11 @@ export function staleEndpoints(connections: readonly Connection[], view: Network
     ...[...(view.activations?.values() ?? [])].map(({ address }) => address),
   ]);
   const inPool = poolMatcher(view.mesh.addressPool);
-  const stale = connections
-    .filter(({ to, answeredBy }) => to !== answeredBy)
-    .map(({ answeredBy }) => answeredBy)
+  const staleAddresses = connections
+    .filter(({ to, replySource: answeredBy }) => to !== answeredBy)
+    .map(({ replySource: answeredBy }) => answeredBy)
     .filter((address) => inPool(address) && !activeAddresses.has(address));
-  return [...new Set(stale)].toSorted();
+  return [...new Set(staleAddresses)].toSorted();
 }
 
 function poolMatcher(pool: string): (address: string) => boolean {
@@ -118,29 +119,34 @@ export class Conntrack implements ConnectionCounter {
    * Counts established connections and recent handshakes. If a slow server drops a SYN or the final ACK is lost, the
    * client resends it to the same endpoint some seconds later.
    */
-  async openTo(address: string): Promise<number> {
+  async countOpenTo(address: string): Promise<number> {
     // List all states in one call. With two calls, a handshake that completes between them would be missed by both.
     const argv = ["conntrack", "-L", "-p", "tcp", "--reply-src", address];
     const output = await mustRun(this.#run, `count connections to ${address}`, argv);
-    const open = parseConnections(output).filter(
+    const openConnections = parseConnections(output).filter(
       (connection) => connection.state === "ESTABLISHED" || connection.isConnecting,
     );
-    return open.filter(({ from }) => from !== address).length;
+    return openConnections.filter(({ from }) => from !== address).length;
   }
 
   /**
-   * Returns the scale-to-zero services that received traffic through this node's service chains: those with established
-   * connections, or with entries that are new since the previous poll. Old entries do not count, because closed
-   * connections stay in the table for minutes.
+   * Returns the scale-to-zero services (those with `waking` ports) that received traffic through this node's service
+   * chains. Traffic means established connections, or entries that are new since the previous poll. Old entries do not
+   * count, because closed connections stay in the table for minutes.
    */
   async activeServices(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const mark = `${ACTIVITY_MARK}/${ACTIVITY_MARK}`;
-    const output = await mustRun(this.#run, "look who is called", ["conntrack", "-L", "-m", mark]);
+    const output = await mustRun(this.#run, "list the connections to scale-to-zero services", [
+      "conntrack",
+      "-L",
+      "-m",
+      mark,
+    ]);
     const connections = parseConnections(output);
     const previousKeys = this.#previousKeys;
     this.#previousKeys = new Set(connections.map(({ key }) => key));
     const activeConnections = connections.filter(({ key, state }) => state === "ESTABLISHED" || !previousKeys.has(key));
-    const activeAddresses = new Set(activeConnections.map(({ answeredBy }) => answeredBy));
+    const activeAddresses = new Set(activeConnections.map(({ replySource: answeredBy }) => answeredBy));
     const hasTraffic = ({ endpoints }: ServiceRoutes): boolean =>
       endpoints.some(({ address }) => activeAddresses.has(address));
     return services
@@ -149,17 +155,17 @@ export class Conntrack implements ConnectionCounter {
   }
 
   /** Deletes all entries to and from an address, except those of finished connections. */
-  async forget(address: string): Promise<void> {
+  async deleteConnections(address: string): Promise<void> {
     const list = async (side: string): Promise<readonly Connection[]> => {
       const argv = ["conntrack", "-L", side, address];
-      return parseConnections(await mustRun(this.#run, `look for connections of ${address}`, argv));
+      return parseConnections(await mustRun(this.#run, `list the connections of ${address}`, argv));
     };
     await this.#deleteConnections(address, [...(await list("--reply-src")), ...(await list("--orig-src"))]);
   }
 
   async #deleteConnections(address: string, connections: readonly Connection[]): Promise<void> {
     const sides = {
-      "--reply-src": connections.filter(({ answeredBy }) => answeredBy === address),
+      "--reply-src": connections.filter(({ replySource: answeredBy }) => answeredBy === address),
       "--orig-src": connections.filter(({ from }) => from === address),
     };
     for (const [side, group] of Object.entries(sides))
@@ -168,40 +174,44 @@ export class Conntrack implements ConnectionCounter {
 
   /** Returns the unanswered connection attempts to endpoints that no longer receive new connections. */
   async staleAttempts(view: NetworkView): Promise<readonly Connection[]> {
-    const output = await mustRun(this.#run, "look for unanswered attempts", ["conntrack", "-L", ...SYN_SENT_FILTER]);
+    const output = await mustRun(this.#run, "list unanswered connection attempts", [
+      "conntrack",
+      "-L",
+      ...SYN_SENT_FILTER,
+    ]);
     const attempts = parseConnections(output);
-    const stale = new Set(staleEndpoints(attempts, view));
-    return attempts.filter(({ to, answeredBy }) => to !== answeredBy && stale.has(answeredBy));
+    const staleAddresses = new Set(staleEndpoints(attempts, view));
+    return attempts.filter(({ to, replySource: answeredBy }) => to !== answeredBy && staleAddresses.has(answeredBy));
   }
 
   /**
    * Deletes these attempts, so that their clients' next packets are balanced again. Each is deleted by its ports,
-   * because another attempt to the same endpoint may be succeeding right now. If an endpoint has many, it is not
-   * responding, and they are deleted in one call.
+   * because another attempt to the same endpoint may be succeeding right now. An endpoint with many attempts is not
+   * responding, so all its attempts are deleted in one call.
    */
   async deleteAttempts(attempts: readonly Connection[]): Promise<void> {
-    for (const [address, group] of Map.groupBy(attempts, ({ answeredBy }) => answeredBy)) {
+    for (const [address, group] of Map.groupBy(attempts, ({ replySource: answeredBy }) => answeredBy)) {
       if (group.length > BULK_DELETE_THRESHOLD) await this.#delete([...SYN_SENT_FILTER, "--reply-src", address]);
       else for (const attempt of group) await this.#delete([...SYN_SENT_FILTER, ...tupleOf(attempt)]);
     }
   }
 
   /**
-   * Deletes UDP flows to stale endpoints and all connections of the `removed` addresses. Returns the affected
-   * addresses. The table is listed only once, because most removed addresses have no connections left.
+   * Deletes UDP flows to stale endpoints, and all connections of `removedAddresses`. Returns the affected addresses.
+   * The table is listed only once, because most removed addresses have no connections left.
    */
-  async sweep(view: NetworkView, removed: ReadonlySet<string>): Promise<readonly string[]> {
-    const argv = ["conntrack", "-L", ...(removed.size === 0 ? ["-p", "udp"] : [])];
-    const connections = parseConnections(await mustRun(this.#run, "look for connections to end", argv));
+  async sweep(view: NetworkView, removedAddresses: ReadonlySet<string>): Promise<readonly string[]> {
+    const argv = ["conntrack", "-L", ...(removedAddresses.size === 0 ? ["-p", "udp"] : [])];
+    const connections = parseConnections(await mustRun(this.#run, "list stale connections", argv));
     const udpFlows = connections.filter(({ protocol }) => protocol === "udp");
-    const stale = staleEndpoints(udpFlows, view).filter((address) => !removed.has(address));
-    for (const address of stale) await this.#delete(["-p", "udp", "--reply-src", address]);
+    const staleAddresses = staleEndpoints(udpFlows, view).filter((address) => !removedAddresses.has(address));
+    for (const address of staleAddresses) await this.#delete(["-p", "udp", "--reply-src", address]);
     const withConnections = new Set(
-      connections.filter(isForwarding).flatMap(({ from, answeredBy }) => [from, answeredBy]),
+      connections.filter(isForwarding).flatMap(({ from, replySource: answeredBy }) => [from, answeredBy]),
     );
-    const toDelete = [...removed].filter((address) => withConnections.has(address));
+    const toDelete = [...removedAddresses].filter((address) => withConnections.has(address));
     for (const address of toDelete) await this.#deleteConnections(address, connections);
-    return [...stale, ...toDelete];
+    return [...staleAddresses, ...toDelete];
   }
 
   /**
@@ -210,12 +220,16 @@ export class Conntrack implements ConnectionCounter {
   async #delete(filter: readonly string[]): Promise<void> {
     const result = await this.#run(["conntrack", "-D", ...filter]);
     if (result.exitCode === 0 || matchedNothing(result)) return;
-    throw new DavitError("unavailable", `end connections (conntrack -D ${filter.join(" ")}): ${result.stderr.trim()}`, {
-      hint:
-        result.exitCode === 127
-          ? "install the package conntrack on the host, or run davit upgrade, which does it"
-          : "see the agent's log on the host",
-    });
+    throw new DavitError(
+      "unavailable",
+      `delete connections (conntrack -D ${filter.join(" ")}): ${result.stderr.trim()}`,
+      {
+        hint:
+          result.exitCode === 127
+            ? "install the package conntrack on the host, or run davit upgrade, which does it"
+            : "see the agent's log on the host",
+      },
+    );
   }
 }
 

@@ -1,7 +1,7 @@
-// Plans the rules that make Docker's firewall accept the packets that davit's chains have accepted. An accept in one
-// base chain is not final, and Docker drops unknown traffic, so davit marks accepted packets and adds a rule for that
-// mark to Docker's chain. With Docker's native nftables backend, the bridge's gateway mode does this instead. Pure:
-// linux-host.ts reads the host's rules.
+// Plans the rules that let davit's traffic through Docker's firewall. An accept in one base chain is not final, and
+// Docker drops unknown traffic. So davit marks the packets that it accepts, and adds a rule for that mark to Docker's
+// chain. With Docker's native nftables backend, the bridge's gateway mode does this instead. Pure: linux-host.ts reads
+// the host's rules.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
@@ -26,8 +26,8 @@ export type DockerFirewall = {
 };
 
 /**
- * Debian names the two backends explicitly, and `iptables` is an alias for one of them. Other distributions may have
- * only `iptables`.
+ * The iptables programs to try. Debian names the two backends explicitly, and `iptables` is an alias for one of them.
+ * Other distributions may have only `iptables`.
  */
 export const IPTABLES_PROGRAMS = ["iptables-nft", "iptables-legacy", "iptables"] as const;
 export type IptablesProgram = (typeof IPTABLES_PROGRAMS)[number];
@@ -61,9 +61,9 @@ export function planDockerAcceptRules(firewall: DockerFirewall): DockerAcceptPla
 }
 
 /**
- * Docker 28 and later drops packets that reach a container through any interface but its bridge, unless the bridge was
- * created with a mode that allows them. A bridge created by an older Docker lacks that mode and stays in use after a
- * Docker upgrade.
+ * Plans rules that accept packets from other nodes. Docker 28 and later drops packets to a container unless they arrive
+ * through its bridge or the bridge's mode allows them. A bridge from an older Docker lacks that mode and stays in use
+ * after a Docker upgrade.
  */
 function planDirectAccept(prerouting: OutputByProgram): readonly (readonly string[])[] {
   return programsOf(prerouting).flatMap((program) => {
@@ -118,8 +118,8 @@ function programsOf(outputs: OutputByProgram): readonly IptablesProgram[] {
 }
 
 /**
- * Whether davit's rule exists and precedes Docker's RETURN rule. A user's drop rule before davit's is intentional, so
- * it is no reason to move the rule.
+ * Whether davit's rule exists and precedes Docker's RETURN rule. If a user has put a drop rule before davit's rule,
+ * that is intentional and is left alone.
  */
 function hasReachableRule(chain: string): boolean {
   const rules = chain.split("\n").filter((line) => line.startsWith("-A "));

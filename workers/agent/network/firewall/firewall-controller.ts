@@ -21,20 +21,22 @@ import type { AntiSpoofing } from "./anti-spoofing.ts";
 import { renderDifference, renderRuleset, type Ruleset } from "./ruleset.ts";
 
 /**
- * The kernel reports when a container joins the bridge, and Docker reports which container it is. Polling after such an
- * event covers late reports. While nothing changes, the interval grows from `first` to `last`.
+ * The range of the interval for polling the bridge. Docker may identify a new container later than the kernel reports
+ * its port, so polling follows each event. While nothing changes, the interval grows from `min` to `max`.
  */
-const BRIDGE_POLL_MS = { first: 500, last: 30_000 } as const;
+const BRIDGE_POLL_MS = { min: 500, max: 30_000 } as const;
 /**
- * A change notification this soon after a full reload was probably caused by that reload. The check that it triggers is
- * postponed until this time has passed.
+ * How long checks are postponed after a full reload. A change notification within this time was probably caused by the
+ * reload itself.
  */
 const RELOAD_GRACE_MS = 2_000;
-/** A live endpoint answers a connection attempt within this time, over any link between nodes. */
+/**
+ * How long to wait for a connection attempt. A live endpoint responds within this time, over any link between nodes.
+ */
 const CONNECT_GRACE_MS = 250;
 /**
- * Minimum interval between checks that the rules still exist. Unchanged views are applied periodically for that
- * purpose, but also during rollouts, which must not wait for half a dozen commands.
+ * Minimum interval between checks that the rules still exist. A check runs half a dozen commands, which must not slow
+ * down each step of a rollout.
  */
 const RULES_CHECK_INTERVAL_MS = 25_000;
 
@@ -66,7 +68,7 @@ export class FirewallController implements NetworkController {
   #loggedTimeWaitError: string | undefined;
   readonly #queue = new SerialQueue();
   #bridgeTimer: Timer | undefined;
-  #bridgePollMs: number = BRIDGE_POLL_MS.first;
+  #bridgePollMs: number = BRIDGE_POLL_MS.min;
   #deferredCheck: Timer | undefined;
   #isClosed = false;
 
@@ -75,7 +77,7 @@ export class FirewallController implements NetworkController {
   }
 
   get error(): string | undefined {
-    return this.#deps.antiSpoofing.trouble;
+    return this.#deps.antiSpoofing.error;
   }
 
   apply(view: NetworkView): Promise<void> {
@@ -132,16 +134,16 @@ export class FirewallController implements NetworkController {
     await this.#deps.host.requireBridgeFiltering();
     const endpoints = await this.#deps.endpointsOf(view.mesh.nodes);
     this.#view = view;
-    const next = planFirewall(view, { endpoints });
-    await this.#applyRules(next);
+    const nextRules = planFirewall(view, { endpoints });
+    await this.#applyRules(nextRules);
     await this.#shortenTimeWait();
     await this.#openDockerFirewall(view.node.nodeName);
     await this.#prepareBridge(view);
   }
 
   /**
-   * If the timeout cannot be set, a connection fails only very rarely. So the failure is logged once and does not block
-   * anything.
+   * Shortens the kernel's TIME_WAIT timeout. Without that, a connection fails only very rarely, so an error is logged
+   * once and blocks nothing.
    */
   async #shortenTimeWait(): Promise<void> {
     const { host, log } = this.#deps;
@@ -154,25 +156,25 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Loads the difference to the applied rules. If the kernel rejects it, the rules were not as expected, and the whole
-   * table is reloaded.
+   * Loads only the changes since the applied rules. If the kernel rejects them, the loaded rules were not as expected,
+   * and the whole table is reloaded.
    */
-  async #applyRules(next: Ruleset): Promise<void> {
+  async #applyRules(nextRules: Ruleset): Promise<void> {
     const { host, log, clock } = this.#deps;
-    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, next);
+    const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, nextRules);
     if (difference === "" && (await this.#tableExists())) return;
     this.#appliedRules = undefined;
     const differenceError = difference === undefined || difference === "" ? "" : await host.load(difference);
     if (differenceError !== undefined) {
       if (differenceError !== "")
         log.warn("the packet rules were changed by another program: creating all of them again", {
-          said: differenceError,
+          reason: differenceError,
         });
-      const loadError = await host.load(renderRuleset(next));
+      const loadError = await host.load(renderRuleset(nextRules));
       if (loadError !== undefined) throw new DavitError("unavailable", `cannot create the packet rules: ${loadError}`);
       this.#reloadedAtMs = clock.bootMs();
     }
-    this.#appliedRules = next;
+    this.#appliedRules = nextRules;
   }
 
   async #openDockerFirewall(nodeName: string): Promise<void> {
@@ -207,17 +209,17 @@ export class FirewallController implements NetworkController {
 
   /**
    * Returns the addresses that were removed since the last view, and whether any endpoint left the rotation. After an
-   * agent start there is no last view, so it assumes that one did.
+   * agent start there is no last view, so `hasLostEndpoint` is true.
    */
   #endpointChanges(view: NetworkView): { readonly removed: ReadonlySet<string>; readonly hasLostEndpoint: boolean } {
-    const previous = this.#lastSweptView;
+    const previousView = this.#lastSweptView;
     this.#lastSweptView = view;
-    if (previous === undefined) return { removed: new Set(), hasLostEndpoint: true };
-    const listed = addressesOf(view);
+    if (previousView === undefined) return { removed: new Set(), hasLostEndpoint: true };
+    const currentAddresses = addressesOf(view);
     const activeAddresses = activeAddressesOf(view);
     return {
-      removed: new Set([...addressesOf(previous)].filter((address) => !listed.has(address))),
-      hasLostEndpoint: [...activeAddressesOf(previous)].some((address) => !activeAddresses.has(address)),
+      removed: new Set([...addressesOf(previousView)].filter((address) => !currentAddresses.has(address))),
+      hasLostEndpoint: [...activeAddressesOf(previousView)].some((address) => !activeAddresses.has(address)),
     };
   }
 
@@ -228,20 +230,21 @@ export class FirewallController implements NetworkController {
    */
   async #deleteUnansweredAttempts(view: NetworkView): Promise<readonly string[]> {
     const { conntrack, clock } = this.#deps;
-    const previous = new Set((await conntrack.staleAttempts(view)).map(({ key }) => key));
-    if (previous.size === 0) return [];
+    const initialAttemptKeys = new Set((await conntrack.staleAttempts(view)).map(({ key }) => key));
+    if (initialAttemptKeys.size === 0) return [];
     await new Promise<void>((resolve) => void clock.after(CONNECT_GRACE_MS, resolve));
-    const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => previous.has(key));
+    const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => initialAttemptKeys.has(key));
     await conntrack.deleteAttempts(unanswered);
-    return [...new Set(unanswered.map(({ answeredBy }) => answeredBy))];
+    return [...new Set(unanswered.map(({ replySource: answeredBy }) => answeredBy))];
   }
 
   /** Runs a connection cleanup. A failure is logged and not retried, because the rules are in effect anyway. */
   async #runCleanup(cleanup: () => Promise<readonly string[]>): Promise<void> {
     const { log } = this.#deps;
     try {
-      const ended = await cleanup();
-      if (ended.length > 0) log.info("ended connections", { endpoints: ended.join(", ") });
+      const cleanedAddresses = await cleanup();
+      if (cleanedAddresses.length > 0)
+        log.info("deleted stale connections", { endpoints: cleanedAddresses.join(", ") });
     } catch (error) {
       log.warn("cannot close connections to tasks that are gone", { reason: reasonOf(error) });
     }
@@ -292,7 +295,7 @@ export class FirewallController implements NetworkController {
   }
 
   #resetBridgePolling(): void {
-    this.#bridgePollMs = BRIDGE_POLL_MS.first;
+    this.#bridgePollMs = BRIDGE_POLL_MS.min;
     this.#scheduleBridgeCheck();
   }
 
@@ -300,9 +303,9 @@ export class FirewallController implements NetworkController {
     this.#bridgeTimer?.cancel();
     if (this.#isClosed) return;
     this.#bridgeTimer = this.#deps.clock.after(this.#bridgePollMs, () => {
-      this.#bridgePollMs = this.#deps.antiSpoofing.isSettled
-        ? Math.min(2 * this.#bridgePollMs, BRIDGE_POLL_MS.last)
-        : BRIDGE_POLL_MS.first;
+      this.#bridgePollMs = this.#deps.antiSpoofing.areAllPortsRestricted
+        ? Math.min(2 * this.#bridgePollMs, BRIDGE_POLL_MS.max)
+        : BRIDGE_POLL_MS.min;
       this.#scheduleBridgeCheck();
       void this.#checkBridge();
     });

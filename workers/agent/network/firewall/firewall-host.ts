@@ -19,8 +19,8 @@ export interface FirewallHost {
    */
   bridgeIndex(): Promise<string | undefined>;
   /**
-   * Applies the interface settings that the rules need, including the bridge's if it exists. Those are lost when the
-   * bridge is removed.
+   * Applies the interface settings that the rules need. This includes the bridge if it exists; its settings are lost
+   * when it is removed.
    */
   prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
   removeServiceRoute(): Promise<void>;

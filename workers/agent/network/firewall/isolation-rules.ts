@@ -16,9 +16,10 @@ const MATCH_REPLIES = "ct state established,related";
 const MATCH_DNS = `meta l4proto { tcp, udp } th dport { 53, ${DNS_FALLBACK_PORT} }`;
 
 /**
- * Returns the chains that give the final verdict. Denied connections are rejected, not dropped, so clients do not wait
- * for a timeout. The rejection is a TCP reset. After NAT, a reset would have the wrong source address, so ICMP is used,
- * which clients also treat as "connection refused".
+ * Returns the chains that give the final verdict: `passed` accepts, `refused` rejects, and `outward` accepts only
+ * traffic that leaves the cluster or uses a published port. Denied connections are rejected, not dropped, so clients do
+ * not wait for a timeout. The rejection is a TCP reset. After NAT, a reset would have the wrong source address, so ICMP
+ * is used; clients also treat that as "connection refused".
  */
 export function finalChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   return [
@@ -45,7 +46,11 @@ export function finalChains(addresses: NodeAddresses): readonly (readonly [strin
   ];
 }
 
-/** Returns the filter chains: first for source addresses, then for forwarded traffic, then for the host itself. */
+/**
+ * Returns the filter chains: first for source addresses, then for forwarded traffic (`judge`), then for traffic to the
+ * host itself (`host_door`). The map `narrowed` holds the destinations that have an access policy, and `senders` maps
+ * each container to its egress rules.
+ */
 export function isolationChains(
   addresses: NodeAddresses,
   activations: NetworkView["activations"],

@@ -7,7 +7,10 @@ import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 
-/** Events arrive in bursts. The callback runs after the last one, or after the maximum delay if they continue. */
+/**
+ * The debounce delay, because events arrive in bursts. If they continue, the callback still runs after the maximum
+ * delay.
+ */
 const DEBOUNCE_MS = 100;
 const MAX_DELAY_MS = 500;
 /** Delay before restarting a monitor that exited, for example because a burst of events overflowed its buffer. */

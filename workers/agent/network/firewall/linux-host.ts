@@ -15,17 +15,17 @@ import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kerne
 const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 const TIME_WAIT_PATH = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
 /**
- * Shorter than the time until a client reuses a source port: with 28,000 ports and 3,000 connections per second, that
- * takes nine seconds.
+ * The TIME_WAIT timeout. It must be shorter than the time until a client reuses a source port. With 28,000 ports and
+ * 3,000 connections per second, that takes nine seconds.
  */
 const TIME_WAIT_SECONDS = 5;
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 /**
- * Lists the iptables-legacy tables in use. Only those are queried, because a query would create the table, which then
- * stays next to the nftables ones.
+ * The file that lists the iptables-legacy tables in use. Only those tables are queried, because querying another table
+ * would create it permanently.
  */
 const LEGACY_TABLES_PATH = "/proc/net/ip_tables_names";
-/** Long enough to load a table with thousands of services on a busy machine. */
+/** Timeout for loading rules. It allows for thousands of services on a busy machine. */
 const LOAD_TIMEOUT_MS = 30_000;
 
 export class LinuxHost implements FirewallHost {
@@ -42,7 +42,7 @@ export class LinuxHost implements FirewallHost {
   }
 
   async tables(): Promise<ReadonlySet<string>> {
-    const tables = await mustRun(this.#run, "look at packet rules", ["nft", "list", "tables"]);
+    const tables = await mustRun(this.#run, "list the nftables tables", ["nft", "list", "tables"]);
     return new Set(tables.split("\n").map((line) => line.replace("table ", "")));
   }
 
@@ -81,8 +81,8 @@ export class LinuxHost implements FirewallHost {
   }
 
   /**
-   * Without hairpin mode, a container that connects to its own service and is chosen as the endpoint gets no reply. The
-   * kernel has no setting to enable it by default.
+   * Enables hairpin mode on the bridge's ports. Without it, a container gets no reply when it is load-balanced to
+   * itself. The kernel has no setting to enable it by default.
    */
   async setHairpin(): Promise<void> {
     const ports = await portsWithoutHairpin();
@@ -95,9 +95,9 @@ export class LinuxHost implements FirewallHost {
   }
 
   /**
-   * When a container exits, Docker reads the whole conntrack table and then deletes the container's entries by ports
-   * and id. A client that reuses one of these ports meanwhile gets an entry with the same ports and id, and would lose
-   * its connection. Short-lived TIME_WAIT entries make that unlikely.
+   * Shortens the lifetime of TIME_WAIT entries, to make a race in Docker unlikely. When a container exits, Docker reads
+   * the conntrack table and then deletes the container's entries by ports and ID. If a client reuses such a port
+   * meanwhile, its new entry has the same ports and ID, and it loses its connection.
    */
   async shortenTimeWait(): Promise<string | undefined> {
     return Number(await readKernelFile(TIME_WAIT_PATH)) <= TIME_WAIT_SECONDS

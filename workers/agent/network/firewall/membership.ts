@@ -1,6 +1,7 @@
-// Plans the rules that decide which containers may connect to each other. Each network gets an address set, each
-// combination of networks a chain of allowed destinations, and each service with a policy a chain of allowed clients.
-// All nodes have the same sets, so both ends of a connection check it. An unknown address can reach nothing. Pure.
+// Plans the rules that decide which containers may connect to each other. Each network gets an address set. Each
+// combination of networks gets a chain of allowed destinations, and the map `senders` selects it. Each service with a
+// policy gets a chain of allowed clients, and the map `narrowed` selects it. All nodes have the same sets, so a
+// connection is checked at both ends. An unknown address can reach nothing. Pure.
 
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
@@ -19,8 +20,8 @@ export type Membership = {
 export const MATCH_PUBLISHED_PORT = "ct status dnat ct original ip daddr != ";
 
 export function planMembership(view: NetworkView, servicePool: string): Membership {
-  const internal = new Set(view.networks.filter((network) => network.internal).map((network) => network.name));
-  const senders = new Map<string, string>();
+  const internalNetworks = new Set(view.networks.filter((network) => network.internal).map((network) => network.name));
+  const egressJumps = new Map<string, string>();
   const policyJumps = new Map<string, string>();
   const members = new Map<string, Set<string>>();
   const chains = new Map<string, Chain>();
@@ -28,7 +29,7 @@ export function planMembership(view: NetworkView, servicePool: string): Membersh
   for (const service of view.services) {
     const networks = [...new Set(service.networks.map(({ network }) => network))].toSorted();
     const egressChain = objectName("from", ...networks);
-    if (!chains.has(egressChain)) chains.set(egressChain, { rules: egressRules(networks, internal) });
+    if (!chains.has(egressChain)) chains.set(egressChain, { rules: egressRules(networks, internalNetworks) });
     const policyChain = objectName("to", service.name, service.serviceId);
     if (service.policy !== undefined) {
       chains.set(policyChain, { rules: policyRules(service.policy, servicePool) });
@@ -36,13 +37,13 @@ export function planMembership(view: NetworkView, servicePool: string): Membersh
     }
     for (const network of networks) if (!members.has(network)) members.set(network, new Set());
     for (const { address } of service.endpoints) {
-      senders.set(address, `goto ${egressChain}`);
+      egressJumps.set(address, `goto ${egressChain}`);
       if (service.policy !== undefined) policyJumps.set(address, `jump ${policyChain}`);
       for (const network of networks) members.get(network)?.add(address);
     }
   }
   const sets = new Map<string, NamedSet>([
-    ["senders", { type: "ipv4_addr : verdict", elements: senders }],
+    ["senders", { type: "ipv4_addr : verdict", elements: egressJumps }],
     ["narrowed", { type: "ipv4_addr : verdict", elements: policyJumps }],
   ]);
   for (const [network, addresses] of members) sets.set(networkSetName(network), addressSet(addresses));
@@ -53,7 +54,7 @@ export function planMembership(view: NetworkView, servicePool: string): Membersh
   return { sets, chains };
 }
 
-/** Returns the name of the address set of a client service that a policy names. */
+/** Returns the name of the address set for a service that a policy lists as a client. */
 export function callerSetName(serviceId: string): string {
   return objectName("caller", serviceId);
 }
@@ -63,8 +64,8 @@ function addressSet(addresses: Iterable<string>): NamedSet {
 }
 
 /** Allows traffic to members of the same networks, and to the outside unless all those networks are internal. */
-function egressRules(networks: readonly string[], internal: ReadonlySet<string>): readonly string[] {
-  const isInternalOnly = networks.length > 0 && networks.every((network) => internal.has(network));
+function egressRules(networks: readonly string[], internalNetworks: ReadonlySet<string>): readonly string[] {
+  const isInternalOnly = networks.length > 0 && networks.every((network) => internalNetworks.has(network));
   return [
     ...networks.map((network) => `ip daddr @${networkSetName(network)} goto passed`),
     isInternalOnly ? "goto refused" : "goto outward",
@@ -76,7 +77,7 @@ function egressRules(networks: readonly string[], internal: ReadonlySet<string>)
  * others are rejected.
  */
 function policyRules(policy: NonNullable<ServiceRoutes["policy"]>, servicePool: string): readonly string[] {
-  const allowed = policy.flatMap(({ from, ports }) =>
+  const allowRules = policy.flatMap(({ from, ports }) =>
     (["tcp", "udp"] as const).flatMap((protocol) => {
       const numbers = [...new Set(ports.filter((port) => port.protocol === protocol).map(({ port }) => port))];
       if (numbers.length === 0) return [];
@@ -85,5 +86,5 @@ function policyRules(policy: NonNullable<ServiceRoutes["policy"]>, servicePool: 
       ];
     }),
   );
-  return [`${MATCH_PUBLISHED_PORT}${servicePool} return`, ...allowed, "goto refused"];
+  return [`${MATCH_PUBLISHED_PORT}${servicePool} return`, ...allowRules, "goto refused"];
 }

@@ -30,6 +30,10 @@ export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
   };
 }
 
+/**
+ * Returns the sets that every node has. `entries` maps each peer's tunnel MAC address to its mark. `own` matches a
+ * container that connects to itself.
+ */
 function fixedSets(view: NetworkView, addresses: NodeAddresses): readonly (readonly [string, NamedSet])[] {
   const peerMarks = addresses.peers.map(
     (nodeNumber) => [tunnelMacAddress(nodeNumber), hex(PEER_MARK + nodeNumber)] as const,

@@ -74,7 +74,8 @@ export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresse
 }
 
 /**
- * The kernel allows 255 characters. Longer names than this are truncated and get a hash of the full name as a suffix.
+ * Maximum length of an object name; the kernel allows 255 characters. A longer name is truncated and gets a hash of the
+ * full name as a suffix.
  */
 const MAX_NAME_LENGTH = 200;
 
@@ -83,10 +84,10 @@ const MAX_NAME_LENGTH = 200;
  * names never collide.
  */
 export function objectName(kind: string, ...parts: readonly string[]): string {
-  const safe = parts.map((part) =>
+  const escapedParts = parts.map((part) =>
     part.replaceAll(/[^a-zA-Z0-9_-]/g, (character) => `/${character.charCodeAt(0).toString(16)}/`),
   );
-  const name = [kind, ...safe].join(".");
+  const name = [kind, ...escapedParts].join(".");
   return name.length <= MAX_NAME_LENGTH
     ? name
     : `${name.slice(0, MAX_NAME_LENGTH)}.${hashOf(name)}.${hashOf(`${name}/`)}`;

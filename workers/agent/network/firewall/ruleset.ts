@@ -12,7 +12,7 @@ export type Ruleset = {
   readonly chains: ReadonlyMap<string, Chain>;
 };
 
-/** It is a map if its type includes a value type. */
+/** Returns "map" if the set's type includes a value type. */
 function kindOf(set: NamedSet): "map" | "set" {
   return set.type.includes(" : ") ? "map" : "set";
 }
@@ -21,7 +21,7 @@ function renderElements(elements: Iterable<readonly [string, string]>, separator
   return [...elements].map(([key, value]) => (value === "" ? key : `${key} : ${value}`)).join(separator);
 }
 
-/** Renders the commands that replace any existing table of this name with exactly this one. */
+/** Renders the commands that create the table, replacing any existing table with the same name. */
 export function renderRuleset(ruleset: Ruleset): string {
   const lines = [`table ${ruleset.table}`, `delete table ${ruleset.table}`, `table ${ruleset.table} {`];
   for (const [name, set] of ruleset.sets) {
@@ -36,52 +36,62 @@ export function renderRuleset(ruleset: Ruleset): string {
 }
 
 /**
- * Renders the commands that turn `old` into `next`. Returns an empty string if they are equal, and undefined if the
- * table must be replaced in full.
+ * Renders the commands that turn `oldRules` into `newRules`. Returns an empty string if they are equal, and undefined
+ * if the table must be replaced in full.
  */
-export function renderDifference(old: Ruleset, next: Ruleset): string | undefined {
-  if (old.table !== next.table || !canUpdateInPlace(old, next)) return undefined;
-  const { table } = next;
+export function renderDifference(oldRules: Ruleset, newRules: Ruleset): string | undefined {
+  if (oldRules.table !== newRules.table || !canUpdateInPlace(oldRules, newRules)) return undefined;
+  const { table } = newRules;
   const lines: string[] = [];
-  for (const [name, set] of next.sets) {
-    if (!old.sets.has(name)) lines.push(`add ${kindOf(set)} ${table} ${name} { type ${set.type}; }`);
+  for (const [name, set] of newRules.sets) {
+    if (!oldRules.sets.has(name)) lines.push(`add ${kindOf(set)} ${table} ${name} { type ${set.type}; }`);
   }
-  for (const name of next.chains.keys()) if (!old.chains.has(name)) lines.push(`add chain ${table} ${name}`);
-  for (const [name, chain] of next.chains) lines.push(...chainChanges(table, name, old.chains.get(name), chain));
-  for (const [name, set] of next.sets) lines.push(...elementChanges(table, name, old.sets.get(name), set));
-  for (const [name, set] of old.sets) {
-    if (!next.sets.has(name) && set.elements.size > 0) lines.push(`flush ${kindOf(set)} ${table} ${name}`);
+  for (const name of newRules.chains.keys()) if (!oldRules.chains.has(name)) lines.push(`add chain ${table} ${name}`);
+  for (const [name, chain] of newRules.chains)
+    lines.push(...chainChanges(table, name, oldRules.chains.get(name), chain));
+  for (const [name, set] of newRules.sets) lines.push(...elementChanges(table, name, oldRules.sets.get(name), set));
+  for (const [name, set] of oldRules.sets) {
+    if (!newRules.sets.has(name) && set.elements.size > 0) lines.push(`flush ${kindOf(set)} ${table} ${name}`);
   }
-  const removedChains = [...old.chains.keys()].filter((name) => !next.chains.has(name));
+  const removedChains = [...oldRules.chains.keys()].filter((name) => !newRules.chains.has(name));
   for (const name of removedChains) lines.push(`flush chain ${table} ${name}`);
   for (const name of removedChains) lines.push(`delete chain ${table} ${name}`);
-  for (const [name, set] of old.sets) if (!next.sets.has(name)) lines.push(`delete ${kindOf(set)} ${table} ${name}`);
+  for (const [name, set] of oldRules.sets)
+    if (!newRules.sets.has(name)) lines.push(`delete ${kindOf(set)} ${table} ${name}`);
   return lines.length === 0 ? "" : `${lines.join("\n")}\n`;
 }
 
 /** A chain's hook and a set's type are fixed at creation, so they must not differ. */
-function canUpdateInPlace(old: Ruleset, next: Ruleset): boolean {
+function canUpdateInPlace(oldRules: Ruleset, newRules: Ruleset): boolean {
   const baseChains = new Set(
-    [...old.chains, ...next.chains].flatMap(([name, chain]) => (chain.hook === undefined ? [] : [name])),
+    [...oldRules.chains, ...newRules.chains].flatMap(([name, chain]) => (chain.hook === undefined ? [] : [name])),
   );
   return (
-    [...baseChains].every((name) => old.chains.get(name)?.hook === next.chains.get(name)?.hook) &&
-    [...next.sets].every(([name, set]) => (old.sets.get(name)?.type ?? set.type) === set.type)
+    [...baseChains].every((name) => oldRules.chains.get(name)?.hook === newRules.chains.get(name)?.hook) &&
+    [...newRules.sets].every(([name, set]) => (oldRules.sets.get(name)?.type ?? set.type) === set.type)
   );
 }
 
-function chainChanges(table: string, name: string, old: Chain | undefined, next: Chain): readonly string[] {
+function chainChanges(table: string, name: string, oldChain: Chain | undefined, newChain: Chain): readonly string[] {
   // Fast path: nearly all chains are unchanged.
-  if (old?.rules.length === next.rules.length && old.rules.every((rule, index) => rule === next.rules[index]))
+  if (
+    oldChain?.rules.length === newChain.rules.length &&
+    oldChain.rules.every((rule, index) => rule === newChain.rules[index])
+  )
     return [];
-  const rules = next.rules.map((rule) => `add rule ${table} ${name} ${rule}`);
-  return old === undefined ? rules : [`flush chain ${table} ${name}`, ...rules];
+  const rules = newChain.rules.map((rule) => `add rule ${table} ${name} ${rule}`);
+  return oldChain === undefined ? rules : [`flush chain ${table} ${name}`, ...rules];
 }
 
-function elementChanges(table: string, name: string, old: NamedSet | undefined, next: NamedSet): readonly string[] {
-  const before = old?.elements ?? new Map<string, string>();
-  const removed = [...before].filter(([key, value]) => next.elements.get(key) !== value);
-  const added = [...next.elements].filter(([key, value]) => before.get(key) !== value);
+function elementChanges(
+  table: string,
+  name: string,
+  oldSet: NamedSet | undefined,
+  newSet: NamedSet,
+): readonly string[] {
+  const oldElements = oldSet?.elements ?? new Map<string, string>();
+  const removed = [...oldElements].filter(([key, value]) => newSet.elements.get(key) !== value);
+  const added = [...newSet.elements].filter(([key, value]) => oldElements.get(key) !== value);
   const lines: string[] = [];
   if (removed.length > 0) lines.push(`delete element ${table} ${name} { ${removed.map(([key]) => key).join(", ")} }`);
   if (added.length > 0) lines.push(`add element ${table} ${name} { ${renderElements(added, ", ")} }`);

@@ -1,6 +1,7 @@
 // Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
 // address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
-// chain. A service without endpoints gets no chain, so connections are rejected, unless it is asleep. Pure.
+// chain. A service without endpoints gets no chain, so its connections are rejected. The exception is a service that is
+// scaled to zero: its connections go to the activator. Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
@@ -78,7 +79,7 @@ function skipNonMembers(service: ServiceRoutes): readonly string[] {
   return [[`iifname "${BRIDGE}"`, ...notInAnyNetwork, "return"].join(" ")];
 }
 
-/** Marks the connections of a scale-to-zero service, so that its traffic can be detected. */
+/** Marks the connections of a scale-to-zero service (it has `waking` ports), so that its traffic can be detected. */
 function activityMarkRules(service: ServiceRoutes): readonly string[] {
   return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`];
 }
@@ -94,12 +95,12 @@ function activatorRules({ policy }: ServiceRoutes, activation: Activation): read
       .filter(([port]) => ports === undefined || ports.includes(port))
       .map(([port, activatorPort]) => `tcp dport ${port} dnat ip to ${activation.address}:${activatorPort}`);
   if (policy === undefined) return redirectRules(undefined);
-  const allowed = policy.flatMap(({ from, ports }) =>
+  const allowRules = policy.flatMap(({ from, ports }) =>
     redirectRules(ports.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port)).map(
       (rule) => `ip saddr @${callerSetName(from)} ${rule}`,
     ),
   );
-  return [...allowed, ...redirectRules(undefined).map((rule) => `iifname != "${BRIDGE}" ${rule}`)];
+  return [...allowRules, ...redirectRules(undefined).map((rule) => `iifname != "${BRIDGE}" ${rule}`)];
 }
 
 /** Returns the rules for a published port. They mark the connection as having entered through a published port. */

@@ -1,6 +1,6 @@
 // Plans the chains that do NAT and set marks. They send connections for service addresses and published ports to an
-// endpoint. Marks route replies back through the node where the connection entered, which preserves the client's
-// address. Traffic whose replies could not return is given the node's address. Pure.
+// endpoint. Marks route replies back through the entry node (the node that accepted the connection), which preserves
+// the client's address. If replies could not return otherwise, the source is changed to the node's address. Pure.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelMacAddress } from "../mesh/names.ts";
@@ -60,9 +60,9 @@ export function translationChains(addresses: NodeAddresses): readonly (readonly 
 }
 
 /**
- * A client can use the same source port for connections to two nodes. If both are forwarded to the same container, they
- * look identical there. One conntrack zone per entry node keeps them apart, and because replies have no zone, the
- * kernel gives the later connection another port.
+ * Returns a chain that gives each entry node its own conntrack zone. A client can use the same source port for
+ * connections to two nodes. If both are forwarded to the same container, they look identical there. The zones keep them
+ * apart. Replies have no zone, so the kernel gives the later connection another port.
  */
 function entryZonesChain(matchFromTunnel: string, zones: readonly string[]): Chain {
   return {
@@ -72,10 +72,10 @@ function entryZonesChain(matchFromTunnel: string, zones: readonly string[]): Cha
 }
 
 /**
- * Returns the source NAT rules. They cover a container that is balanced to itself, and loopback addresses, which are
- * valid only on this node. A node that connects to another node's published port must not get the packet back through
- * the tunnel with its own source address. The addresses of host programs are not routed in the mesh. Containers'
- * traffic to the outside is masqueraded.
+ * Returns the source NAT rules. They rewrite the source in these cases: a container is balanced to itself; the source
+ * is a loopback address; a node connects to another node's published port and would get its own address back through
+ * the tunnel; a host program uses an address that the mesh does not route; a container sends traffic out of the
+ * cluster.
  */
 function sourceNatRules({ pool, subnet, self, isEncrypted }: NodeAddresses): readonly string[] {
   const snatToMeshAddress = `snat to ${self.meshAddress}`;

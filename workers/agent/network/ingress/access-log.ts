@@ -22,7 +22,10 @@ export type AccessQuery = {
   readonly follow: boolean;
 };
 
-/** Limits the search, so that a service without requests does not cause a scan of the whole journal. */
+/**
+ * Maximum number of journal lines to search. Without a limit, a service without requests would cause a scan of the
+ * whole journal.
+ */
 const MAX_SCANNED_LINES = 200_000;
 
 /** The proxy's log format: client, service, host, request, status, bytes, time to first byte, total time, server. */

@@ -1,7 +1,7 @@
-// Assigns the proxy's backends to routes. HAProxy cannot add backends at run time, so spare ones are kept ready for
-// routes with default options. A route that finds no spare, has its own options or needs more servers gets a new
-// backend, which requires a reload. A backend's name identifies its configuration, so a running backend with that name
-// is always up to date. Pure.
+// Assigns the proxy's backends to routes. HAProxy cannot add backends at run time, so spare backends are kept ready for
+// routes with default options. A route needs a new backend if no spare is left, if it has its own options, or if it
+// needs more servers. That requires a reload. A backend's name identifies its configuration, so a running backend with
+// that name is always up to date. Pure.
 
 import type { BackendInput } from "./render-backend.ts";
 
@@ -29,6 +29,7 @@ export type BackendPool = {
   /** The number of the next backend to create. */
   readonly next: number;
   readonly backends: readonly Backend[];
+  /** The global settings that the proxy runs with. */
   readonly frame: GlobalSettings;
 };
 
@@ -48,47 +49,49 @@ export type BackendRequest = { readonly key: string; readonly input: BackendInpu
  * backend's configuration, and `spareSignature` is that of a spare backend.
  */
 export function planBackendPool(
-  previous: BackendPool,
+  previousPool: BackendPool,
   requests: readonly BackendRequest[],
   spareSignature: string,
   signatureOf: (input: BackendInput) => string,
   settings: GlobalSettings,
 ): BackendPool {
   const isFree = ({ route }: Backend): boolean => route === undefined || !requests.some(({ key }) => key === route);
-  const defaultBackends = previous.backends.filter(({ signature }) => signature === spareSignature);
-  // Backends that were just released are reused last, because the running proxy may still send their old route to them.
-  const free = [
+  const defaultBackends = previousPool.backends.filter(({ signature }) => signature === spareSignature);
+  // Reuse recently released backends last. The running proxy may still send requests for their old route to them.
+  const freeBackends = [
     ...defaultBackends.filter(({ route }) => route === undefined),
     ...defaultBackends.filter((backend) => backend.route !== undefined && isFree(backend)),
   ];
-  let { next } = previous;
+  let { next } = previousPool;
   let hasNewBackend = false;
-  const assigned: Backend[] = [];
+  const assignedBackends: Backend[] = [];
   for (const { key, input, servers } of requests) {
     const signature = signatureOf(input);
-    const kept = previous.backends.find((backend) => backend.route === key && fits(backend, signature, servers));
-    if (kept !== undefined) {
-      assigned.push(kept);
+    const currentBackend = previousPool.backends.find(
+      (backend) => backend.route === key && fits(backend, signature, servers),
+    );
+    if (currentBackend !== undefined) {
+      assignedBackends.push(currentBackend);
       continue;
     }
-    const index = free.findIndex((backend) => fits(backend, signature, servers));
-    const [spare] = index === -1 ? [] : free.splice(index, 1);
+    const index = freeBackends.findIndex((backend) => fits(backend, signature, servers));
+    const [spare] = index === -1 ? [] : freeBackends.splice(index, 1);
     if (spare === undefined) hasNewBackend = true;
-    assigned.push({ ...(spare ?? newBackend(next, signature, slotsFor(servers))), route: key });
+    assignedBackends.push({ ...(spare ?? newBackend(next, signature, slotsFor(servers))), route: key });
     if (spare === undefined) next += 1;
   }
-  const spares = free.slice(0, SPARE_BACKENDS).map(({ route: _route, ...backend }) => backend);
+  const spares = freeBackends.slice(0, SPARE_BACKENDS).map(({ route: _route, ...backend }) => backend);
   // Refill the spares on the first start, or when a reload is needed anyway.
-  const spareTarget = hasNewBackend || previous.backends.length === 0 ? SPARE_BACKENDS : 0;
+  const spareTarget = hasNewBackend || previousPool.backends.length === 0 ? SPARE_BACKENDS : 0;
   while (spares.length < spareTarget) {
     spares.push(newBackend(next, spareSignature, DEFAULT_SERVER_SLOTS));
     next += 1;
   }
   // Unneeded settings are dropped only when a reload is needed anyway, because a reload affects clients with open
   // connections.
-  const isReloading = hasNewBackend || previous.backends.length === 0;
-  const kept = isReloading ? settings : mergeSettings(previous.frame, settings);
-  return { next, backends: [...assigned, ...spares], frame: kept };
+  const isReloading = hasNewBackend || previousPool.backends.length === 0;
+  const nextSettings = isReloading ? settings : mergeSettings(previousPool.frame, settings);
+  return { next, backends: [...assignedBackends, ...spares], frame: nextSettings };
 }
 
 function mergeSettings(a: GlobalSettings, b: GlobalSettings): GlobalSettings {

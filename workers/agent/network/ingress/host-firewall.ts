@@ -7,7 +7,8 @@ import type { HostCommand } from "../run-command.ts";
 const UFW_COMMENT = "davit-ingress";
 const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];
 /**
- * These rich rules are too specific to match a user's rule by accident, so removing them later removes only davit's.
+ * The rules for firewalld. They are too specific to equal a user's rule by accident, so removing them later affects
+ * only davit's rules.
  */
 const RICH_RULES = [80, 443].map((port) => `rule priority="32000" port port="${port}" protocol="tcp" accept`);
 
@@ -18,7 +19,7 @@ export async function openPorts(run: HostCommand): Promise<string | undefined> {
       const result = await run(argv);
       if (result.exitCode === 0) continue;
       const lastLine = (result.stderr.trim() || result.stdout.trim()).split("\n").at(-1);
-      return `${name} may keep callers from ports 80 and 443 (${lastLine}): run ${argv.map(shellQuote).join(" ")} on the host`;
+      return `${name} may block clients on ports 80 and 443 (${lastLine}): run ${argv.map(shellQuote).join(" ")} on the host`;
     }
   }
   return undefined;

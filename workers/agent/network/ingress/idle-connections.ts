@@ -1,5 +1,5 @@
-// Closes the proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task waits
-// for its open connections before it stops, so they would delay it.
+// Closes the proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task stops
+// only when it has no open connections, so idle connections would delay its shutdown.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
@@ -9,8 +9,8 @@ import type { RunningProxy } from "./running-proxy.ts";
 
 const INITIAL_DELAY_MS = 100;
 /**
- * The delay doubles after each check, up to this limit. A request that outlasts the first checks is likely to be a long
- * one.
+ * Maximum delay between checks. The delay doubles each time, because a request that outlasts the first checks probably
+ * takes long.
  */
 const MAX_DELAY_MS = 2_000;
 

@@ -35,7 +35,10 @@ import { RejectedConfig } from "./rejected-config.ts";
 import { type AvailableCertificate, RunningProxy, type ServableConfig, type SyncTarget } from "./running-proxy.ts";
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
 
-/** A reload affects clients with open connections, so changes within this interval share one reload. */
+/**
+ * Minimum time between reloads. A reload affects clients with open connections, so changes within this interval share
+ * one reload.
+ */
 export const MIN_RELOAD_INTERVAL_MS = 60_000;
 /** How often the ports are opened again in the host's firewall. */
 const OPEN_PORTS_INTERVAL_MS = 600_000;
@@ -68,7 +71,7 @@ export type IngressContext = {
 
 export class IngressController implements NetworkController {
   readonly name = "ingress";
-  readonly isForCallers = true;
+  readonly isExternalOnly = true;
   readonly #context: IngressContext;
   readonly #proxy: RunningProxy;
   readonly #rejectedConfig: RejectedConfig;
@@ -109,20 +112,20 @@ export class IngressController implements NetworkController {
     return this.#queue.run(() => this.#apply(view));
   }
 
-  /** Returns those of the given services that have open requests or had requests since the previous call. */
-  async called(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
+  /** Filters the given services down to those with open requests, or with new requests since the previous call. */
+  async activeServices(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const [view, pool] = [this.#view, this.#pool];
     const serviceIds = new Set(services.map(({ serviceId }) => serviceId));
     if (view?.ingress.some(({ serviceId }) => serviceIds.has(serviceId)) !== true || pool === undefined) return [];
     const workers = await this.#proxy.workers();
     if (workers === undefined) return [];
     const samples = await this.#proxy.samples(workers);
-    const previous = this.#previousSamples;
+    const previousSamples = this.#previousSamples;
     this.#previousSamples = samples;
-    const busy = [...samples].filter(
-      ([key, { open, counts }]) => open > 0 || counts.requests > (previous.get(key)?.counts.requests ?? 0),
+    const busySamples = [...samples].filter(
+      ([key, { open, counts }]) => open > 0 || counts.requests > (previousSamples.get(key)?.counts.requests ?? 0),
     );
-    const backends = new Set(busy.map(([key]) => key.slice(key.indexOf("/") + 1)));
+    const backends = new Set(busySamples.map(([key]) => key.slice(key.indexOf("/") + 1)));
     const routes = new Set(pool.backends.flatMap(({ name, route }) => (backends.has(name) ? (route ?? []) : [])));
     const activeRoutes = proxyConfig(view).routes.filter(
       ({ key, serviceId }) => routes.has(key) && serviceIds.has(serviceId),
@@ -134,7 +137,7 @@ export class IngressController implements NetworkController {
    * Returns current traffic statistics for each service with routes. If the proxy does not respond, they are as of the
    * last sample.
    */
-  async figures(): Promise<NodeTrafficStats> {
+  async trafficStats(): Promise<NodeTrafficStats> {
     await this.#queueSample();
     const { stats } = this.#counters;
     await this.#counters.save().catch((error: unknown) => this.#logSampleError(error));
@@ -147,7 +150,7 @@ export class IngressController implements NetworkController {
     await this.#queue.run(() => this.#stop());
   }
 
-  /** Samples run one at a time, because each adds the difference to the previous one. */
+  /** Queues a sample. Samples run one at a time, because each is compared with the previous sample. */
   #queueSample(): Promise<void> {
     this.#pendingSample = this.#pendingSample.then(() => this.#sample());
     return this.#pendingSample;
@@ -181,27 +184,32 @@ export class IngressController implements NetworkController {
 
   /**
    * Applies a view and records any failure as a problem. Rejects only if a running proxy may still send requests to a
-   * removed server, because task shutdown waits only for that.
+   * removed server, because that is the only failure that must delay a task's shutdown.
    */
   async #apply(view: NetworkView): Promise<void> {
-    const all = proxyConfig(view);
+    const fullConfig = proxyConfig(view);
     this.#problems = [];
     try {
-      if (all.routes.length === 0 && all.challenges.length === 0) return await this.#stop();
+      if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
-      await this.#serve(all);
+      await this.#serve(fullConfig);
       await this.#openPorts();
       this.#servedView = view;
       this.#idleConnections.scheduleClose();
     } catch (error) {
       this.#addProblem(reasonOf(error));
       const workers = await this.#proxy.workers();
-      const inUse = all.routes.flatMap(({ servers }) => servers.map(({ address, port }) => `${address}:${port}`));
+      const inUse = fullConfig.routes.flatMap(({ servers }) =>
+        servers.map(({ address, port }) => `${address}:${port}`),
+      );
       if (workers !== undefined) await this.#proxy.disableAllExcept(workers, new Set(inUse));
     }
   }
 
-  /** Repeated periodically, because a firewall may have been enabled since the last time. */
+  /**
+   * Opens the ports in the host's firewall. This is repeated periodically, because a firewall may have been enabled
+   * meanwhile.
+   */
   async #openPorts(): Promise<void> {
     const nowMs = this.#context.clock.bootMs();
     if (nowMs >= this.#openedAtMs + OPEN_PORTS_INTERVAL_MS) {
@@ -211,10 +219,10 @@ export class IngressController implements NetworkController {
     if (this.#firewallProblem !== undefined) this.#addProblem(this.#firewallProblem);
   }
 
-  async #serve(all: ProxyConfig): Promise<void> {
-    const target = await this.#writeFiles(all).catch(async (error: unknown) => {
+  async #serve(fullConfig: ProxyConfig): Promise<void> {
+    const target = await this.#writeFiles(fullConfig).catch(async (error: unknown) => {
       this.#addProblem(reasonOf(error));
-      return await this.#targetWithoutFiles(all);
+      return await this.#targetWithoutFiles(fullConfig);
     });
     const workers = await this.#proxy.workers();
     if (workers === undefined) return target.certificateFiles === undefined ? undefined : await this.#start();
@@ -225,11 +233,11 @@ export class IngressController implements NetworkController {
   }
 
   /**
-   * Plans what can still be applied to a running proxy when its files cannot be written or validated, for example
-   * because the disk is full.
+   * Plans the changes that a running proxy can still get without new files. Used when the files cannot be written or
+   * validated, for example because the disk is full. The pool's `frame` holds the global settings.
    */
-  async #targetWithoutFiles(all: ProxyConfig): Promise<SyncTarget> {
-    const config = this.#rejectedConfig.withoutRejected({ ...all, certificates: [] });
+  async #targetWithoutFiles(fullConfig: ProxyConfig): Promise<SyncTarget> {
+    const config = this.#rejectedConfig.withoutRejected({ ...fullConfig, certificates: [] });
     const pool = await this.#planPool(config);
     return {
       config,
@@ -239,14 +247,15 @@ export class IngressController implements NetworkController {
   }
 
   /**
-   * Writes all files, the configuration last. A route or certificate that HAProxy rejects is left out until it changes.
+   * Writes all files, the configuration last. If HAProxy rejects a route or certificate, it is left out until it
+   * changes.
    */
-  async #writeFiles(all: ProxyConfig): Promise<Required<SyncTarget>> {
+  async #writeFiles(fullConfig: ProxyConfig): Promise<Required<SyncTarget>> {
     const { paths, files, hash } = this.#context;
     for (;;) {
       const config = this.#rejectedConfig.withoutRejected({
-        ...all,
-        certificates: await this.#availableCertificates(all.certificates),
+        ...fullConfig,
+        certificates: await this.#availableCertificates(fullConfig.certificates),
       });
       const pool = await this.#planPool(config);
       const certificateFiles = await this.#writeCertificates(config.certificates);
@@ -271,7 +280,7 @@ export class IngressController implements NetworkController {
 
   async #planPool(config: ServableConfig): Promise<BackendPool> {
     const { hash } = this.#context;
-    const demands = config.routes.map((route) => ({
+    const requests = config.routes.map((route) => ({
       key: route.key,
       input: backendInput(route),
       servers: route.servers.length,
@@ -279,7 +288,7 @@ export class IngressController implements NetworkController {
     const signatureOf = (input: typeof DEFAULT_BACKEND_INPUT): string => backendSignature(input, hash);
     return planBackendPool(
       await this.#loadPool(),
-      demands,
+      requests,
       signatureOf(DEFAULT_BACKEND_INPUT),
       signatureOf,
       globalSettingsFor(config.routes),
@@ -341,10 +350,10 @@ export class IngressController implements NetworkController {
    * requests to deregistered tasks.
    */
   async #start(): Promise<void> {
-    const owner = this.#context.portOwners();
+    const ownerOf = this.#context.portOwners();
     const conflicts = PORTS.flatMap((port) => {
-      const holder = owner(port);
-      return holder === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${holder}`];
+      const processName = ownerOf(port);
+      return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
     });
     if (conflicts.length > 0) {
       return this.#addProblem(
@@ -372,18 +381,18 @@ export class IngressController implements NetworkController {
     this.#pool = undefined;
   }
 
-  async #reloadWhenDue(target: SyncTarget, waiting: readonly string[]): Promise<void> {
+  async #reloadWhenDue(target: SyncTarget, pendingRoutes: readonly string[]): Promise<void> {
     const { clock } = this.#context;
     const delayMs = this.#reloadedAtMs === undefined ? 0 : this.#reloadedAtMs + MIN_RELOAD_INTERVAL_MS - clock.bootMs();
     if (delayMs <= 0) return await this.#reload(target);
     const routesNeedingReload = target.config.routes.filter(
-      ({ key, spec }) => waiting.includes(key) && needsReload(spec),
+      ({ key, spec }) => pendingRoutes.includes(key) && needsReload(spec),
     );
-    const names = (routesNeedingReload.length > 0 ? routesNeedingReload.map(({ key }) => key) : waiting)
+    const names = (routesNeedingReload.length > 0 ? routesNeedingReload.map(({ key }) => key) : pendingRoutes)
       .slice(0, 5)
       .join(", ");
     const prefix = names === "" ? "" : `${names}: `;
-    this.#addProblem(`${prefix}changes come with the next reload of the ingress, within a minute`);
+    this.#addProblem(`${prefix}changes take effect with the next reload of the ingress, within a minute`);
     this.#reloadTimer?.cancel();
     this.#reloadTimer = clock.after(delayMs, () => {
       const view = this.#view;
@@ -396,19 +405,19 @@ export class IngressController implements NetworkController {
 
   async #reload(target: SyncTarget): Promise<void> {
     const { unit, clock, log } = this.#context;
-    const previous = (await this.#proxy.workers())?.current;
+    const previousWorker = (await this.#proxy.workers())?.currentPid;
     this.#reloadedAtMs = clock.bootMs();
-    log.info("the ingress proxy reloads", { routes: target.config.routes.length });
+    log.info("reloading the ingress proxy", { routes: target.config.routes.length });
     await unit.reload();
     const deadlineMs = clock.bootMs() + RELOAD_TIMEOUT_MS;
     for (;;) {
       const workers = await this.#proxy.workers();
-      if (workers?.current !== undefined && workers.current !== previous) {
+      if (workers?.currentPid !== undefined && workers.currentPid !== previousWorker) {
         for (const problem of (await this.#proxy.sync(workers, target)).errors) this.#addProblem(problem);
         return;
       }
       if (clock.bootMs() > deadlineMs) {
-        this.#addAndLogProblem("the ingress proxy did not reload in time: the settings of before are in force");
+        this.#addAndLogProblem("the ingress proxy did not reload in time: the previous settings still apply");
         return;
       }
       await clock.sleep(RELOAD_POLL_MS);
@@ -416,12 +425,12 @@ export class IngressController implements NetworkController {
   }
 
   /** Records a problem, without duplicates, until the next apply. */
-  #addProblem(trouble: string): void {
-    if (!this.#problems.includes(trouble)) this.#problems = [...this.#problems, trouble];
+  #addProblem(problem: string): void {
+    if (!this.#problems.includes(problem)) this.#problems = [...this.#problems, problem];
   }
 
-  #addAndLogProblem(trouble: string): void {
-    this.#addProblem(trouble);
-    this.#context.log.error("ingress", { reason: trouble });
+  #addAndLogProblem(problem: string): void {
+    this.#addProblem(problem);
+    this.#context.log.error("ingress", { reason: problem });
   }
 }

@@ -26,17 +26,17 @@ const MAINTENANCE_FLAGS = 0x01 | 0x02 | 0x20;
 
 export type Workers = {
   /** The pid of the worker that accepts new connections. */
-  readonly current: string | undefined;
+  readonly currentPid: string | undefined;
   /** The pids of workers from before a reload, which finish their open connections. */
-  readonly old: readonly string[];
+  readonly oldPids: readonly string[];
 };
 
 /** Parses the output of `show proc`. */
 export function parseWorkers(text: string): Workers {
-  const [current = "", old = ""] = text.split("# old workers");
+  const [currentSection = "", oldSection = ""] = text.split("# old workers");
   const pids = (part: string): readonly string[] =>
     [...part.matchAll(/^(\d+)\s+worker\s/gm)].map(([, pid]) => pid ?? "");
-  return { current: pids(current)[0], old: pids(old) };
+  return { currentPid: pids(currentSection)[0], oldPids: pids(oldSection) };
 }
 
 /** Parses the output of `show servers state`. */
@@ -72,7 +72,10 @@ export function parseServers(text: string): RunningServers {
   return servers;
 }
 
-/** A worker's connections to one server: `used` ones carry a request, and `idle` ones are kept for reuse. */
+/**
+ * A worker's connections to one server. `used` counts those that carry a request, and `idle` those that are kept for
+ * reuse.
+ */
 export type Connections = { readonly used: number; readonly idle: number };
 
 /** Parses the output of `show servers conn`. Keys are backend and server, such as `b7/s1`. */
@@ -116,7 +119,10 @@ export function parseFingerprint(text: string): string | undefined {
   return /^SHA1 FingerPrint: ([0-9A-F]+)$/m.exec(text)?.[1];
 }
 
-/** A worker's counters for one backend since the worker started. */
+/**
+ * A worker's counters for one backend since the worker started. `open` is the number of open requests, and `tookMs`
+ * their average total time.
+ */
 export type BackendSample = Pick<TrafficStats, "open" | "firstByteMs" | "tookMs"> & {
   readonly counts: TrafficCounts;
 };
@@ -133,6 +139,10 @@ export function parseSamples(text: string): ReadonlyMap<string, BackendSample> {
   return new Map(lines.map((line) => sampleOf(line.split(","), columns)));
 }
 
+/**
+ * Parses one backend's line. `answers` counts responses by status class, `unreached` counts connection errors, and
+ * `broken` counts response errors.
+ */
 function sampleOf(fields: readonly string[], columns: ReadonlyMap<string, number>): readonly [string, BackendSample] {
   const text = (column: string): string => fields[columns.get(column) ?? -1] ?? "";
   // A column is empty if it does not apply, such as HTTP status counts for TCP backends.

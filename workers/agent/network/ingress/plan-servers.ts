@@ -1,5 +1,5 @@
-// Plans the HAProxy runtime commands that turn a worker's current servers into the desired ones. New servers are
-// enabled before old ones are disabled, and a disabled server finishes its open requests. Pure.
+// Plans the HAProxy runtime commands that turn a worker's current servers into the desired servers. New servers are
+// enabled before old servers are disabled, and a disabled server finishes its open requests. Pure.
 
 import { HTTPS_BACKEND } from "./render-config.ts";
 import type { Connections, RunningServers, ServerSlot } from "./parse-runtime.ts";
@@ -17,17 +17,20 @@ export type ServerCommands = {
  * Plans the commands for each backend. `desiredServersOf` returns a backend's servers, or none if it serves no route.
  */
 export function planServers(
-  running: RunningServers,
+  runningServers: RunningServers,
   desiredServersOf: (backend: string) => readonly ProxyServer[],
 ): readonly ServerCommands[] {
-  return [...running]
+  return [...runningServers]
     .filter(([backend]) => backend !== HTTPS_BACKEND)
     .map(([backend, slots]) => planBackend(backend, slots, desiredServersOf(backend)));
 }
 
 /** Returns the commands that disable all servers, in any backend, except those in `serversToKeep` ("address:port"). */
-export function planDeregistration(running: RunningServers, serversToKeep: ReadonlySet<string>): readonly string[] {
-  return [...running]
+export function planDeregistration(
+  runningServers: RunningServers,
+  serversToKeep: ReadonlySet<string>,
+): readonly string[] {
+  return [...runningServers]
     .filter(([backend]) => backend !== HTTPS_BACKEND)
     .flatMap(([backend, slots]) =>
       slots
@@ -38,15 +41,15 @@ export function planDeregistration(running: RunningServers, serversToKeep: Reado
 
 /**
  * Plans commands that close the idle connections of disabled servers. Maintenance mode closes only the connections that
- * are idle when it starts. One that becomes idle later stays for up to 30 seconds, and the task would wait for it.
- * Changing the server's port closes all idle connections, and the port is unused while the server is disabled.
+ * are idle when it starts. If a connection becomes idle later, it stays open for up to 30 seconds and delays the task's
+ * shutdown. Changing the server's port closes all idle connections, and is harmless while the server is disabled.
  * `isDrained` is true if no disabled server has a connection left.
  */
 export function planIdleClose(
-  running: RunningServers,
+  runningServers: RunningServers,
   connections: ReadonlyMap<string, Connections>,
 ): { readonly commands: readonly string[]; readonly isDrained: boolean } {
-  const draining = [...running]
+  const draining = [...runningServers]
     .filter(([backend]) => backend !== HTTPS_BACKEND)
     .flatMap(([backend, slots]) =>
       slots
@@ -62,28 +65,36 @@ export function planIdleClose(
   return { commands, isDrained: draining.length === 0 };
 }
 
-function planBackend(backend: string, slots: readonly ServerSlot[], desired: readonly ProxyServer[]): ServerCommands {
-  const raised: string[] = [];
+function planBackend(
+  backend: string,
+  slots: readonly ServerSlot[],
+  desiredServers: readonly ProxyServer[],
+): ServerCommands {
+  const raiseWeightCommands: string[] = [];
   const enable: string[] = [];
-  const lowered: string[] = [];
-  const isDesired = (slot: ServerSlot): boolean => desired.some((server) => holdsServer(slot, server));
+  const lowerWeightCommands: string[] = [];
+  const isDesired = (slot: ServerSlot): boolean => desiredServers.some((server) => holdsServer(slot, server));
   const disable = slots
     .filter((slot) => !slot.isDisabled && !isDesired(slot))
     .map((slot) => `set server ${backend}/${slot.name} state maint`);
-  const free = slots.filter((slot) => slot.isDisabled && !isDesired(slot)).toSorted(byLongestUnused);
-  for (const server of desired) {
-    const existing = slots.find((slot) => holdsServer(slot, server));
-    const slot = existing ?? free.shift();
-    // Without a free slot, the other servers take its requests until the pending reload adds slots.
+  const freeSlots = slots.filter((slot) => slot.isDisabled && !isDesired(slot)).toSorted(byLongestUnused);
+  for (const server of desiredServers) {
+    const existingSlot = slots.find((slot) => holdsServer(slot, server));
+    const slot = existingSlot ?? freeSlots.shift();
+    // No slot is free. The other servers take this server's share until the pending reload adds slots.
     if (slot === undefined) continue;
     const name = `${backend}/${slot.name}`;
-    if (existing === undefined) enable.push(`set server ${name} addr ${server.address} port ${server.port}`);
+    if (existingSlot === undefined) enable.push(`set server ${name} addr ${server.address} port ${server.port}`);
     // Weights are relative. They are raised before new servers are enabled, and lowered after old servers are disabled.
-    const weightCommands = slot.isDisabled ? enable : slot.weight < server.weight ? raised : lowered;
+    const weightCommands = slot.isDisabled
+      ? enable
+      : slot.weight < server.weight
+        ? raiseWeightCommands
+        : lowerWeightCommands;
     if (slot.weight !== server.weight) weightCommands.push(`set server ${name} weight ${server.weight}`);
     if (slot.isDisabled) enable.push(`set server ${name} state ready`);
   }
-  return { backend, enable: [...raised, ...enable], disable: [...disable, ...lowered] };
+  return { backend, enable: [...raiseWeightCommands, ...enable], disable: [...disable, ...lowerWeightCommands] };
 }
 
 function holdsServer(slot: ServerSlot, server: ProxyServer): boolean {

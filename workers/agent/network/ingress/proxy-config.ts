@@ -42,7 +42,7 @@ export type ProxyCertificate = {
 };
 
 export type ProxyConfig = {
-  /** Sorted by key. If two services claim the same key, the one with the lower id gets it. */
+  /** Sorted by key. If two services claim the same key, the service with the lower ID wins. */
   readonly routes: readonly ProxyRoute[];
   readonly certificates: readonly ProxyCertificate[];
   readonly challenges: ChallengeRoutes["answers"];

@@ -4,7 +4,7 @@
 import { createConnection } from "node:net";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 
-/** A proxy that does not respond within this time is hung or reloading. */
+/** Timeout for a response. A proxy that takes longer is hung or reloading. */
 const RESPONSE_TIMEOUT_MS = 5_000;
 
 /** Addresses HAProxy's master process instead of a worker. */
@@ -29,7 +29,7 @@ function send(path: string, command: string): Promise<string> {
     const chunks: Buffer[] = [];
     const fail = (reason: string, cause?: unknown): void => {
       socket.destroy();
-      reject(new DavitError("unavailable", `cannot ask the ingress proxy: ${reason}`, { cause }));
+      reject(new DavitError("unavailable", `cannot query the ingress proxy: ${reason}`, { cause }));
     };
     socket.setTimeout(RESPONSE_TIMEOUT_MS, () => fail(`no answer within ${RESPONSE_TIMEOUT_MS / 1_000} s`));
     socket.on("error", (error) => fail(error.message, error));

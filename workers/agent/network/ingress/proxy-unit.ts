@@ -11,7 +11,7 @@ import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
 export const INGRESS_UNIT = "davit-ingress.service";
 export const UNIT_DIRECTORY = "/etc/systemd/system";
 const HAPROXY_PATH = "/usr/sbin/haproxy";
-/** Starting can be slow, because the proxy reads every certificate. */
+/** Timeout for starting the proxy. That can be slow, because it reads every certificate. */
 const START_TIMEOUT_MS = 60_000;
 
 /** Returns the command that validates a configuration file. It omits -q, which would hide the errors. */
@@ -103,7 +103,7 @@ export class ProxyUnit {
     await closePorts(this.#run);
     await this.#unitFiles.remove(INGRESS_UNIT);
     await rm(`${UNIT_DIRECTORY}/multi-user.target.wants/${INGRESS_UNIT}`, { force: true });
-    await mustRun(this.#run, "forget the ingress proxy", ["systemctl", "daemon-reload"]);
+    await mustRun(this.#run, "remove the unit of the ingress proxy", ["systemctl", "daemon-reload"]);
   }
 
   /** Validates a configuration file. Returns HAProxy's error output, or undefined if the file is valid. */

@@ -21,9 +21,9 @@ export type RejectedConfigContext = {
 export class RejectedConfig {
   readonly #context: RejectedConfigContext;
   /** The error message for each rejected route or certificate, by identity (name and content hash). */
-  readonly #rejected = new Map<string, string>();
+  readonly #rejectionMessages = new Map<string, string>();
   /** The identities in the last configuration that HAProxy accepted. */
-  #accepted: ReadonlySet<string> = new Set();
+  #acceptedIdentities: ReadonlySet<string> = new Set();
   #validatedDigest = "";
 
   constructor(context: RejectedConfigContext) {
@@ -32,12 +32,12 @@ export class RejectedConfig {
 
   /** One message for each item that is left out, with the reason. */
   get messages(): readonly string[] {
-    return [...this.#rejected.values()];
+    return [...this.#rejectionMessages.values()];
   }
 
   clear(): void {
-    this.#rejected.clear();
-    this.#accepted = new Set();
+    this.#rejectionMessages.clear();
+    this.#acceptedIdentities = new Set();
     this.#validatedDigest = "";
   }
 
@@ -54,7 +54,7 @@ export class RejectedConfig {
     await files.remove(`${CONFIG_FILE}.next`);
     if (output === undefined) {
       this.#validatedDigest = digest;
-      this.#accepted = new Set(this.#identities(target.config).keys());
+      this.#acceptedIdentities = new Set(this.#identities(target.config).keys());
       return true;
     }
     this.#reject(output, text, target);
@@ -66,14 +66,15 @@ export class RejectedConfig {
    * item is tried again.
    */
   withoutRejected(config: ServableConfig): ServableConfig {
-    const present = new Set<string>();
+    const currentIdentities = new Set<string>();
     const isUsable = (identity: string): boolean => {
-      present.add(identity);
-      return !this.#rejected.has(identity);
+      currentIdentities.add(identity);
+      return !this.#rejectionMessages.has(identity);
     };
     const routes = config.routes.filter(({ key }) => isUsable(this.#identity(config, key, false)));
     const certificates = config.certificates.filter(({ name }) => isUsable(this.#identity(config, name, true)));
-    for (const identity of this.#rejected.keys()) if (!present.has(identity)) this.#rejected.delete(identity);
+    for (const identity of this.#rejectionMessages.keys())
+      if (!currentIdentities.has(identity)) this.#rejectionMessages.delete(identity);
     return { ...config, routes, certificates };
   }
 
@@ -92,8 +93,8 @@ export class RejectedConfig {
       : pool.backends.find(({ name }) => name === source?.name)?.route;
     if (source === undefined || subject === undefined) return this.#rejectNewItems(config, output);
     const message = `${isCertificate ? "certificate" : "route"} ${subject} is left out: the proxy says: ${source.reason}`;
-    this.#context.log.error("the ingress proxy refuses a part of its settings", { fault: message });
-    this.#rejected.set(this.#identity(config, subject, isCertificate), message);
+    this.#context.log.error("the ingress proxy rejected a route or certificate", { reason: message });
+    this.#rejectionMessages.set(this.#identity(config, subject, isCertificate), message);
   }
 
   /**
@@ -101,12 +102,12 @@ export class RejectedConfig {
    * Throws if there are none.
    */
   #rejectNewItems(config: ServableConfig, output: string): void {
-    const newItems = [...this.#identities(config)].filter(([identity]) => !this.#accepted.has(identity));
-    if (newItems.length === 0 || this.#accepted.size === 0)
+    const newItems = [...this.#identities(config)].filter(([identity]) => !this.#acceptedIdentities.has(identity));
+    if (newItems.length === 0 || this.#acceptedIdentities.size === 0)
       throw new DavitError("internal", `cannot check the ingress proxy's settings: ${output.slice(0, 500)}`);
     for (const [identity, subject] of newItems)
-      this.#rejected.set(identity, `${subject} is left out: the proxy says: ${output.slice(0, 300)}`);
-    this.#context.log.error("the ingress proxy refuses what came last", { said: output.slice(0, 500) });
+      this.#rejectionMessages.set(identity, `${subject} is left out: the proxy says: ${output.slice(0, 300)}`);
+    this.#context.log.error("the ingress proxy rejected the latest changes", { reason: output.slice(0, 500) });
   }
 
   /** Maps the identity of each route and certificate to its label in messages. */

@@ -1,5 +1,5 @@
-// Renders the HAProxy configuration of one backend from its route's options. A backend is identified by this text: a
-// route either finds a backend with the text it needs, or the proxy is reloaded with a new one. Pure.
+// Renders the HAProxy configuration of one backend from its route's options. The rendered text identifies the backend.
+// If no running backend has the text that a route needs, the proxy is reloaded with a new backend. Pure.
 
 import {
   DEFAULT_RESPONSE_TIMEOUT_MS,
@@ -30,9 +30,9 @@ const DEFAULT_MAINTENANCE_PAGE =
   "<!doctype html><title>Maintenance</title><p>This service is being worked on. Please come back in a while.</p>";
 
 /**
- * A server is marked down after ten failed checks in a row. A failed request only makes the next check run sooner:
- * under overload it says nothing about the server, and removing servers would make every request fail. Single checks
- * also fail under overload, because the accept queue is full. The agents remove dead tasks sooner than these checks do.
+ * HAProxy's health check options. A server is marked down after ten failed checks in a row, because single checks can
+ * fail under overload. A failed request only makes the next check run sooner. Under overload it says nothing about the
+ * server, and removing servers would make every request fail. The agents remove dead tasks sooner than these checks do.
  */
 const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
@@ -80,7 +80,7 @@ function renderTcpBody({ allow, deny, tunnelTimeoutMs }: IngressOptions): readon
   ];
 }
 
-/** HAProxy allows at most 64 words per line. */
+/** Maximum number of addresses per line. HAProxy allows at most 64 words per line. */
 const ADDRESSES_PER_LINE = 50;
 
 /**

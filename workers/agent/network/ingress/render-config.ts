@@ -29,20 +29,20 @@ export const CONFIG_FILE = "haproxy.cfg";
 export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
 
 /**
- * The backend that passes connections without a TCP route on to the HTTPS frontend. Its socket is always bound: an old
- * worker may still have a connection to pass on after a reload has removed the TLS passthrough frontend.
+ * The name of the backend that forwards connections to the HTTPS frontend if they match no TCP route. Its socket is
+ * always bound, because an old worker may still need it after a reload has removed the TLS passthrough frontend.
  */
 export const HTTPS_BACKEND = "davit-https";
 /**
- * A socket file with an owner, not an abstract socket. A client of this socket declares the source address (PROXY
- * protocol), so only the proxy may connect.
+ * Returns the address of the internal HTTPS socket. It is a file with an owner, not an abstract socket. Its clients
+ * declare the source address (PROXY protocol), so only the proxy may connect.
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
 /** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
 const INTERNAL_HOP_TIMEOUT = "24d";
 /**
- * An old worker and its connections are stopped only after this many reloads, which are at least a minute apart. There
- * is no time limit, because it would cut a long-lived database connection an hour after an unrelated change.
+ * The number of reloads after which an old worker and its connections are stopped. Reloads are at least a minute apart.
+ * There is no time limit, because it would cut a long-lived database connection an hour after an unrelated change.
  */
 const MAX_WORKER_RELOADS = 60;
 /**

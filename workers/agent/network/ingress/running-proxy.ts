@@ -23,7 +23,7 @@ import {
 } from "./parse-runtime.ts";
 import type { ProxyConfig, ProxyCertificate, ProxyRoute, ProxyServer } from "./proxy-config.ts";
 
-/** HAProxy reads a command and its payload into one 16 KiB buffer. */
+/** Maximum payload of one command. HAProxy reads a command and its payload into one 16 KiB buffer. */
 const MAX_PAYLOAD_BYTES = 12_000;
 /** Matches the lines that HAProxy prints for a successful command. */
 const SUCCESS_PATTERN =
@@ -71,11 +71,11 @@ export class RunningProxy {
       throw error;
     });
     const workers = output === undefined ? undefined : parseWorkers(output);
-    return workers?.current === undefined ? undefined : workers;
+    return workers?.currentPid === undefined ? undefined : workers;
   }
 
   /** Returns the traffic counters, keyed by worker and backend, such as `1234/b7`. */
-  async samples({ current, old }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
+  async samples({ currentPid: current, oldPids: old }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
     const allSamples = new Map<string, BackendSample>();
     for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
       const samples = parseSamples(await this.#socket.send(worker, "show stat -1 2 -1"));
@@ -88,8 +88,8 @@ export class RunningProxy {
    * Applies everything that needs no reload, in every worker. A rejected command is returned in `errors` and blocks
    * nothing else. Rejects if the proxy does not respond or fails to disable a removed server.
    */
-  async sync({ current, old }: Workers, target: SyncTarget): Promise<SyncResult> {
-    if (current === undefined) throw new DavitError("internal", "cannot ask the ingress proxy: it has no worker");
+  async sync({ currentPid: current, oldPids: old }: Workers, target: SyncTarget): Promise<SyncResult> {
+    if (current === undefined) throw new DavitError("internal", "cannot query the ingress proxy: it has no worker");
     const info = await this.#socket.send(current, "show info");
     const errors = await this.#syncCertificates(current, target);
     const pendingRoutes = await this.#syncCurrentWorker(current, target, errors);
@@ -98,20 +98,23 @@ export class RunningProxy {
   }
 
   /** The minimal update: disables all servers in all workers except those in `serversToKeep` ("address:port"). */
-  async disableAllExcept({ current, old }: Workers, serversToKeep: ReadonlySet<string>): Promise<void> {
+  async disableAllExcept(
+    { currentPid: current, oldPids: old }: Workers,
+    serversToKeep: ReadonlySet<string>,
+  ): Promise<void> {
     for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
-      const running = parseServers(await this.#socket.send(worker, "show servers state"));
-      await this.#runAllOrThrow(worker, planDeregistration(running, serversToKeep));
+      const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
+      await this.#runAllOrThrow(worker, planDeregistration(runningServers, serversToKeep));
     }
   }
 
-  /** Closes idle connections to disabled servers. Returns true once none of them has a connection. */
-  async closeIdleConnections({ current, old }: Workers): Promise<boolean> {
+  /** Closes idle connections to disabled servers. Returns true once no disabled server has a connection. */
+  async closeIdleConnections({ currentPid: current, oldPids: old }: Workers): Promise<boolean> {
     let areAllDrained = true;
     for (const worker of [...(current === undefined ? [] : [current]), ...old]) {
       const connections = parseConnections(await this.#socket.send(worker, "show servers conn"));
-      const running = parseServers(await this.#socket.send(worker, "show servers state"));
-      const { commands, isDrained } = planIdleClose(running, connections);
+      const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
+      const { commands, isDrained } = planIdleClose(runningServers, connections);
       await this.#runAllOrThrow(worker, commands);
       areAllDrained &&= isDrained;
     }
@@ -123,17 +126,17 @@ export class RunningProxy {
    * backend it lacks.
    */
   async #syncCurrentWorker(worker: string, { config, pool }: SyncTarget, errors: string[]): Promise<readonly string[]> {
-    const running = parseServers(await this.#socket.send(worker, "show servers state"));
-    const loaded = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`));
-    const backends = chooseBackends(config.routes, pool, running, loaded);
+    const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
+    const loadedMap = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`));
+    const backends = chooseBackends(config.routes, pool, runningServers, loadedMap);
     const { before, after } = orderCommands(
-      planServers(running, serversByBackend(config.routes, backends)),
-      loaded,
+      planServers(runningServers, serversByBackend(config.routes, backends)),
+      loadedMap,
       backends,
     );
     // No request may be routed to a backend while it is reassigned to another route.
-    const interimMap = withoutReassigned(loaded, backends);
-    if (interimMap.size < loaded.size) await this.#replaceMap(worker, ROUTES_MAP, loaded, interimMap);
+    const interimMap = withoutReassigned(loadedMap, backends);
+    if (interimMap.size < loadedMap.size) await this.#replaceMap(worker, ROUTES_MAP, loadedMap, interimMap);
     await this.#runAllOrThrow(worker, before);
     await this.#runCollectingErrors(worker, after.enable, errors);
     const targetMap = routesMap(config.routes, (key) => backends.get(key));
@@ -152,10 +155,10 @@ export class RunningProxy {
    * its old maps.
    */
   async #syncOldWorker(worker: string, { config }: SyncTarget, errors: string[]): Promise<void> {
-    const running = parseServers(await this.#socket.send(worker, "show servers state"));
-    const loaded = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`));
-    const backends = new Map([...loaded].map(([key, value]) => [key, backendOfMapValue(value)]));
-    const plans = planServers(running, serversByBackend(config.routes, backends));
+    const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
+    const loadedMap = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`));
+    const backends = new Map([...loadedMap].map(([key, value]) => [key, backendOfMapValue(value)]));
+    const plans = planServers(runningServers, serversByBackend(config.routes, backends));
     await this.#runCollectingErrors(
       worker,
       plans.flatMap(({ enable }) => enable),
@@ -167,8 +170,8 @@ export class RunningProxy {
     );
   }
 
-  async #replaceMap(worker: string, name: string, loaded: ProxyMap, target: ProxyMap): Promise<void> {
-    if (JSON.stringify([...loaded]) === JSON.stringify([...target])) return;
+  async #replaceMap(worker: string, name: string, loadedMap: ProxyMap, target: ProxyMap): Promise<void> {
+    if (JSON.stringify([...loadedMap]) === JSON.stringify([...target])) return;
     const file = this.#pathOf(name);
     const response = await this.#socket.send(worker, `prepare map ${file}`);
     const version = /New version created: (\d+)/.exec(response)?.[1];
@@ -186,16 +189,18 @@ export class RunningProxy {
     if (certificateFiles === undefined) return [];
     const errors: string[] = [];
     const list = this.#pathOf(CERTIFICATE_LIST);
-    const loaded = parseCertificateList(await this.#socket.send(worker, `show ssl crt-list ${list}`));
-    const kept = new Set<string>();
+    const loadedCertificates = parseCertificateList(await this.#socket.send(worker, `show ssl crt-list ${list}`));
+    const filesInUse = new Set<string>();
     for (const certificate of config.certificates) {
       const file = certificateFiles.get(certificate.name);
       if (file === undefined) continue;
-      kept.add(file);
-      await this.#collectError(errors, () => this.#syncCertificate(worker, certificate, file, loaded.has(file)));
+      filesInUse.add(file);
+      await this.#collectError(errors, () =>
+        this.#syncCertificate(worker, certificate, file, loadedCertificates.has(file)),
+      );
     }
-    for (const file of loaded.keys()) {
-      if (kept.has(file)) continue;
+    for (const file of loadedCertificates.keys()) {
+      if (filesInUse.has(file)) continue;
       await this.#collectError(errors, async () => {
         await this.#run(worker, `del ssl crt-list ${list} ${file}`);
         await this.#run(worker, `del ssl cert ${file}`);
@@ -255,24 +260,26 @@ export class RunningProxy {
 }
 
 /**
- * Chooses each route's backend: the one planned in the pool if the running proxy has it, otherwise the route's current
- * backend until the next reload. A route that was planned for such a retained backend also waits.
+ * Chooses each route's backend. A route gets its planned backend if the running proxy has it. Otherwise the route
+ * retains its current backend until the next reload. A retained backend is not given to any other route until then.
  */
 export function chooseBackends(
   routes: readonly Pick<ProxyRoute, "key">[],
   pool: BackendPool,
-  running: RunningServers,
-  loaded: ProxyMap,
+  runningServers: RunningServers,
+  loadedMap: ProxyMap,
 ): ReadonlyMap<string, string> {
-  const planned = new Map(pool.backends.map(({ route, name }) => [route, name]));
+  const plannedBackends = new Map(pool.backends.map(({ route, name }) => [route, name]));
   const plannedIfRunning = (key: string): string | undefined => {
-    const name = planned.get(key);
-    return name !== undefined && running.has(name) ? name : undefined;
+    const name = plannedBackends.get(key);
+    return name !== undefined && runningServers.has(name) ? name : undefined;
   };
   const retainedByRoute = new Map(
     routes.flatMap(({ key }) => {
-      const currentBackend = backendOfMapValue(loaded.get(key) ?? "");
-      return plannedIfRunning(key) === undefined && running.has(currentBackend) ? [[key, currentBackend] as const] : [];
+      const currentBackend = backendOfMapValue(loadedMap.get(key) ?? "");
+      return plannedIfRunning(key) === undefined && runningServers.has(currentBackend)
+        ? [[key, currentBackend] as const]
+        : [];
     }),
   );
   const retainedBackends = new Set(retainedByRoute.values());
@@ -302,11 +309,11 @@ function serversByBackend(
  */
 function orderCommands(
   plans: readonly ServerCommands[],
-  loaded: ProxyMap,
+  loadedMap: ProxyMap,
   backends: ReadonlyMap<string, string>,
 ): { readonly before: readonly string[]; readonly after: Omit<ServerCommands, "backend"> } {
   const reassigned = new Set(
-    [...backends].flatMap(([key, name]) => (backendOfMapValue(loaded.get(key) ?? "") === name ? [] : [name])),
+    [...backends].flatMap(([key, name]) => (backendOfMapValue(loadedMap.get(key) ?? "") === name ? [] : [name])),
   );
   const isReassigned = ({ backend }: ServerCommands): boolean => reassigned.has(backend);
   return {
@@ -319,11 +326,12 @@ function orderCommands(
 }
 
 /** Removes the map entries whose backend is being reassigned to another route. */
-function withoutReassigned(loaded: ProxyMap, backends: ReadonlyMap<string, string>): ProxyMap {
-  const assigned = new Set(backends.values());
+function withoutReassigned(loadedMap: ProxyMap, backends: ReadonlyMap<string, string>): ProxyMap {
+  const assignedBackends = new Set(backends.values());
   return new Map(
-    [...loaded].filter(
-      ([key, value]) => backends.get(key) === backendOfMapValue(value) || !assigned.has(backendOfMapValue(value)),
+    [...loadedMap].filter(
+      ([key, value]) =>
+        backends.get(key) === backendOfMapValue(value) || !assignedBackends.has(backendOfMapValue(value)),
     ),
   );
 }
@@ -342,7 +350,7 @@ function* chunksOf(lines: readonly string[]): Generator<readonly string[]> {
   if (chunk.length > 0) yield chunk;
 }
 
-/** A blank line would end the payload of a command. */
+/** Removes blank lines, because a blank line would end the payload of a command. */
 function withoutBlankLines(pem: string): string {
   return pem
     .split(/\r?\n/)
@@ -363,5 +371,8 @@ function isNotRunning(error: unknown): boolean {
 
 function commandError(command: string, response: string): DavitError {
   const [first = ""] = command.split("\n");
-  return new DavitError("internal", `drive the ingress proxy: '${first}': ${response.trim().slice(0, 300)}`);
+  return new DavitError(
+    "internal",
+    `the ingress proxy rejected a command: '${first}': ${response.trim().slice(0, 300)}`,
+  );
 }

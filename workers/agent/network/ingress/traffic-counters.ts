@@ -16,9 +16,7 @@ import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./parse-runtime.ts";
 
 export const TRAFFIC_STATS_FILE = "ingress-figures.json";
-/**
- * The file may be this much out of date. Nothing is lost while the workers run, because their counters keep growing.
- */
+/** Time between saves. Nothing is lost while the workers run, because their counters keep growing. */
 const SAVE_INTERVAL_MS = 60_000;
 
 type CounterState = {
@@ -53,23 +51,23 @@ export class TrafficCounters {
     serviceOf: (backend: string) => string | undefined,
     services: ReadonlySet<string>,
   ): Promise<void> {
-    const previous = await this.#load();
-    const sums: Record<string, TrafficCounts> = {};
-    for (const id of services) sums[id] = previous.sums[id] ?? NO_TRAFFIC;
-    const seen: Record<string, TrafficCounts> = {};
+    const previousState = await this.#load();
+    const totals: Record<string, TrafficCounts> = {};
+    for (const id of services) totals[id] = previousState.sums[id] ?? NO_TRAFFIC;
+    const lastCounts: Record<string, TrafficCounts> = {};
     const currentByService = new Map<string, TrafficStats[]>();
     for (const [key, sample] of samples) {
       const { counts, open, firstByteMs, tookMs } = sample;
       if (hasNoTraffic(counts)) continue;
-      seen[key] = counts;
+      lastCounts[key] = counts;
       const id = serviceOf(key.slice(key.indexOf("/") + 1));
-      const sum = id === undefined ? undefined : sums[id];
+      const sum = id === undefined ? undefined : totals[id];
       if (id === undefined || sum === undefined) continue;
-      sums[id] = addCounts(sum, countsSince(counts, previous.seen[key] ?? NO_TRAFFIC));
+      totals[id] = addCounts(sum, countsSince(counts, previousState.seen[key] ?? NO_TRAFFIC));
       currentByService.set(id, [...(currentByService.get(id) ?? []), { ...counts, open, firstByteMs, tookMs }]);
     }
-    const hasCounterDisappeared = Object.keys(previous.seen).some((key) => seen[key] === undefined);
-    this.#state = { seen, sums };
+    const hasCounterDisappeared = Object.keys(previousState.seen).some((key) => lastCounts[key] === undefined);
+    this.#state = { seen: lastCounts, sums: totals };
     this.#currentByService = currentByService;
     if (hasCounterDisappeared || this.#context.bootMs() - this.#savedAtMs >= SAVE_INTERVAL_MS) await this.save();
   }
@@ -81,7 +79,7 @@ export class TrafficCounters {
     this.#savedAtMs = this.#context.bootMs();
   }
 
-  /** The statistics as of the last sample. */
+  /** The statistics (`figures`) of each service as of the last sample. */
   get stats(): NodeTrafficStats {
     return Object.entries(this.#state?.sums ?? {}).map(([serviceId, counts]) => {
       const { open, firstByteMs, tookMs } = sumTrafficStats(this.#currentByService.get(serviceId) ?? []);

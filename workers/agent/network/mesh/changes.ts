@@ -1,6 +1,6 @@
-// Computes the `ip -batch` and `bridge -batch` commands that turn the kernel's mesh state into the planned one. The
-// lists are empty if nothing differs. From an empty state they create everything, which the mesh's systemd unit uses to
-// start without the agent. Pure.
+// Computes the `ip -batch` and `bridge -batch` commands that turn the kernel's mesh state into the planned state. The
+// lists are empty if nothing differs. For an empty state, the commands create the whole mesh; the mesh's systemd unit
+// uses those to start without the agent. Pure.
 
 import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_ID, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
 import type { MeshPlan } from "./plan-mesh.ts";
@@ -18,20 +18,22 @@ export function planMeshCommands(plan: MeshPlan, state: MeshState): MeshCommands
   const ip = [
     ...tunnelChanges(plan, state.tunnel),
     ...wireguardLinkChanges(plan, state.mesh),
-    ...obsolete(plan.addresses, state.addresses).map((text) => `addr del ${addressArguments(text)}`),
-    ...missing(plan.addresses, state.addresses).map((text) => `addr replace ${addressArguments(text)}`),
-    ...obsolete(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
-    ...missing(plan.neighbours, neighbours).map((text) => `neigh replace ${text} dev ${TUNNEL_LINK} nud permanent`),
-    ...missing(plan.routes, state.routes).map((text) => `route replace ${routeArguments(text)}`),
-    ...obsolete(routesToKeep(plan.routes, state.routes), state.routes).map(
+    ...obsoleteEntries(plan.addresses, state.addresses).map((text) => `addr del ${addressArguments(text)}`),
+    ...missingEntries(plan.addresses, state.addresses).map((text) => `addr replace ${addressArguments(text)}`),
+    ...obsoleteEntries(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
+    ...missingEntries(plan.neighbours, neighbours).map(
+      (text) => `neigh replace ${text} dev ${TUNNEL_LINK} nud permanent`,
+    ),
+    ...missingEntries(plan.routes, state.routes).map((text) => `route replace ${routeArguments(text)}`),
+    ...obsoleteEntries(routesToKeep(plan.routes, state.routes), state.routes).map(
       (text) => `route del ${routeArguments(text)}`,
     ),
-    ...missing(plan.rules, state.rules).map((text) => `rule add ${text}`),
-    ...obsolete(plan.rules, state.rules).map((text) => `rule del ${text}`),
+    ...missingEntries(plan.rules, state.rules).map((text) => `rule add ${text}`),
+    ...obsoleteEntries(plan.rules, state.rules).map((text) => `rule del ${text}`),
   ];
   const bridge = [
-    ...obsolete(plan.forwarding, state.forwarding).map((text) => `fdb del ${text} dev ${TUNNEL_LINK} self`),
-    ...missing(plan.forwarding, state.forwarding).map(
+    ...obsoleteEntries(plan.forwarding, state.forwarding).map((text) => `fdb del ${text} dev ${TUNNEL_LINK} self`),
+    ...missingEntries(plan.forwarding, state.forwarding).map(
       (text) => `fdb replace ${text} dev ${TUNNEL_LINK} self permanent`,
     ),
   ];
@@ -53,13 +55,13 @@ function isMeshRule(rule: string): boolean {
   return preference >= FIRST_RULE && preference <= LAST_RULE;
 }
 
-function missing(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
+function missingEntries(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
   return planned.filter((text) => !existing.has(text));
 }
 
-function obsolete(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
-  const kept = new Set(planned);
-  return [...existing].filter((text) => !kept.has(text));
+function obsoleteEntries(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
+  const plannedSet = new Set(planned);
+  return [...existing].filter((text) => !plannedSet.has(text));
 }
 
 /**

@@ -39,10 +39,13 @@ export type MeshControllerDeps = {
 type MeshView = Pick<NetworkView, "mesh" | "node">;
 
 const UNIT_TIMEOUT_MS = 30_000;
-/** wireguard-go creates its interface some milliseconds after systemd reports the unit as running. */
+/**
+ * How often to poll for the interface. wireguard-go creates it some milliseconds after systemd reports the unit as
+ * running.
+ */
 const LINK_POLL_ATTEMPTS = 100;
 const LINK_POLL_MS = 50;
-const ACTION = "make the mesh";
+const ACTION = "set up the mesh";
 
 export class MeshController implements NetworkController {
   readonly name = "mesh";
@@ -52,7 +55,7 @@ export class MeshController implements NetworkController {
   /** The nftables rules that this agent process loaded last. */
   #appliedRules: string | undefined;
   /** The view that was applied last, and when. */
-  #applied: (MeshView & { readonly appliedAtMs: number }) | undefined;
+  #lastApplied: (MeshView & { readonly appliedAtMs: number }) | undefined;
 
   constructor(deps: MeshControllerDeps) {
     this.#deps = deps;
@@ -61,12 +64,12 @@ export class MeshController implements NetworkController {
 
   async apply({ mesh, node }: MeshView): Promise<void> {
     const { clock, recheckIntervalMs } = this.#deps;
-    const last = this.#applied;
-    const isRecent = last !== undefined && clock.bootMs() - last.appliedAtMs < recheckIntervalMs;
-    if (isRecent && deepEqual(last.mesh, mesh) && deepEqual(last.node, node)) return;
-    this.#applied = undefined;
+    const lastApplied = this.#lastApplied;
+    const isRecent = lastApplied !== undefined && clock.bootMs() - lastApplied.appliedAtMs < recheckIntervalMs;
+    if (isRecent && deepEqual(lastApplied.mesh, mesh) && deepEqual(lastApplied.node, node)) return;
+    this.#lastApplied = undefined;
     await this.#reconcile(mesh, node);
-    this.#applied = { mesh, node, appliedAtMs: clock.bootMs() };
+    this.#lastApplied = { mesh, node, appliedAtMs: clock.bootMs() };
   }
 
   async #reconcile(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {
@@ -89,7 +92,7 @@ export class MeshController implements NetworkController {
 
   async remove(): Promise<void> {
     const { run, directory, unitDirectory } = this.#deps;
-    this.#applied = undefined;
+    this.#lastApplied = undefined;
     this.#echoServer.close();
     await run(["systemctl", "disable", "--now", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
     await rm(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, { force: true });
@@ -107,12 +110,12 @@ export class MeshController implements NetworkController {
     try {
       await this.#echoServer.listenAt(self.meshAddress, new Set(mesh.nodes.map(({ meshAddress }) => meshAddress)));
     } catch (error) {
-      this.#deps.log.warn("peers cannot measure the way here", { reason: reasonOf(error) });
+      this.#deps.log.warn("cannot start the echo server for peers' measurements", { reason: reasonOf(error) });
     }
   }
 
   async #readUnderlay(mesh: MeshRoutes, state: HostState): Promise<Underlay> {
-    const endpoints = await this.#endpointResolver.find(mesh.nodes);
+    const endpoints = await this.#endpointResolver.resolveAll(mesh.nodes);
     const addresses = [...endpoints.values()].filter((address) => !state.hostAddresses.has(address));
     const filter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
     return {
@@ -160,7 +163,7 @@ export class MeshController implements NetworkController {
     }
     throw new DavitError(
       "unavailable",
-      `${ACTION}: ${MESH_LINK} did not come: this kernel has no WireGuard, and wireguard-go does not run`,
+      `${ACTION}: ${MESH_LINK} did not appear: this kernel has no WireGuard, and wireguard-go does not run`,
       { hint: `install wireguard-go (join the host again), then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\`` },
     );
   }

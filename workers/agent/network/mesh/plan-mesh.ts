@@ -1,6 +1,7 @@
-// Plans the kernel state that connects a node's containers to those on other nodes. It has one WireGuard interface with
-// a peer per node, a VXLAN tunnel inside it for connections that must keep the client's address, and routes and rules
-// that choose between them. With encryption off, all traffic uses the tunnel directly on the hosts' network. Pure.
+// Plans the kernel state that connects a node's containers to those on other nodes. There is one WireGuard interface
+// with a peer per node. A VXLAN tunnel inside it carries the connections that must keep the client's address. Routes
+// and rules choose between the two. With encryption off, all traffic uses the tunnel directly on the hosts' network.
+// Pure.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
@@ -58,8 +59,8 @@ export type MeshPlan = {
 };
 
 /**
- * WireGuard over IPv4 adds 60 bytes. Reserving 80, like the common MTU of 1420, leaves room for providers'
- * encapsulation.
+ * The bytes reserved for WireGuard. It adds 60 bytes over IPv4. Reserving 80, like the common MTU of 1420, leaves room
+ * for providers' encapsulation.
  */
 const WIREGUARD_OVERHEAD_BYTES = 80;
 const VXLAN_OVERHEAD_BYTES = 50;
@@ -67,8 +68,9 @@ const VXLAN_OVERHEAD_BYTES = 50;
 const MIN_MTU = 1_280;
 const MAIN_ROUTING_TABLE = 254;
 /**
- * Half the shortest UDP timeout that is common in routers. It is set for all peers, so a new interface starts a
- * handshake immediately. Otherwise peers would use their old session keys for another 15 seconds.
+ * WireGuard's keep-alive interval: half the shortest UDP timeout that is common in routers. It is set for all peers, so
+ * that a new interface starts a handshake immediately. Otherwise peers would use their old session keys for another 15
+ * seconds.
  */
 const KEEP_ALIVE_SECONDS = 25;
 
@@ -87,7 +89,7 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
   const peers = mesh.nodes.filter((node) => node.nodeId !== nodeId).toSorted((a, b) => a.number - b.number);
   const isEncrypted = mesh.encryption === "wireguard";
   const mtu = bridgeMtu(underlay.linkMtu);
-  const reachable = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
+  const reachablePeers = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
   const tunnelDestination = (peer: MeshNode): string =>
     isEncrypted ? peer.meshAddress : (underlay.endpoints.get(peer.nodeId) ?? "");
   return {
@@ -99,10 +101,10 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
     // The address is set on both interfaces, because the kernel deletes the routes of an interface that loses its last
     // address.
     addresses: [...(isEncrypted ? [MESH_LINK] : []), TUNNEL_LINK].map((link) => `${link} ${self.meshAddress}/32`),
-    routes: reachable.flatMap((peer) => routesTo(peer, self, isEncrypted)),
-    rules: planRules(mesh, reachable, tunnelDestination),
-    neighbours: reachable.map((peer) => `${peer.meshAddress} lladdr ${tunnelMacAddress(peer.number)}`),
-    forwarding: reachable.map((peer) => `${tunnelMacAddress(peer.number)} dst ${tunnelDestination(peer)}`),
+    routes: reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
+    rules: planRules(mesh, reachablePeers, tunnelDestination),
+    neighbours: reachablePeers.map((peer) => `${peer.meshAddress} lladdr ${tunnelMacAddress(peer.number)}`),
+    forwarding: reachablePeers.map((peer) => `${tunnelMacAddress(peer.number)} dst ${tunnelDestination(peer)}`),
     sysctls: planSysctls(underlay, isEncrypted),
   };
 }
@@ -126,13 +128,13 @@ function planWireguard(
 }
 
 function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonly string[] {
-  const tunnelled = `via ${peer.meshAddress} dev ${TUNNEL_LINK}`;
+  const viaTunnel = `via ${peer.meshAddress} dev ${TUNNEL_LINK}`;
   const source = `src ${self.meshAddress}`;
   return [
     `${peer.meshAddress} dev ${isEncrypted ? MESH_LINK : TUNNEL_LINK} ${source} table ${MAIN_ROUTING_TABLE}`,
-    `${peer.subnet} ${isEncrypted ? `dev ${MESH_LINK}` : tunnelled} ${source} table ${MAIN_ROUTING_TABLE}`,
-    `${peer.subnet} ${tunnelled} table ${FIRST_TABLE}`,
-    `default ${tunnelled} table ${FIRST_TABLE + peer.number}`,
+    `${peer.subnet} ${isEncrypted ? `dev ${MESH_LINK}` : viaTunnel} ${source} table ${MAIN_ROUTING_TABLE}`,
+    `${peer.subnet} ${viaTunnel} table ${FIRST_TABLE}`,
+    `default ${viaTunnel} table ${FIRST_TABLE + peer.number}`,
   ];
 }
 

@@ -135,7 +135,7 @@ export function parseWireguard(output: string): WireguardState | undefined {
 
 /** Reads the current state. A missing interface is `undefined`. */
 export async function readMeshState(run: HostCommand): Promise<HostState> {
-  const action = "look at the mesh";
+  const action = "read the mesh's state";
   const [links, routes, rules, neighbours, forwarding, wireguard] = await Promise.all([
     mustRun(run, action, ["ip", "-j", "addr", "show"]).then(parseLinks),
     mustRun(run, action, ["ip", "-j", "-4", "route", "show", "table", "all", "proto", String(ROUTE_PROTOCOL)]),

@@ -33,8 +33,8 @@ export class EndpointResolver {
   readonly #log: Log;
   readonly #lastAddresses = new Map<string, string>();
 
-  constructor(find: Lookup, log: Log) {
-    this.#lookup = find;
+  constructor(resolveAll: Lookup, log: Log) {
+    this.#lookup = resolveAll;
     this.#log = log;
   }
 
@@ -42,7 +42,7 @@ export class EndpointResolver {
    * Returns the addresses by node id. A node is included if its endpoint is an IPv4 address or has resolved at least
    * once.
    */
-  async find(nodes: MeshRoutes["nodes"]): Promise<ReadonlyMap<string, string>> {
+  async resolveAll(nodes: MeshRoutes["nodes"]): Promise<ReadonlyMap<string, string>> {
     const resolved = await Promise.all(
       nodes.map(async ({ nodeId, name, endpoint }): Promise<readonly [string, string] | undefined> => {
         const address = await this.#addressOf(name, endpoint.host);
@@ -60,7 +60,7 @@ export class EndpointResolver {
       this.#log.warn("a node's endpoint does not resolve to an IPv4 address", {
         node,
         host,
-        kept: this.#lastAddresses.get(host) ?? "none",
+        lastAddress: this.#lastAddresses.get(host) ?? "none",
       });
     return this.#lastAddresses.get(host);
   }

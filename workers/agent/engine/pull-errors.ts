@@ -4,30 +4,30 @@
 import type { EngineErrorKind } from "../../../src/ports/container-engine.ts";
 
 /**
- * The first match wins. A registry that requires a login also denies access to images that do not exist, so that counts
- * as `registry_denied`.
+ * Patterns that classify pull errors. The first match wins. Private registries also deny access to images that do not
+ * exist, so such an image counts as `registry_denied`.
  */
-const FAULT_PATTERNS: readonly { readonly fault: EngineErrorKind; readonly text: RegExp }[] = [
+const ERROR_PATTERNS: readonly { readonly kind: EngineErrorKind; readonly text: RegExp }[] = [
   {
-    fault: "registry_denied",
+    kind: "registry_denied",
     text: /pull access denied|unauthorized|authentication required|authorization failed|no basic auth|\bdenied:|(?<!permission )\bdenied$|access to the resource is denied|40[13] (unauthorized|forbidden)/i,
   },
   {
-    fault: "image_not_found",
+    kind: "image_not_found",
     text: /no such image|no matching manifest|manifest( for .*)? (unknown|not found)|not found: manifest|(repository|name|reference) .*not (found|known)|does not exist|: not found$/i,
   },
   {
-    fault: "registry_unreachable",
+    kind: "registry_unreachable",
     text: /dial tcp|lookup .* (no such host|on )|connection (refused|reset)|timeout|tls: |x509: |context deadline exceeded|no route to host|network is unreachable|request canceled|\bEOF\b/i,
   },
   {
     // A rate limit, or a registry under maintenance.
-    fault: "registry_unreachable",
+    kind: "registry_unreachable",
     text: /too ?many ?requests|rate limit|service unavailable|\bunavailable:|status\b.*: (429|5\d\d)\b|HTTP (429|5\d\d) response/i,
   },
 ];
 
 /** Classifies the error message of a pull. */
 export function classifyPullError(message: string): EngineErrorKind {
-  return FAULT_PATTERNS.find(({ text }) => text.test(message.trim()))?.fault ?? "failed";
+  return ERROR_PATTERNS.find(({ text }) => text.test(message.trim()))?.kind ?? "failed";
 }
