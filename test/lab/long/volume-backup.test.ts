@@ -166,7 +166,7 @@ test("the manual's Compose file and commands restore rows that were deleted from
 test("backups and volume moves go through the coordinator when the nodes cannot reach each other over SSH", async () => {
   const { coordinator } = cluster;
   const failed = "a direct copy between two nodes failed";
-  expect(coordinator.log).not.toContain(failed);
+  expect(coordinator.log).not.toContain("copy between two nodes failed");
   const sum = await lab.on(home, `sha256sum < ${DATA}/large`);
   const rule = `type filter hook input priority 0; ip saddr ${lab.ip(home)} tcp dport 22 drop;`;
   await lab.on(other, `nft 'table ip closed { chain input { ${rule} }; }'`);

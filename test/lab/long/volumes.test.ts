@@ -169,7 +169,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   );
   // the data went directly from node to node, and the one-time key has been removed
   expect(await lab.on(home, "journalctl -u ssh")).toContain(`Accepted publickey for davit from ${lab.ip(first)} `);
-  expect(coordinator.log).not.toContain("a direct copy between two nodes failed");
+  expect(coordinator.log).not.toContain("copy between two nodes failed");
   for (const node of [first, home]) expect(await lab.on(node, "cd /run/davit/direct; ls; cat keys")).toBe("keys\nlock");
   for (const afterMs of [700, 3_000]) {
     const to = cluster.nodes.find((node) => node !== home) ?? "";
