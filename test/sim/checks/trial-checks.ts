@@ -76,7 +76,7 @@ export class TrialChecks {
     const rollout = service === undefined ? undefined : currentRollout(state, service);
     if (service === undefined) return;
     const isLeaving = before !== undefined && before.withdrawal === undefined && task.withdrawal !== undefined;
-    if (isLeaving && /^nothing returns|is not on trial any more$/.test(task.desiredReason))
+    if (isLeaving && /is no longer a rollback target$|is not on trial any more$/.test(task.desiredReason))
       this.#findings.check(
         "S11",
         hashOf(state, task) !== hashOf(state, { ...task, specVersion: service.version }) || task.force < service.force,

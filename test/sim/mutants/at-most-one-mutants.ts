@@ -23,14 +23,14 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a renewal extends task leases before its assignments are stored",
     in: "confirmLease",
-    find: "const isStored = ({ work }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;",
+    find: "const isStored = ({ requiredVersion: work }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(work, storedVersion) <= 0;",
     replace: "const isStored = (_: PendingRenewal): boolean => storedVersion !== undefined;",
     faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },
   {
     name: "a renewal does not require the current assignments",
     in: "NodeSession.#renewLease",
-    find: "...(work === undefined ? {} : { work })",
+    find: "...(assignmentsVersion === undefined ? {} : { work: assignmentsVersion })",
     replace: "work: { epoch: 0, generation: 0 }",
     faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },
@@ -39,7 +39,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "applyRenewal",
     find: "const renewals = requiredVersion === undefined ? [] : [{ sentMs, requiredVersion }];",
     replace:
-      "const renewals = requiredVersion === undefined ? [] : [{ sentMs: (lease.sent.get(lease.nextSeq - 1) ?? sentMs) + 8_000, work: requiredVersion }];",
+      "const renewals = requiredVersion === undefined ? [] : [{ sentMs: (lease.sent.get(lease.nextSeq - 1) ?? sentMs) + 8_000, requiredVersion }];",
     faults: PARTITION_FAULTS,
   },
   {
@@ -59,8 +59,9 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "the stop of a task whose lease expired is delayed",
     in: "stopsOnLeaseExpiry",
-    find: ".filter((container) => isUp(container) && !input.stopping.has(container.id))",
-    replace: ".filter((container) => isUp(container) && !input.stopping.has(container.id) && input.nowMs % 5_000 < 1)",
+    find: ".filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))",
+    replace:
+      ".filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id) && input.nowMs % 5_000 < 1)",
     faults: ["node isolated", "node cut from coordinator"],
   },
   {

@@ -25,14 +25,14 @@ export const JOB_MUTANTS: readonly Mutant[] = [
     in: "planScheduledRun",
     find: "const lateMs = nowMs - tickAtMs;",
     replace:
-      'const lateMs = nowMs - tickAtMs;\n  if (missed > 0) return void builder.steps.push({ kind: "job", job: updatedContext.job });',
+      'const lateMs = nowMs - tickAtMs;\n  if (missedCount > 0) return void builder.steps.push({ kind: "job", job: updatedContext.job });',
     faults: COORDINATOR_OUTAGES,
     jobs: JOBS,
   },
   {
     name: "the number of missed scheduled runs is not recorded",
     in: "planScheduledRun",
-    find: "const scheduleFields = { tickAtMs, ...(missed === 0 ? {} : { missed }) };",
+    find: "const scheduleFields = { tickAtMs, ...(missedCount === 0 ? {} : { missed: missedCount }) };",
     replace: "const scheduleFields = { tickAtMs };",
     faults: COORDINATOR_OUTAGES,
     jobs: JOBS,
@@ -47,21 +47,21 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   {
     name: "a suspended job still starts runs",
     in: "planStarts",
-    find: "if (control.suspended) return;",
+    find: "if (jobControl.suspended) return;",
     replace: "",
     jobs: JOBS,
   },
   {
     name: "a run that replaces another leaves it running",
     in: "startRun",
-    find: "if (cancelsActiveRuns) for (const run of active) finishRun(",
-    replace: "if (cancelsActiveRuns) for (const run of active.slice(1)) finishRun(",
+    find: "if (cancelsActiveRuns) for (const run of activeRuns) finishRun(",
+    replace: "if (cancelsActiveRuns) for (const run of activeRuns.slice(1)) finishRun(",
     jobs: JOBS,
   },
   {
     name: "one run request starts runs repeatedly",
     in: "planStarts",
-    find: 'return startRun(context, "requested", { requested: control.requested });',
+    find: 'return startRun(context, "requested", { requested: jobControl.requested });',
     replace: 'return startRun(context, "requested", {});',
     jobs: JOBS,
   },
@@ -96,8 +96,8 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   {
     name: "a job's succeeded task is restarted",
     in: "decideRetry",
-    find: "if (ended.succeeded && (ended.isJob || ",
-    replace: "if (ended.succeeded && (",
+    find: "if (attempt.succeeded && (attempt.isJob || ",
+    replace: "if (attempt.succeeded && (",
     jobs: JOBS,
   },
   {

@@ -7,8 +7,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "one device is given to two tasks",
     in: "pickGenericIds",
-    find: "const free = all.filter((id) => usedGenericIds.get(kind)?.has(id) !== true).slice(0, amount);",
-    replace: "const free = all.slice(0, usedGenericIds.size > 1_000 ? 0 : amount);",
+    find: "const freeIds = allIds.filter((id) => usedGenericIds.get(kind)?.has(id) !== true).slice(0, amount);",
+    replace: "const freeIds = allIds.slice(0, usedGenericIds.size > 1_000 ? 0 : amount);",
   },
   {
     name: "a rebalanced task stops before its replacement is healthy",
@@ -20,7 +20,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "the move budget ignores moves in progress",
     in: "MoveBudget.constructor",
-    find: ": parallelism - moving;",
+    find: ": parallelism - movingCount;",
     replace: ": parallelism;",
   },
   {
@@ -38,8 +38,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: "new limits are reported as applied without being sent to the engine",
     in: "planResize",
-    find: "if (current === desired) return",
-    replace: 'if (current !== "") return',
+    find: "if (currentLimits === desiredLimits) return",
+    replace: 'if (currentLimits !== "") return',
   },
   {
     name: "a node that was lost twice gets no task, although one is pending",

@@ -59,14 +59,14 @@ const LEASES: readonly Mutant[] = [
   {
     name: "failover continues while more than half of the nodes are silent",
     in: "areMostSilent",
-    find: "return silent * 2 > counted;",
-    replace: "return silent > counted;",
+    find: "return silentCount * 2 > totalCount;",
+    replace: "return silentCount > totalCount;",
     faults: ["coordinator isolated", "node isolated"],
   },
   {
     name: "no node gets a full lease when failover is resumed",
     in: "tickLeases",
-    find: "if (previous.failoverSuspended && !failoverSuspended) renewSilent(nodes, bootMs);",
+    find: "if (previousTable.failoverSuspended && !failoverSuspended) renewSilentLeases(nodes, bootMs);",
     replace: "",
     faults: ["coordinator isolated", "node isolated", "host loses power"],
   },
@@ -111,7 +111,7 @@ const TRUST: readonly Mutant[] = [
   },
   {
     name: "a replayed opening frame opens another session",
-    in: "checkOpening",
+    in: "checkHandshakeToken",
     find: 'checkClaims(claims, { audience: nodeId, scope: "agent:work", challenge });',
     replace: 'checkClaims(claims, { audience: nodeId, scope: "agent:work" });',
     faults: ["a stranger connects"],
@@ -119,8 +119,9 @@ const TRUST: readonly Mutant[] = [
   {
     name: "assignments take effect before they are on disk",
     in: "AssignmentStore.#receive",
-    find: "await this.#persist(position, sections, known); this.#setState(position, sections, known);",
-    replace: "this.#setState(position, sections, known);\n    await this.#persist(position, sections, known);",
+    find: "await this.#persist(position, sections, knownStatuses); this.#setState(position, sections, knownStatuses);",
+    replace:
+      "this.#setState(position, sections, knownStatuses);\n    await this.#persist(position, sections, knownStatuses);",
     faults: ["agent killed", "agent's disk slow", "host loses power", "container dies"],
   },
   {
@@ -207,8 +208,8 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a pending writer is placed while another one still writes",
     in: "placeOrWait",
-    find: "if (other !== undefined) builder.wait(",
-    replace: "if (other !== undefined && record.slot < 0) builder.wait(",
+    find: "if (blockingTask !== undefined) builder.wait(",
+    replace: "if (blockingTask !== undefined && record.slot < 0) builder.wait(",
   },
   {
     name: "an immediately reverted change starts a second writer",
@@ -268,8 +269,8 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a task that must move waits for an unhealthy replacement although a newer one is healthy",
     in: "resolveDuplicates",
-    find: "winner !== undefined && !current.includes(task) && task.record.specVersion !== olderVersion;",
-    replace: "winner !== undefined && replacementPairs(reachable).length === 0 && !current.includes(task);",
+    find: "winner !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;",
+    replace: "winner !== undefined && replacementPairs(reachableTasks).length === 0 && !currentTasks.includes(task);",
   },
   {
     name: "a lost node's tasks are not replaced",
@@ -281,8 +282,8 @@ const PLANS: readonly Mutant[] = [
   {
     name: "task history is never pruned",
     in: "pruneHistory",
-    find: "index < ended.length - keep",
-    replace: "index < ended.length - keep - 20",
+    find: "index < endedTasks.length - historyLimit",
+    replace: "index < endedTasks.length - historyLimit - 20",
   },
 ];
 
@@ -302,9 +303,9 @@ const AGENTS: readonly Mutant[] = [
   {
     name: "an exited container is started again",
     in: "planAttempt",
-    find: "if (container.examined === undefined) return { run, operations: [collectExitInfo(taskId, container)], settled: false }; return {",
+    find: "if (container.exitInfo === undefined) return { run, operations: [collectExitInfo(taskId, container)], settled: false }; return {",
     replace:
-      'if (container.examined !== undefined) return { run, operations: [{ kind: "start", pool: "start", subject: taskSubject(taskId), taskId, containerId: container.id, isRetry: false }], settled: false };\n      if (container.examined === undefined) return { run, operations: [collectExitInfo(taskId, container)], settled: false };\n      return {',
+      'if (container.exitInfo !== undefined) return { run, operations: [{ kind: "start", pool: "start", subject: taskSubject(taskId), taskId, containerId: container.id, isRetry: false }], settled: false };\n      if (container.exitInfo === undefined) return { run, operations: [collectExitInfo(taskId, container)], settled: false };\n      return {',
   },
   {
     name: "containers without an assignment are not removed",

@@ -40,14 +40,14 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
   {
     name: "a peer's health report restores a deregistered endpoint",
     in: "PeerHealth.stateOf",
-    find: 'if (standing === "out") return "out";',
+    find: 'if (routedState === "out") return "out";',
     replace: "",
   },
   {
     name: "a peer's health report never removes an endpoint",
     in: "PeerHealth.stateOf",
     find: 'return report.tasks.has(taskId) ? "in" : "waiting";',
-    replace: 'return report.tasks.has(taskId) ? "in" : standing;',
+    replace: 'return report.tasks.has(taskId) ? "in" : routedState;',
     faults: ["coordinator loses power", "coordinator paused", "container dies"],
   },
   {

@@ -20,7 +20,7 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "automatic promotion counts the time in which a canary was unhealthy",
     in: "planTrial",
-    find: "if (rollout.healthySinceMs !== undefined) resetHealthyTimer(builder, rollout, working, newSlots.length);",
+    find: "if (rollout.healthySinceMs !== undefined) resetHealthyTimer(builder, rollout, workingCount, newSlots.length);",
     replace: "if (rollout.healthySinceMs !== undefined) return;",
     faults: ["container dies", "host loses power", "node isolated", "engine restarted"],
   },
@@ -39,7 +39,7 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "a blue-green update switches before its new tasks are healthy",
     in: "planTrial",
-    find: "if (working < newSlots.length || (newSlots.length === 0 && expectsTasks)) {",
+    find: "if (workingCount < newSlots.length || (newSlots.length === 0 && expectsTasks)) {",
     replace: "if (newSlots.length === 0 && expectsTasks) {",
   },
   {
