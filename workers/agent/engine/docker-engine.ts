@@ -20,9 +20,10 @@ import {
   type LogOptions,
   type RegistryLogin,
 } from "../../../src/ports/container-engine.ts";
+import { ContainerdCheck } from "./containerd-check.ts";
 import { describeUnsupportedOptions, renderCreateBody, renderUpdateBody } from "./create-body.ts";
 import { startExec } from "./exec.ts";
-import { bodyOf, CALL_TIMEOUT_MS, EngineHttp } from "./http-client.ts";
+import { bodyOf, CALL_TIMEOUT_MS, EngineHttp, PING_TIMEOUT_MS } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuth, splitReference } from "./image-reference.ts";
 import { classifyPullError } from "./pull-errors.ts";
@@ -61,13 +62,16 @@ const CONTAINER_EVENTS = ["create", "start", "kill", "die", "pause", "unpause", 
 
 export class DockerEngine implements ContainerEngine, ImageArchives {
   readonly #http: EngineHttp;
+  readonly #containerd: ContainerdCheck;
 
-  constructor(socketPath: string) {
+  constructor(socketPath: string, containerdTimeoutMs: number = PING_TIMEOUT_MS) {
     this.#http = new EngineHttp(socketPath);
+    this.#containerd = new ContainerdCheck(socketPath, containerdTimeoutMs);
   }
 
   async ping(): Promise<void> {
     await this.#http.negotiate();
+    await this.#containerd.run();
   }
 
   async info(): Promise<EngineInfo> {

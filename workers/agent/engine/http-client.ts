@@ -10,7 +10,7 @@ const OLDEST_API = [1, 41] as const;
 /** The timeout for quick calls. Docker responds to them within milliseconds unless it is stuck. */
 export const CALL_TIMEOUT_MS = 30_000;
 /** Timeout for a ping. It is short so that a node can report a hung engine within 10 s. */
-const PING_TIMEOUT_MS = 4_000;
+export const PING_TIMEOUT_MS = 4_000;
 
 export type EngineCall = {
   readonly method?: "GET" | "POST" | "DELETE";

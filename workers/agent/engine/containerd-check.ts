@@ -1,0 +1,88 @@
+// Detects a containerd that hangs. Docker then still answers its ping, but it cannot start or stop containers and does
+// not notice that they exit. Only a connection that stays unanswered counts as a failure: if the socket is unknown or
+// cannot be used, the check passes, because a false outage would move the node's tasks.
+
+import { readFile } from "node:fs/promises";
+import { createConnection } from "node:net";
+import { basename, isAbsolute } from "node:path";
+import { EngineError } from "../../../src/ports/container-engine.ts";
+
+/**
+ * The HTTP/2 client preface and an empty SETTINGS frame. A gRPC server answers with its own settings. Each check uses a
+ * new connection, because gRPC closes one that sends frequent PING frames.
+ */
+const HTTP2_GREETING = Buffer.concat([
+  Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
+  Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]),
+]);
+
+export class ContainerdCheck {
+  readonly #dockerSocketPath: string;
+  readonly #timeoutMs: number;
+  /**
+   * Checks share the connection that still waits for its answer. New ones would fill the listen queue of a containerd
+   * that hangs, and the error that follows would pass the check.
+   */
+  readonly #unanswered = new Map<string, Promise<void>>();
+
+  constructor(dockerSocketPath: string, timeoutMs: number) {
+    this.#dockerSocketPath = dockerSocketPath;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Throws if Docker's containerd does not answer in time. */
+  async run(): Promise<void> {
+    const socketPath = await findContainerdSocket(this.#dockerSocketPath);
+    if (socketPath === undefined) return;
+    const answer = this.#unanswered.get(socketPath) ?? greet(socketPath).then(() => this.#forget(socketPath));
+    this.#unanswered.set(socketPath, answer);
+    await new Promise<void>((resolve, reject) => {
+      // The fault is not "timeout", which users would see as a problem of Docker without this message.
+      const fail = (): void =>
+        reject(
+          new EngineError(
+            "failed",
+            `containerd did not answer within ${this.#timeoutMs / 1_000} s; restart containerd`,
+          ),
+        );
+      const timer = setTimeout(fail, this.#timeoutMs);
+      void answer.then(() => resolve(clearTimeout(timer)));
+    });
+  }
+
+  #forget(socketPath: string): void {
+    this.#unanswered.delete(socketPath);
+  }
+}
+
+/**
+ * Returns the `--containerd` option of the running Docker daemon, whose process ID is in docker.pid next to docker.sock.
+ * Docker's `/info` is no alternative: it names the socket only in new versions, and itself waits for containerd.
+ */
+async function findContainerdSocket(dockerSocketPath: string): Promise<string | undefined> {
+  const pid = await readOrEmpty(`${dockerSocketPath.replace(/\.sock$/, "")}.pid`);
+  if (!/^\d+$/.test(pid.trim())) return undefined;
+  const commandLine = await readOrEmpty(`/proc/${pid.trim()}/cmdline`);
+  const [program = "", ...words] = commandLine.replaceAll("\0--containerd=", "\0--containerd\0").split("\0");
+  const option = words.lastIndexOf("--containerd");
+  if (basename(program) !== "dockerd" || option === -1) return undefined;
+  const socketPath = (words[option + 1] ?? "").replace(/^unix:\/\//, "");
+  return isAbsolute(socketPath) ? socketPath : undefined;
+}
+
+function readOrEmpty(path: string): Promise<string> {
+  return readFile(path, "utf8").catch(() => "");
+}
+
+/** Resolves when the server sends something, or when the connection fails or closes. */
+function greet(socketPath: string): Promise<void> {
+  return new Promise((resolve) => {
+    const socket = createConnection({ path: socketPath }, () => socket.write(HTTP2_GREETING));
+    const finish = (): void => {
+      socket.destroy();
+      resolve();
+    };
+    // An unanswered connection must not keep a stopping agent alive.
+    socket.on("data", finish).on("error", finish).on("close", finish).unref();
+  });
+}
