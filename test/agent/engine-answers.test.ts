@@ -39,7 +39,7 @@ test("when Docker is killed during an image pull, the error says which API call 
   const docker = new DockerEngine(socketPath);
   await expect(docker.pullImage("web:v1", undefined, () => void kill())).rejects.toMatchObject({
     fault: "unreachable",
-    message: expect.stringMatching(/^pull image web:v1: the container engine's answer was cut off \(/) as unknown,
+    message: expect.stringMatching(/^pull image web:v1: the container engine's response was truncated \(/) as unknown,
   });
 });
 
@@ -56,7 +56,7 @@ test("when Docker is killed while streaming events, the error says which API cal
   await expect(following).rejects.toMatchObject({
     fault: "unreachable",
     message: expect.stringMatching(
-      /^follow the engine's events: the container engine's answer was cut off \(/,
+      /^follow the engine's events: the container engine's response was truncated \(/,
     ) as unknown,
   });
 });

@@ -199,7 +199,7 @@ describe("invalid update policies", () => {
     const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
     const global: ServiceSpec = { ...base, mode: { kind: "global" }, template: template({ ports }) };
     for (const [spec, message] of [
-      [{ ...base, rollback: base.update }, "rollback: goes straight"],
+      [{ ...base, rollback: base.update }, "rollback: replaces tasks directly"],
       [writer, "both would write to its volume"],
       [global, "both would take port 80"],
     ] as const) {

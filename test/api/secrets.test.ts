@@ -76,7 +76,7 @@ describe("the secrets of a stack", () => {
     [
       "a name used twice",
       shop("", { secrets: [0, 1].map(() => ({ name: "shop_db", data: "YQ==" })) }),
-      /is there twice/,
+      /is listed twice/,
     ],
     ["a secret that nobody uses", shop("a", { services: [serviceOf("shop", "web")] }), /is used by no service/],
     ["a secret that is not there", shop("", { secrets: [] }), /there is no secret 'shop_db'/],

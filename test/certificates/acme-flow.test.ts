@@ -238,7 +238,7 @@ describe("ACME renewal information", () => {
     expect(advice).toEqual({
       fromMs: Date.parse(window.start),
       untilMs: Date.parse(window.end),
-      goodForMs: 21_600_000,
+      validForMs: 21_600_000,
     });
     expect(server.asked).toEqual([renewalIdOf(pem)]);
     server.renewal = undefined;

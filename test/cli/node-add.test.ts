@@ -134,7 +134,7 @@ describe("davit node add", () => {
     backend.model.presence.set(backend.model.node("n1"), "silent");
     expect(await add("root@10.0.0.11")).toBe(0);
     expect(requests, "it may need a repair").toHaveLength(1);
-    expect(cli.stderr).toContain("root@10.0.0.11  it is node n1 already: nothing to do\n");
+    expect(cli.stderr).toContain("root@10.0.0.11  already joined as node n1: nothing to do\n");
     expect(cli.stdout).toBe("n1 (10.0.0.11) is silent\n");
     cli.stderr = "";
     expect(await add("root@10.0.0.11", "root@10.0.0.99")).toBe(1);
@@ -147,7 +147,7 @@ describe("davit node add", () => {
     backend.model.node("n1");
     expect(await add("root@10.0.0.11")).toBe(0);
     expect(requests).toEqual([]);
-    expect(cli.stderr).toContain("root@10.0.0.11  it is node n1 already: nothing to do\n");
+    expect(cli.stderr).toContain("root@10.0.0.11  already joined as node n1: nothing to do\n");
   });
 
   test("node add shows all new host keys in one table and prompts once, even if other hosts fail or are already known", async () => {

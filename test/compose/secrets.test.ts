@@ -48,7 +48,7 @@ describe("secrets that a service uses", () => {
 secrets: {a: {environment: A, name: same}, b: {environment: A, name: same}}
 `;
     expect(problems(load(text, { environment: { A: "x" } }))).toEqual([
-      "compose.yaml:2:44 secrets.b: has the name same, as secrets.a has: give it another one",
+      "compose.yaml:2:44 secrets.b: has the same name as secrets.a, same: rename one of them",
     ]);
   });
 });

@@ -85,7 +85,7 @@ test("a node's usage is polled once a minute when there are no clients, and conc
 test.each([
   ["is too old", () => Promise.reject(new DavitError("not_found", "404")), "run davit upgrade"],
   ["hangs", () => new Promise(() => undefined), "did not answer within 4 s"],
-  ["sends nonsense", () => "<html>", "cannot read"],
+  ["sends nonsense", () => "<html>", "invalid usage statistics"],
 ])(
   "a node whose agent %s is reported as missing, and the other nodes are still measured",
   async (_, answer, reason) => {
@@ -168,5 +168,5 @@ test("a usage history that cannot be saved stays in memory, and a warning is log
   await meter.flush();
   meter.stop();
   expect((await meter.history("web", 60)).cpuCores).toEqual([0.1]);
-  expect(cluster.warnings[0]).toContain("cannot save the history");
+  expect(cluster.warnings[0]).toContain("cannot save the usage history");
 });

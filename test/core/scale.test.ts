@@ -39,8 +39,8 @@ function serviceOf(state: MutableState): Service {
 describe("scale-to-zero planning", () => {
   test("a service sleeps when it has been idle for its configured time, and the next check is scheduled for that moment", () => {
     const world = worldOf(stateWith());
-    expect(planScale(world, () => 1_000, 60_999)).toEqual({ idle: [], nextMs: 61_000 });
-    expect(planScale(world, () => 1_000, 61_000)).toEqual({ idle: [ID], nextMs: undefined });
+    expect(planScale(world, () => 1_000, 60_999)).toEqual({ idleServiceIds: [], nextCheckMs: 61_000 });
+    expect(planScale(world, () => 1_000, 61_000)).toEqual({ idleServiceIds: [ID], nextCheckMs: undefined });
   });
 
   test("no service sleeps while a node is disconnected, but a lost node does not prevent it", () => {

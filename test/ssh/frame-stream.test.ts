@@ -64,7 +64,7 @@ test("a frame stream whose peer stops reading is closed as stuck", () => {
   stream.onClose((reason) => reasons.push(reason));
   for (let count = 0; count < 70; count++) stream.send(bye(1_000));
   expect(reasons).toHaveLength(1);
-  expect(reasons[0]).toMatch(/^stuck: \d+ bytes wait/);
+  expect(reasons[0]).toMatch(/^stuck: \d+ bytes are queued/);
   expect(released).toBe(1);
 });
 

@@ -17,7 +17,7 @@ describe("network preflight checks", () => {
         factsOf({ features: `${FEATURES} yes`.replace(`${name} yes`, `${name} no`) }),
         context,
       );
-      expect(finding).toMatchObject({ where: "kernel", stops: true });
+      expect(finding).toMatchObject({ where: "kernel", isBlocking: true });
       expect(finding?.message).toContain(`has no ${name}: `);
     },
   );
@@ -80,7 +80,7 @@ describe("network preflight checks", () => {
 
   test("an active host firewall is reported with the ports that davit will open", () => {
     const [finding] = checkPreflight(factsOf({ firewalls: "ufw" }), context);
-    expect(finding).toMatchObject({ where: "firewall", stops: false, message: "ufw is active on the host" });
+    expect(finding).toMatchObject({ where: "firewall", isBlocking: false, message: "ufw is active on the host" });
     expect(finding?.hint).toContain("51820/udp");
   });
 });

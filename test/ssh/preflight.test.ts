@@ -25,7 +25,7 @@ describe("parsing host facts", () => {
   });
 
   test("truncated output of the preflight script is rejected", () => {
-    expect(() => parseFacts("=== time\n1\n=== os\nID=debian\n")).toThrow("cut short");
+    expect(() => parseFacts("=== time\n1\n=== os\nID=debian\n")).toThrow("is truncated");
   });
 });
 
@@ -98,7 +98,7 @@ describe("preflight checks", () => {
     );
     expect(checkPreflight(factsOf({ time: String(NOW_MS - 9_000) }), { ...context, wallErrorMs: 8_000 })).toEqual([]);
     expect(checkPreflight(factsOf({ time: String(NOW_MS - 9_000) }), context)).toMatchObject([
-      { stops: false, where: "clock" },
+      { isBlocking: false, where: "clock" },
     ]);
   });
 

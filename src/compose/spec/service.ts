@@ -137,7 +137,7 @@ function hasDnsNames(mode: ServiceMode, { container }: TaskTemplate): boolean {
 function readEndpoint(
   context: ServiceContext,
   parts: Omit<ServiceParts, "isJob"> & { readonly hasDnsNames: boolean },
-): { readonly endpoint?: EndpointSpec } {
+): { readonly reach?: EndpointSpec } {
   const { reader, stack, serviceName } = context;
   const { map, deploy, extension, path, fullName } = parts;
   const name = reader.text(get(map, "container_name"), `${path}.container_name`) ?? "";
@@ -149,7 +149,7 @@ function readEndpoint(
     ...readExtensionFields(context, "reach", extension, path),
     ...readPolicy(reader, get(extension, "policy"), `${path}.x-davit.policy`, serviceName),
   };
-  return Object.keys(endpoint).length === 0 ? {} : { endpoint };
+  return Object.keys(endpoint).length === 0 ? {} : { reach: endpoint };
 }
 
 function readUpdatePolicy(

@@ -67,7 +67,7 @@ test("a failed mesh reconciliation is retried on the next call", async () => {
   const mesh = new Mesh();
   await mesh.reconciles();
   mesh.isBroken = true;
-  await expect(mesh.reconciles({ ...MESH, port: 51_821 })).rejects.toThrow("look at the mesh");
+  await expect(mesh.reconciles({ ...MESH, port: 51_821 })).rejects.toThrow("read the mesh's state");
   mesh.isBroken = false;
   expect(await mesh.reconciles()).toBe(true);
 });

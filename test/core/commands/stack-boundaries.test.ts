@@ -276,7 +276,7 @@ describe("secret of a stack", () => {
     const cluster = shopWithData();
     cluster.deploy("keys", OWN, { key: "one" });
     cluster.backedUp("shop_data", "key");
-    expect(() => cluster.deploy("keys", OWN, { key: "two" })).toThrow("backups of shop_data can be read with its");
+    expect(() => cluster.deploy("keys", OWN, { key: "two" })).toThrow("backups of shop_data can only be read with its");
     expect(cluster.remove("keys").warnings).toEqual(["secret key stays, because it is used by shop_data"]);
   });
 });

@@ -32,7 +32,7 @@ test.each([
   [
     "no handshake",
     { ...without("handshakeAgoS"), ...silent },
-    "packets to UDP 192.0.2.2:51820 are lost",
+    "packets to UDP 192.0.2.2:51820 or their replies are lost",
     "open UDP port 51820 in both directions",
   ],
   [

@@ -75,7 +75,7 @@ describe("filters", () => {
       "a node whose agent does not know the health check",
       () => undefined,
       template({ health: { ...template().health, probe: { kind: "semaphore" } as unknown as Probe } }),
-      "has an agent that does not know semaphore health checks: run davit upgrade",
+      "has an agent that does not support semaphore health checks: run davit upgrade",
     ],
     [
       "a node whose agent does not know folders",
@@ -86,7 +86,7 @@ describe("filters", () => {
           mounts: [{ kind: "folder", name: "./conf", target: "/conf", parts: ["a"] }],
         },
       }),
-      "has an agent that does not know folders of a stack: run davit upgrade",
+      "has an agent that does not support folders of a stack: run davit upgrade",
     ],
     ["a node with too few processors", () => undefined, reserving(4.5), "lacks 4.5 CPUs free"],
     ["a node with too little memory", () => undefined, reserving(0, 2 ** 40), "lacks 1048576 MiB of memory free"],

@@ -10,7 +10,7 @@ const urgent = { priority: 500, preempt: true } as const;
 
 function preemptions(world: WorldModel): readonly string[] {
   return world.told
-    .filter((line) => line.startsWith("remove") && line.includes("gives way"))
+    .filter((line) => line.startsWith("remove") && line.includes("preempted by"))
     .map((line) => line.replace(/ from all routes/, ""));
 }
 
@@ -92,7 +92,7 @@ describe("preemption", () => {
     world.planUntilIdle();
     expect(preemptions(world)).toHaveLength(6);
     expect(new Set(waitReasons(world, "web"))).toEqual(
-      new Set(["room is made on n1: tasks there end first", "room is made on n2: tasks there end first"]),
+      new Set(["waits for preempted tasks on n1 to stop", "waits for preempted tasks on n2 to stop"]),
     );
     world.run(15_000);
     expect(placesOf(world, "web")).toHaveLength(3);

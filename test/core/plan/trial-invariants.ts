@@ -123,7 +123,7 @@ export class TrialInvariants {
     if (this.#isFresh(rollout, task)) return;
     const phase = rollout.paused?.from ?? rollout.state;
     if (phase !== "trial" && phase !== "switched") return;
-    const isForUpdate = /^updated to version|^nothing returns/.test(step.reason);
+    const isForUpdate = /^updated to version|is no longer a rollback target$/.test(step.reason);
     this.#assert(
       !isForUpdate,
       () => `an old task goes while version ${rollout.toVersion} is in ${phase}: ${this.#describe(step)}`,

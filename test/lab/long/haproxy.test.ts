@@ -63,7 +63,7 @@ describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
     const answered = status();
     const connection = await asked;
     for (const command of planDeregistration(await servers(), new Set())) await ask(command);
-    expect(await sweep()).toEqual({ commands: [], isOver: false });
+    expect(await sweep()).toEqual({ commands: [], isDrained: false });
     connection.write(ANSWER);
     expect(await answered).toBe(200);
     await waitUntil("the connection is closed", 20_000, async () => {

@@ -45,7 +45,7 @@ test("deleting a Docker volume requires that a task has used it or that this clu
 
 test("deleting a volume that is in use fails with the name of the container that uses it", async () => {
   const engine = engineOf(new Map([["data", "ours"]]), { data: "backup" });
-  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container backup has it");
+  await expect(deleteVolume(engine, { ...DELETE_REQUEST, wasUsed: true })).rejects.toThrow("container backup uses it");
 });
 
 test("when measuring volume sizes times out, the sizes measured so far are returned", async () => {

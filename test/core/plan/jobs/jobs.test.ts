@@ -156,7 +156,9 @@ describe("a global job", () => {
   test("a global job fails immediately when no node is reachable", () => {
     const jobs = new Jobs(0);
     jobs.job("tidy", {}, { kind: "global-job" });
-    expect(jobs.runs("tidy")).toMatchObject([{ state: "failed", message: expect.stringContaining("no node") }]);
+    expect(jobs.runs("tidy")).toMatchObject([
+      { state: "failed", message: expect.stringContaining("no eligible node") },
+    ]);
   });
 });
 

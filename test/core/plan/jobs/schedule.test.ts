@@ -62,7 +62,9 @@ describe("job schedules", () => {
     jobs.job("daily", { schedule: { cron: "0 12 * * *", timezone: "UTC" }, startingDeadlineMs: 10 * MINUTE_MS });
     jobs.nowMs = Date.UTC(2026, 0, 5, 12, 11);
     jobs.planUntilIdle();
-    expect(jobs.runs("daily")).toMatchObject([{ state: "skipped", message: "it was 660 s late, and may be 600 s" }]);
+    expect(jobs.runs("daily")).toMatchObject([
+      { state: "skipped", message: "it was 660 s late, and the limit is 600 s" },
+    ]);
     jobs.nowMs = Date.UTC(2026, 0, 6, 12, 9);
     jobs.planUntilIdle();
     expect(jobs.states("daily")).toEqual(["1 skipped", "2 running"]);
