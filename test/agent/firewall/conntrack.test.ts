@@ -106,7 +106,7 @@ describe("connection tracking", () => {
     const held = new Map([[asId<"service">("s2"), { address: "10.210.1.1", ports: new Map([[8080, 17_400]]) }]]);
     const table = new Conntrack(run);
     const stray = await table.staleAttempts({ ...view, activations: held });
-    expect(stray.map(({ replySource: replySource }) => replySource)).toEqual(["10.210.1.10"]);
+    expect(stray.map(({ replySource }) => replySource)).toEqual(["10.210.1.10"]);
     await table.deleteAttempts(stray);
     expect(calls).toEqual([
       "conntrack -L -p tcp --state SYN_SENT",
