@@ -141,7 +141,14 @@ export function renderHistory(versions: readonly VersionHistoryView[], nowMs: nu
   return renderTable(["VERSION", "CREATED", "BY", "", "RESULT", "CHANGES", "MESSAGE"], rows);
 }
 
+/** The message of a version that a requested or an automatic rollback has replaced. */
+const ROLLBACK_REASON = /^(?:rolled back|version \d+ failed)/;
+
+/** The API has the state of the rollout to each version. There, `rolled_back` marks the version that came back. */
 function outcomeOf({ outcome }: VersionHistoryView): string {
+  if (outcome?.state === "rolled_back") return "restored";
+  if (outcome?.state === "rolling_back") return "restoring";
+  if (outcome?.state === "superseded" && ROLLBACK_REASON.test(outcome.message)) return "rolled back";
   return outcome?.state.replaceAll("_", " ") ?? "";
 }
 

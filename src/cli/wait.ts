@@ -17,6 +17,8 @@ export type AwaitedService = {
   readonly name: string;
   /** What the command's change left. If set, the wait fails when a later change has replaced it. */
   readonly expected?: Pick<ServiceView, "version" | "mode">;
+  /** A version that the command asked for or left in place. An automatic rollback to it is no failure of the command. */
+  readonly acceptedVersion?: number;
 };
 export type WaitOptions = { readonly timeoutMs: number; readonly waitMonitor: boolean };
 
@@ -48,6 +50,11 @@ export type WaitFlags = { readonly detach: boolean; readonly timeout: number; re
 /** Marks a service whose wait succeeds only if it still has this version at the end. */
 export function expectVersion({ id, name, version, mode }: ServiceView): AwaitedService {
   return { id, name, expected: { version, mode } };
+}
+
+/** Marks a service whose wait does not fail because of a rollback to this version. */
+export function acceptVersion({ id, name, version }: ServiceView): AwaitedService {
+  return { id, name, acceptedVersion: version };
 }
 
 /** Waits unless `--detach` is set. Throws like `waitForServices`. */
@@ -89,9 +96,28 @@ export async function waitForServices(
   if (outcome.ended === "interrupted") reportInterrupted(context, outcome.lastProgress);
   else if (outcome.ended === "timeout") throw timeoutError(options, outcome.lastProgress);
   else {
-    if (outcome.lastProgress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
-    reportOutcome(context, outcome.lastProgress, options);
+    const progress = await acceptEarlierRollbacks(context, services, outcome.lastProgress);
+    if (progress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
+    reportOutcome(context, progress, options);
   }
+}
+
+/** Progress reports an automatic rollback as a failure until the next change, also to commands that did not cause it. */
+async function acceptEarlierRollbacks(
+  context: CliContext,
+  services: readonly AwaitedService[],
+  progress: readonly ProgressView[],
+): Promise<readonly ProgressView[]> {
+  const rolledBack = progress.filter(({ state, ok }) => state === "rolled_back" && !ok);
+  if (rolledBack.length === 0) return progress;
+  const client = await context.client();
+  const versions = new Map((await client("GET /v1/services")).map(({ id, version }) => [id, version]));
+  return progress.map((view) => {
+    const version = services.find(({ id }) => id === view.serviceId)?.acceptedVersion;
+    if (!rolledBack.includes(view) || version === undefined || version !== versions.get(view.serviceId)) return view;
+    printInfo(context, `${view.service} runs version ${version}; the rollback belongs to an earlier update`);
+    return { ...view, ok: true };
+  });
 }
 
 /** Progress follows a service's latest change, which may be somebody else's. Throws `conflict` in that case. */

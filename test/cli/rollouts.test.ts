@@ -95,9 +95,9 @@ describe("rollout lists", () => {
     expect(await cli.run("rollout", "history", "shop_web")).toBe(0);
     const [, second, first] = cli.stdout.split("\n");
     expect(second).toMatch(
-      /^ {2}2 .* local user +superseded +image web:v1 → web:v2 +rolled back by request: version 2 → 1 \(rollout/,
+      /^ {2}2 .* local user +rolled back +image web:v1 → web:v2 +rolled back by request: version 2 → 1 \(rollout/,
     );
-    expect(first).toMatch(/^\* 1 .* local user +stable +rolled back +image web:v1/);
+    expect(first).toMatch(/^\* 1 .* local user +stable +restored +image web:v1/);
     cli.stdout = "";
     await cli.run("rollout", "history", "shop_web", "--json");
     expect((JSON.parse(cli.stdout) as unknown[]).length).toBe(2);

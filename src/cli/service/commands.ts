@@ -20,7 +20,14 @@ import { truncate, renderTable } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
 import { shortId, shortImage } from "../render/units.ts";
-import { type AwaitedService, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import {
+  acceptVersion,
+  type AwaitedService,
+  expectVersion,
+  WAIT_FLAGS,
+  type WaitFlags,
+  waitUnlessDetached,
+} from "../wait.ts";
 import { serviceLogs } from "./logs.ts";
 import { serviceExec } from "./exec.ts";
 
@@ -119,7 +126,7 @@ const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
       if (warning !== undefined) printInfo(this, `warning: ${warning}`);
       const keptDataMessage = retainedDataNote(spec, await client("GET /v1/volumes"));
       if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
-      services.push(service);
+      services.push(acceptVersion(service));
     }
     await waitUnlessDetached(this, services, flags);
   },
@@ -189,7 +196,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     else if (flags.force && Object.keys(patch).length === 1)
       printResult(this, `replacing the tasks of ${service.name}`);
     else printResult(this, `${service.name} is updating to version ${service.version}`);
-    await waitUnlessDetached(this, [expectVersion(service)], flags);
+    await waitUnlessDetached(this, [{ ...acceptVersion(service), ...expectVersion(service) }], flags);
   },
 });
 

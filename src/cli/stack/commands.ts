@@ -14,7 +14,7 @@ import { renderTable } from "../render/table.ts";
 import { printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/commands.ts";
-import { expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { withSourceLocations } from "./error-locations.ts";
 import { buildImages } from "./build.ts";
 import { withoutUnsupportedFields } from "./older-coordinator.ts";
@@ -86,9 +86,15 @@ export async function deployStack(
   if (flags.dryRun) return;
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
-  const services = new Map(
-    [...servicesBefore, ...servicesAfter.map(expectVersion)].map((service) => [service.id, service]),
-  );
+  const awaitedAfter = servicesAfter.map((service) => {
+    // An update may already be rolled back here, so only the plan shows whether the file has the earlier version.
+    const isUnchanged = plan.steps.some(
+      ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
+    );
+    const before = isUnchanged ? servicesBefore.find(({ id }) => id === service.id) : undefined;
+    return { ...(before === undefined ? {} : acceptVersion(before)), ...expectVersion(service) };
+  });
+  const services = new Map([...servicesBefore, ...awaitedAfter].map((service) => [service.id, service]));
   await waitUnlessDetached(context, [...services.values()], flags);
 }
 

@@ -8,7 +8,7 @@ import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached, waitForChange } from "../poll.ts";
 import { nodeNames, oneRef, volumeNames } from "../refs.ts";
 import { formatDuration } from "../render/units.ts";
-import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS, waitUnlessDetached } from "../wait.ts";
+import { acceptVersion, DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS, waitUnlessDetached } from "../wait.ts";
 
 const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
 const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
@@ -191,7 +191,7 @@ export async function waitForTransfer(
   await printOutcome(context, id);
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
   const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
-  await waitUnlessDetached(context, usingServices, {
+  await waitUnlessDetached(context, usingServices.map(acceptVersion), {
     detach: false,
     timeout: flags.timeout ?? DEFAULT_TIMEOUT_MS,
     waitMonitor: false,
