@@ -5,6 +5,7 @@ import type { Duplex } from "node:stream";
 import type { ControllerStatus } from "../contract/controllers.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../contract/nodes.ts";
 import type { RecoveryView } from "../contract/system.ts";
+import type { CoordinatorPause } from "../core/lease/acceptance.ts";
 import type { SealedCertificate } from "../core/commands/certificates.ts";
 import type { Command } from "../core/commands/command.ts";
 import type { PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
@@ -217,6 +218,8 @@ export type NodeContact = {
   readonly needsUpgrade: boolean;
   /** Set if the node refuses this coordinator: the reason, and the command that fixes it. */
   readonly refusal?: string | undefined;
+  /** Set while the coordinator changes nothing, because too few nodes accept it. */
+  readonly pause?: CoordinatorPause | undefined;
   /** How long the node has had routes (its network configuration) that it has not applied, in milliseconds. */
   readonly routesBehindMs: number;
 };

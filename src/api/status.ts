@@ -31,6 +31,9 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
 
 export function clusterViews(deps: ApiDependencies): ClusterViews {
   const world = deps.backend.world();
+  const pauses = new Map(
+    [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeContact(id).pause]),
+  );
   return {
     nodes: nodeViews(deps),
     services: serviceViews(world, deps.backend.nowMs()),
@@ -47,6 +50,7 @@ export function clusterViews(deps: ApiDependencies): ClusterViews {
     controllers: deps.backend.controllers(),
     coordinatorVersion: packageJson.version,
     isFailoverSuspended: world.failoverSuspended,
+    pauseOf: (nodeId) => pauses.get(nodeId),
     serviceRecords: [...world.state.service.values()].map((service) => ({
       service,
       version: currentVersion(world.state, service),

@@ -35,7 +35,7 @@ export type BackendInput = {
   readonly store: Pick<Store, "events" | "audit">;
   readonly coordinator: Pick<
     Coordinator,
-    "worldOf" | "onChange" | "messageOf" | "needsUpgrade" | "refusalOf" | "routesBehindMs"
+    "worldOf" | "onChange" | "messageOf" | "needsUpgrade" | "refusalOf" | "pauseOf" | "routesBehindMs"
   >;
   readonly joins: Pick<NodeJoiner, "join" | "inProgress">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
@@ -128,6 +128,7 @@ export function createBackend(input: BackendInput): Backend {
       message: queue.state.removedNode.has(id) ? input.cleanupMessageOf(id) : coordinator.messageOf(id),
       needsUpgrade: coordinator.needsUpgrade(id),
       refusal: coordinator.refusalOf(id),
+      pause: coordinator.pauseOf(id),
       routesBehindMs: coordinator.routesBehindMs(id),
     }),
     seal: input.seal,

@@ -1,6 +1,7 @@
 // Wires together the commit queue, the controllers and the node sessions, as in the diagram in docs/internals.md. It
 // makes no decisions itself.
 
+import type { CoordinatorPause } from "../core/lease/acceptance.ts";
 import { isLost, nodesBehind } from "../core/facts/nodes.ts";
 import type { DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
@@ -192,6 +193,11 @@ export class Coordinator {
   /** If the node refuses this coordinator, returns the reason and the command that fixes it. */
   refusalOf(id: NodeId): string | undefined {
     return this.#votes.refusalOf(id);
+  }
+
+  /** Set while the coordinator changes nothing, because too few nodes accept it. */
+  pauseOf(id: NodeId): CoordinatorPause | undefined {
+    return this.#votes.pauseOf(id);
   }
 
   /** True if the node is disconnected because its agent version is incompatible with this coordinator. */

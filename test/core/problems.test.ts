@@ -39,6 +39,7 @@ function problemsIn(views: Partial<ClusterViews>): readonly ClusterProblem[] {
       runs: [],
       coordinatorVersion: "0.1.0",
       isFailoverSuspended: false,
+      pauseOf: () => undefined,
       dataHintOf: () => undefined,
       ...views,
     },
@@ -68,6 +69,28 @@ test.each([
 test("the remedy for a node that refuses the coordinator warns of its old routes", () => {
   const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", refusal: "it followed another one" })] });
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");
+});
+
+test("in a tie, the first problem says that the coordinator changes nothing, and the accepting node is not to be confirmed dead", () => {
+  const accepting = nodeView("n1", { id: "accepting", presence: "silent" });
+  const problems = problemsIn({
+    nodes: [
+      nodeView("n0", { presence: "lost" }),
+      accepting,
+      nodeView("n2", { presence: "silent", refusal: "refuses it: run as root on n2: repair" }),
+    ],
+    isFailoverSuspended: true,
+    pauseOf: (id) => ({ reason: "too few nodes accept it", isAcceptedByNode: id === accepting.id }),
+  });
+  expect(
+    problems.map(({ subject, severity, remedy }) => [subject.name, severity, remedy.includes("confirm-dead")]),
+  ).toEqual([
+    ["n2", "error", false],
+    ["n0", "error", true],
+    ["n1", "warning", false],
+  ]);
+  expect(problems[0]?.summary).toContain("the coordinator changes nothing");
+  expect(problems[0]?.reason).toMatch(/^too few nodes accept it.*run as root on n2: repair$/);
 });
 
 test("the problem reported for a silent node keeps the same ID until the node is confirmed dead", () => {

@@ -145,6 +145,7 @@ class FakeCluster {
       messageOf: () => "",
       needsUpgrade: () => false,
       refusalOf: () => undefined,
+      pauseOf: () => undefined,
       routesBehindMs: () => 0,
     };
   }

@@ -114,6 +114,7 @@ test("when two nodes each accept a different coordinator, both coordinators wait
   const before = containersOf(cluster);
   expect([cluster.machine.refused, old.refused]).toEqual([undefined, undefined]);
   expect(old.running?.coordinator.messageOf(first.id)).toContain("(1 of 2 do; refused by n2)");
+  expect(cluster.nodes.map(({ id }) => old.running?.coordinator.pauseOf(id)?.isAcceptedByNode)).toEqual([true, false]);
   expect(deployEverywhere(cluster, old)).toEqual([]);
   expect(deployEverywhere(cluster)).toEqual([]);
   expect(containersOf(cluster)).toEqual(before);

@@ -2,7 +2,12 @@
 // core/lease/acceptance.ts). A refused coordinator exits. While the result is undecided, it keeps no session open. No
 // node is then ready, so nothing is sent, replaced or deleted based on possibly stale data.
 
-import { type Acceptance, type NodeVote, evaluateAcceptance } from "../../core/lease/acceptance.ts";
+import {
+  type Acceptance,
+  type CoordinatorPause,
+  type NodeVote,
+  evaluateAcceptance,
+} from "../../core/lease/acceptance.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
@@ -48,6 +53,12 @@ export class CoordinatorVotes {
   refusalOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
     return node !== undefined && this.#votes.get(id) === "refuses" ? describeRefusal(node.name) : undefined;
+  }
+
+  /** Set while no session may stay open. */
+  pauseOf(id: NodeId): CoordinatorPause | undefined {
+    const reason = this.pauseReason;
+    return reason === undefined ? undefined : { reason, isAcceptedByNode: this.#votes.get(id) === "accepts" };
   }
 
   recordAcceptance(id: NodeId): void {

@@ -21,6 +21,9 @@ export type Acceptance = {
   readonly counted: number;
 };
 
+/** Why the coordinator changes nothing while the vote is undecided, and whether one node has accepted it. */
+export type CoordinatorPause = { readonly reason: string; readonly isAcceptedByNode: boolean };
+
 /** Counts the votes. Nodes that were confirmed dead do not vote, unless there are no other nodes. */
 export function evaluateAcceptance(nodes: readonly Node[], votes: ReadonlyMap<NodeId, NodeVote>): Acceptance {
   const liveNodes = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);

@@ -2,18 +2,25 @@
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
+import type { CoordinatorPause } from "../lease/acceptance.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
-export type CoordinatorFacts = { readonly coordinatorVersion: string; readonly isFailoverSuspended: boolean };
+export type CoordinatorFacts = {
+  readonly coordinatorVersion: string;
+  readonly isFailoverSuspended: boolean;
+  readonly pauseOf: (nodeId: string) => CoordinatorPause | undefined;
+};
 
 const LOW_DISK_FRACTION = 0.05;
 
 /** A node that is down gets only that problem, because its other reported data may be stale. */
 export function nodeProblems(
   node: NodeView,
-  { coordinatorVersion, isFailoverSuspended }: CoordinatorFacts,
+  { coordinatorVersion, isFailoverSuspended, pauseOf }: CoordinatorFacts,
 ): readonly ClusterProblem[] {
-  const down = refusalProblem(node) ?? downProblem(node, isFailoverSuspended);
+  // A node that was confirmed dead has no vote.
+  const pause = node.presence === "confirmed dead" ? undefined : pauseOf(node.id);
+  const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (
     down === undefined
       ? [engineProblem(node) ?? degradedProblem(node), diskProblem(node), outdatedProblem(node, coordinatorVersion)]
@@ -23,15 +30,29 @@ export function nodeProblems(
     .map((details) => problemOf(subjectOf("node", node), details));
 }
 
-function refusalProblem({ refusal }: NodeView): ProblemDetails | undefined {
+function refusalProblem({ refusal }: NodeView, pause: CoordinatorPause | undefined): ProblemDetails | undefined {
   if (refusal === undefined) return undefined;
   return {
     kind: "node_refuses_coordinator",
     severity: "error",
-    summary: "refuses this coordinator",
-    reason: refusal,
+    summary:
+      pause === undefined ? "refuses this coordinator" : "refuses this coordinator, so the coordinator changes nothing",
+    reason: pause === undefined ? refusal : `${pause.reason}. This node ${refusal}`,
     remedy:
       "Decide which coordinator to keep, and stop the other one. Until then the node keeps its old routes, so its published ports may fail or serve old versions: send no clients there.",
+  };
+}
+
+/** The coordinator has closed this node's session itself, so the usual remedy for a silent node would do harm. */
+function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefined): ProblemDetails | undefined {
+  if (pause?.isAcceptedByNode !== true || (presence !== "silent" && presence !== "lost")) return undefined;
+  return {
+    kind: "node_down",
+    severity: "warning",
+    summary: "accepts this coordinator, and waits for the other nodes",
+    reason: pause.reason,
+    remedy: "Leave this node as it is. Repair the nodes that refuse the coordinator or cannot be reached.",
+    presence,
   };
 }
 
