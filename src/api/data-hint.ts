@@ -3,6 +3,7 @@
 
 import { engineCondition } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
+import type { NodeId } from "../core/model/ids.ts";
 import type { Node, Service, Task } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
@@ -14,19 +15,28 @@ export function taskDataHint(world: World, task: Task | undefined): string | und
   return service && template && dataHint(world, service, volumeNames(template, task.slot));
 }
 
-/** Returns the hint for the first of these volumes that has its data only on unavailable nodes. */
+/** Returns the hint for the first of these volumes that has its data only on unavailable nodes, or only old copies. */
 export function dataHint(world: World, { mode }: Service, names: readonly string[]): string | undefined {
   // A global service has a separate volume on each node.
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const { state } = world;
   for (const { id, name } of state.volume.values()) {
     if (!names.includes(name)) continue;
-    const hints = (state.volumePin.get(id)?.nodeIds ?? []).map((nodeId) =>
-      hintForNode(world, state.node.get(nodeId), name),
-    );
+    const { nodeIds = [], old = [] } = state.volumePin.get(id) ?? {};
+    const hints = nodeIds.map((nodeId) => hintForNode(world, state.node.get(nodeId), name));
     if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
+    if (nodeIds.length === 0 && isOnEveryUsableNode(world, old))
+      return `run davit volume promote ${name} (from a second copy) or davit volume forget ${name} --node NODE (from the old copy on that node). To start with an empty volume, add a node`;
   }
   return undefined;
+}
+
+/** No task starts on an old copy by itself, so a volume that was given up needs a node without one. */
+function isOnEveryUsableNode({ state, presence }: World, old: readonly NodeId[]): boolean {
+  const usable = [...state.node.values()].filter(
+    ({ id, availability }) => availability === "active" && presence.get(id) === "ready",
+  );
+  return usable.length > 0 && usable.every(({ id }) => old.includes(id));
 }
 
 /** Returns undefined if the node is available. */

@@ -240,6 +240,31 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
   expect(cli.stdout).toContain(`shop_data is used on ${to} from now on`);
 });
 
+test("after the node with the data is removed, `status` and `volume promote` lead to the second copy", async () => {
+  const { backend, client } = await serveShop();
+  const to = join(backend, "n2");
+  const { volume, volumePin, volumeCopy } = backend.model.state;
+  const [id = asId<"volume">("")] = [...volume.values()].map((one) => one.id);
+  const nodeIds = volumePin.get(id)?.nodeIds ?? [];
+  volumeCopy.set(id, { id, volumeIds: [id], nodeId: to, atMs: backend.model.nowMs });
+  volumePin.set(id, { id, nodeIds, madeOn: nodeIds, old: [to] });
+  backend.model.lose(asId<"node">("n1"));
+  const cli = new Harness({ client, answers: ["y", "n", "y"], nowMs: backend.model.nowMs });
+  expect(await cli.run("node", "rm", "--force", "n1"), cli.stderr).toBe(0);
+  backend.run(20_000);
+  await cli.run("status");
+  expect(cli.stdout).toContain("To use its second copy on n2, run davit volume promote shop_data.");
+  await cli.run("volume", "promote", "shop_data");
+  expect(cli.stderr).toContain("what was written later is only on n1");
+  expect(await cli.run("volume", "forget", "shop_data")).toBe(0);
+  backend.run(20_000);
+  expect((await client("GET /v1/services/{ref}", { ref: "shop_store" })).problem?.hint).toContain(
+    "davit volume promote shop_data",
+  );
+  expect(await cli.run("volume", "promote", "shop_data"), cli.stderr).toBe(0);
+  expect(volumePin.get(id)?.nodeIds).toEqual([to]);
+});
+
 /** Starts a move from n1 to n2 that makes no progress by itself. `failTry` records one failed try. */
 async function serveMove(): Promise<Serving & { readonly failTry: (reason: string) => Promise<unknown> }> {
   const serving = await serveShop();

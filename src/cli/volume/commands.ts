@@ -340,12 +340,13 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   },
   async func({ yes }, ref) {
     const client = await this.client();
-    const { id, name, copy: replica, nodes } = await client("GET /v1/volumes/{ref}", { ref });
+    const { id, name, copy: replica, nodes, removedNodes = [] } = await client("GET /v1/volumes/{ref}", { ref });
     if (replica?.at !== undefined) {
       const age = formatAge(replica.at, this.nowMs());
+      const source = [...nodes, ...removedNodes].join() || "the node that had the data";
       printInfo(
         this,
-        `the copy of ${name} on ${replica.node} is ${age} old: what was written later is only on ${nodes.join()}`,
+        `the copy of ${name} on ${replica.node} is ${age} old: what was written later is only on ${source}`,
       );
       if (!yes && this.canPrompt && !(await askYesNo(this, "Use the copy?")))
         return printInfo(this, "nothing was changed");

@@ -35,14 +35,16 @@ export function deletionProblems(
   });
 }
 
-function removedNodeProblem({ name, removedNodes: nodes = [] }: VolumeView): ProblemDetails | undefined {
+function removedNodeProblem({ name, copy: replica, removedNodes: nodes = [] }: VolumeView): ProblemDetails | undefined {
   if (nodes.length === 0) return undefined;
+  const promoteHint =
+    replica?.at === undefined ? "" : ` To use its second copy on ${replica.node}, run davit volume promote ${name}.`;
   return {
     kind: "volume_node_removed",
     severity: "warning",
     summary: "has data on a removed node",
     reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
-    remedy: `To use the data, add the host again with davit node add. To give it up, run davit volume forget ${name}.`,
+    remedy: `To use the data, add the host again with davit node add.${promoteHint} To give it up, run davit volume forget ${name}.`,
     nodes,
   };
 }
