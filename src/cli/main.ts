@@ -1,8 +1,12 @@
 // Runs a CLI command in this process, and returns its exit code once all output is written.
 
+import { writeSync } from "node:fs";
 import type { NextRunTime } from "../core/model/job.ts";
+import { writeStdout } from "../system/standard-output.ts";
 import type { CliContext } from "./context.ts";
-import { createProcessContext } from "./process-context.ts";
+import { EXIT } from "./exit-codes.ts";
+import { createProcessContext, type WriteOut } from "./process-context.ts";
+import { renderError, renderErrorAsJson } from "./render/error.ts";
 import { type RunOptions, runCommandLine } from "./run.ts";
 
 /** The parts of the coordinator's code that the CLI needs. They are loaded on first use. */
@@ -13,11 +17,19 @@ type CoordinatorDependencies = {
   readonly helpOfUp: RunOptions["helpOfUp"];
 };
 
+type Output = {
+  readonly write: WriteOut;
+  /** Resolves once all writes so far are complete. */
+  readonly written: () => Promise<void>;
+};
+
 /** Runs one command; resolves with its exit code. Never rejects. */
 export async function runCli(argv: readonly string[], dependencies: CoordinatorDependencies): Promise<number> {
-  exitOnBrokenPipe();
-  const code = await runCommandLine(argv, createRunOptions(dependencies));
-  await Promise.all([flush(process.stdout), flush(process.stderr)]);
+  const stderrFailed = watchStderr();
+  const output = createOutput(argv);
+  const code = await runCommandLine(argv, createRunOptions(dependencies, output));
+  await output.written();
+  await Promise.all([flush(process.stdout), Promise.race([flush(process.stderr), stderrFailed])]);
   return code;
 }
 
@@ -29,13 +41,13 @@ export async function runRestore(
 ): Promise<number> {
   return await runCommandLine(
     ["restore", "--from", node, "--data-dir", dataDir, "--is-for-up"],
-    createRunOptions(dependencies),
+    createRunOptions(dependencies, createOutput([])),
   );
 }
 
-function createRunOptions({ restorer, helpOfUp }: CoordinatorDependencies): RunOptions {
+function createRunOptions({ restorer, helpOfUp }: CoordinatorDependencies, output: Output): RunOptions {
   return {
-    contextFor: (host) => createProcessContext(host, { calendar: loadCalendar, restorer }),
+    contextFor: (host) => createProcessContext(host, { calendar: loadCalendar, restorer }, output.write),
     writeError: (text) => void process.stderr.write(text),
     withStack: process.env["DAVIT_DEBUG"] === "1",
     helpOfUp,
@@ -47,16 +59,46 @@ async function loadCalendar(): Promise<NextRunTime> {
   return createCalendar();
 }
 
+/**
+ * Creates the writer for standard output. A failed write ends the process at once, because commands such as `service
+ * logs --follow` never end by themselves.
+ */
+function createOutput(argv: readonly string[]): Output {
+  const pendingWrites = new Set<Promise<void>>();
+  return {
+    write: (data) => {
+      const write = writeStdout(data)
+        .catch((error: unknown) => exitWithError(error, argv.includes("--json")))
+        .finally(() => pendingWrites.delete(write));
+      pendingWrites.add(write);
+      return write;
+    },
+    written: async () => void (await Promise.all(pendingWrites)),
+  };
+}
+
+function exitWithError(error: unknown, asJson: boolean): never {
+  try {
+    writeSync(process.stderr.fd, `${asJson ? renderErrorAsJson(error) : renderError(error, false)}\n`);
+  } catch {
+    // Standard error may be on the same full disk. The exit code still reports the failure.
+  }
+  process.exit(EXIT.failed);
+}
+
+/**
+ * Resolves when standard error has failed, after which it never reports that it is flushed. Exits silently on a broken
+ * pipe, as in `davit ps 2>&1 | head`.
+ */
+function watchStderr(): Promise<void> {
+  return new Promise((resolve) => {
+    process.stderr.on("error", (error: NodeJS.ErrnoException) =>
+      error.code === "EPIPE" ? process.exit(0) : resolve(),
+    );
+  });
+}
+
 /** Waits until a slow reader of a pipe has received all output, because the process exits right after the command. */
 function flush(stream: NodeJS.WriteStream): Promise<void> {
   return new Promise((resolve) => void stream.end(() => resolve()));
-}
-
-/** Exits silently on a broken pipe, as in `davit ps | head`. */
-function exitOnBrokenPipe(): void {
-  for (const stream of [process.stdout, process.stderr]) {
-    stream.on("error", (error: NodeJS.ErrnoException) => {
-      if (error.code === "EPIPE") process.exit(0);
-    });
-  }
 }

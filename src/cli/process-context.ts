@@ -9,10 +9,14 @@ import type { CliContext, StreamName, Terminal } from "./context.ts";
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
 
+/** Writes to standard output, and resolves once the data is written. Never rejects. */
+export type WriteOut = (data: string | Uint8Array) => Promise<void>;
+
 /** `host` is the value of --host. Throws `invalid_input` if it or DAVIT_HOST is not an address. */
 export function createProcessContext(
   host: string | undefined,
   { calendar, restorer }: Pick<CliContext, "calendar" | "restorer">,
+  writeOut: WriteOut,
 ): CliContext {
   const address = parseHost(host ?? process.env["DAVIT_HOST"], process.env);
   let client: Promise<DavitClient> | undefined;
@@ -20,13 +24,13 @@ export function createProcessContext(
   return {
     // A substitute for the real `process`, which stores the exit code in one byte and so cannot hold stricli's negative
     // codes.
-    process: { stdout: process.stdout, stderr: process.stderr, exitCode: null },
+    process: { stdout: { write: (text) => void writeOut(text) }, stderr: process.stderr, exitCode: null },
     env: process.env,
     cwd: process.cwd(),
     isTerminal,
     hasColor: { stdout: hasColor("stdout"), stderr: hasColor("stderr") },
     canPrompt: process.stdin.isTTY && process.stderr.isTTY,
-    terminal: processTerminal(),
+    terminal: processTerminal(writeOut),
     nowMs: () => Date.now(),
     calendar,
     setTimer: (delayMs, run) => {
@@ -41,7 +45,7 @@ export function createProcessContext(
     },
     restorer,
     ask,
-    pipeOut: process.stdout.isTTY ? undefined : writeStdout,
+    pipeOut: process.stdout.isTTY ? undefined : writeOut,
     pipeIn: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
     readStdin: async () => await Bun.stdin.text(),
     onInterrupt: (listener) => {
@@ -51,22 +55,12 @@ export function createProcessContext(
   };
 }
 
-/**
- * Writes to standard output and waits until the data is flushed. Avoids Bun.write, which writes some data twice when a
- * pipe is full.
- */
-function writeStdout(bytes: Uint8Array): Promise<void> {
-  return new Promise((resolve, reject) => {
-    process.stdout.write(bytes, (error) => (error ? reject(error) : resolve()));
-  });
-}
-
 /** Follows https://no-color.org: colours are off if NO_COLOR is set and not empty. */
 function hasColor(stream: StreamName): boolean {
   return process[stream].isTTY && process.env["TERM"] !== "dumb" && !process.env["NO_COLOR"];
 }
 
-function processTerminal(): Terminal {
+function processTerminal(writeOut: WriteOut): Terminal {
   return {
     isInteractive: process.stdin.isTTY && process.stdout.isTTY,
     size: () => {
@@ -94,7 +88,7 @@ function processTerminal(): Terminal {
         process.stdin.pause();
       };
     },
-    write: (stream, bytes) => void process[stream].write(bytes),
+    write: (stream, bytes) => void (stream === "stdout" ? writeOut(bytes) : process.stderr.write(bytes)),
   };
 }
 

@@ -27,6 +27,7 @@ import { createSystemClock } from "../system/clock.ts";
 import { createHasher } from "../system/hasher.ts";
 import { configureLog, createLog } from "../system/log.ts";
 import { createSystemRandom } from "../system/random.ts";
+import { writeStdout } from "../system/standard-output.ts";
 import { assembleCoordinator, initializeState } from "./assemble.ts";
 import { type BackendInput, createBackend } from "./backend.ts";
 import { createBackups } from "./state-backups/backups.ts";
@@ -54,7 +55,7 @@ export async function runCoordinator(argv: readonly string[], restoreFrom: Resto
   try {
     const options = readUpOptions(argv, process.env);
     if (options === "help") {
-      process.stdout.write(UP_HELP);
+      await writeStdout(UP_HELP);
       return 0;
     }
     configureLog(options.logLevel);
@@ -90,13 +91,13 @@ async function runOneShotAction(action: NonNullable<UpOptions["oneShotAction"]>,
       throw new DavitError("invalid_input", `cannot use ${dataDir} as the data directory: it is a file`, {
         hint: "choose another with --data-dir",
       });
-    process.stdout.write("the options are valid\n");
+    await writeStdout("the options are valid\n");
   }
   if (action === "print-formats")
-    process.stdout.write(`schema=${MIGRATIONS.at(-1)?.version ?? 0} protocol=${PROTOCOL_VERSION}\n`);
+    await writeStdout(`schema=${MIGRATIONS.at(-1)?.version ?? 0} protocol=${PROTOCOL_VERSION}\n`);
   if (typeof action === "object") {
     await downgradeStore(dataDir, action.toSchema);
-    process.stdout.write(`${dataDir} is ready for a davit with schema ${action.toSchema}\n`);
+    await writeStdout(`${dataDir} is ready for a davit with schema ${action.toSchema}\n`);
   }
   return 0;
 }

@@ -38,6 +38,27 @@ test("the CLI exits silently with 0 when the reader closes the pipe", () => {
   expect({ code, stdout, stderr }).toEqual({ code: 0, stdout: "{\n", stderr: "" });
 });
 
+test.each(["--version", "stack config", "up --check"])(
+  "`davit %s` fails when its output meets a full disk",
+  (words) => {
+    const { code, stderr } = shell(`$DAVIT ${words} > /dev/full`, folderWithLargeFile());
+    expect(code).toBe(1);
+    expect(stderr).toMatch(/^davit: cannot write to standard output: the disk is full\n {2}hint: do not use .*\n$/);
+  },
+);
+
+test("output that is cut in the middle fails the command, and --json reports it as JSON", () => {
+  const { code, stderr } = shell("ulimit -f 2; $DAVIT stack config --json > cut.json", folderWithLargeFile());
+  expect(code).toBe(1);
+  expect(JSON.parse(stderr)).toMatchObject({ error: { message: expect.stringContaining("standard output: EFBIG") } });
+});
+
+test("the exit code reports a failure also when standard error is on a full disk", () => {
+  const cwd = folderWithLargeFile();
+  expect(shell("$DAVIT stack config > /dev/full 2>&1", cwd).code).toBe(1);
+  expect(shell("$DAVIT node ls > /dev/full 2>&1", cwd).code).toBe(5);
+});
+
 test("without a terminal the CLI prints no colours and fails instead of waiting at a prompt", () => {
   const cwd = mkdtempSync(join(tmpdir(), "davit-process-"));
   const { code, stdout, stderr } = shell("$DAVIT registry login registry.test", cwd);

@@ -13,6 +13,7 @@ import { createSystemClock } from "../../src/system/clock.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { configureLog, createLog, type LogLevel } from "../../src/system/log.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
+import { writeStdout } from "../../src/system/standard-output.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { NetworkController } from "../../src/ports/node-network.ts";
 import packageJson from "../../package.json" with { type: "json" };
@@ -76,7 +77,7 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
       case undefined:
         return await serve(paths);
       case "keygen":
-        process.stdout.write(`${await ensureAgentKey(`${paths.configDir}/agent.key`)}\n`);
+        await writeStdout(`${await ensureAgentKey(`${paths.configDir}/agent.key`)}\n`);
         return 0;
       case "dial":
         if (argv[1] === "control") return await dial(`${paths.runtimeDir}/control.sock`);

@@ -41,8 +41,6 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
     try {
       for await (const chunk of client.exportVolume(ref, flags)) await pipeOut(chunk);
     } catch (error) {
-      // The reader closed the pipe early, which is not an error.
-      if (error instanceof Error && "code" in error && error.code === "EPIPE") return;
       throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
   },

@@ -1,0 +1,26 @@
+// Writes to standard output and reports a failed write, which the stream would otherwise lose when the process exits.
+
+import { DavitError } from "../core/model/errors.ts";
+
+/**
+ * Resolves once the data is written, and rejects if it cannot be written. Exits silently if the reader has closed the
+ * pipe, as in `davit ps | head`. Avoids Bun.write, which writes some data twice when a pipe is full.
+ */
+export function writeStdout(data: string | Uint8Array): Promise<void> {
+  // The callback gets each error too. Without a listener, the event would be an uncaught exception.
+  if (process.stdout.listenerCount("error") === 0) process.stdout.on("error", () => undefined);
+  return new Promise((resolve, reject) => {
+    process.stdout.write(data, (error?: NodeJS.ErrnoException | null) => {
+      if (!error) resolve();
+      else if (error.code === "EPIPE") process.exit(0);
+      else reject(writeFailure(error));
+    });
+  });
+}
+
+function writeFailure({ code, message }: NodeJS.ErrnoException): DavitError {
+  const reason = code === "ENOSPC" ? "the disk is full" : message;
+  return new DavitError("internal", `cannot write to standard output: ${reason}`, {
+    hint: "do not use the output: it is incomplete. Make room or write to another place. Changes that the command has already made stay in effect",
+  });
+}
