@@ -33,6 +33,6 @@ async function main(argv: readonly string[]): Promise<number> {
   }
 }
 
-// Top-level await is avoided because bytecode does not support it, and bytecode cuts start-up time to a quarter. The
-// explicit exit is needed because libraries may leave handles open after a command has finished.
+// Top-level await is avoided because Bun's bytecode compilation does not support it, and bytecode cuts start-up time to
+// a quarter. The explicit exit is needed because libraries may leave handles open after a command has finished.
 void main(process.argv.slice(2)).then((code) => process.exit(code));

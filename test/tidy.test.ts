@@ -62,7 +62,7 @@ describe("import rules", () => {
     expect(violations({ path: "src/core/model/planted.ts", text })).toHaveLength(2);
   });
 
-  test("the import check reports an adapter that is imported outside the composition roots", () => {
+  test("the import check reports an adapter that is imported outside the entry points that wire the program together", () => {
     const system = `${HEADER}import { createSystemClock } from "../system/clock.ts";\n`;
     const store = `${HEADER}import { openStore } from "../store/open.ts";\n`;
     expect(violations({ path: "src/coordinator/planted.ts", text: system })).toHaveLength(1);
@@ -183,13 +183,13 @@ describe("oxlint", () => {
     return report.diagnostics.map(({ code: rule = "", filename }) => `${filename} ${rule}`);
   }
 
-  test("oxlint reports a planted violation of every import rule that it enforces", () => {
+  test("oxlint reports a deliberate violation of every import rule that it enforces", () => {
     expect(Object.keys(imports).length).toBeGreaterThan(50);
     const missed = Object.keys(imports).filter((path) => !found.includes(`${path} eslint(no-restricted-imports)`));
     expect(missed).toEqual([]);
   });
 
-  test.each(PLANTED)("oxlint reports a planted violation: %s", (_, path, _text, rule) => {
+  test.each(PLANTED)("oxlint reports a deliberate rule violation: %s", (_, path, _text, rule) => {
     expect(found).toContain(`${path} ${rule}`);
   });
 });
@@ -282,11 +282,11 @@ describe("paths in the documentation", () => {
     ["It is in workers/gone.", "workers/gone"],
     ["[a link](../scripts/gone.ts)", "scripts/gone.ts"],
     ["`src/gone/<noun>.ts`", "src/gone"],
-  ])("a path that does not exist is reported: %s", (text, missing) => {
+  ])("the documentation check reports a repository path that does not exist: %s", (text, missing) => {
     expect(missingPaths({ path: "docs/planted.md", text })).toEqual([`docs/planted.md: ${missing}`]);
   });
 
-  test("placeholders and paths outside the repository are not reported", () => {
+  test("the documentation check ignores placeholder paths and paths outside the repository", () => {
     const text = "`src/cli/<noun>.ts`, test/released/VERSION, /usr/src/app and ./src/index.ts";
     expect(missingPaths({ path: "docs/planted.md", text })).toEqual([]);
   });

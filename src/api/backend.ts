@@ -75,8 +75,8 @@ export interface Backend {
   /** Writes an audit entry for a refused request. Never fails. */
   auditRefusal(entry: AuditDraft): void;
   /**
-   * Calls the listener after every commit and whenever a node's presence (ready, silent, lost) changes. Returns a
-   * function that unsubscribes.
+   * Calls the listener after every commit and whenever a node's presence changes between "ready", "silent" (not
+   * responding) and "lost" (considered down). Returns a function that unsubscribes.
    */
   onChange(listener: () => void): () => void;
   /** Events with seq greater than `sinceSeq`, oldest first. */
@@ -182,7 +182,7 @@ export interface Backend {
     onLine: (line: TaskLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Has a node's agent measure the connection to another node. Takes a few seconds. */
+  /** Asks a node's agent to measure the connection to another node. Takes a few seconds. */
   measurePeer(id: NodeId, peer: NodeId, measureThroughput: boolean): Promise<PeerMeasurement>;
   /** Returns the status of the coordinator's session with a node. */
   nodeContact(id: NodeId): NodeContact;
@@ -220,6 +220,6 @@ export type NodeContact = {
   readonly refusal?: string | undefined;
   /** Set while the coordinator changes nothing, because too few nodes accept it. */
   readonly pause?: CoordinatorPause | undefined;
-  /** How long the node has had routes (its network configuration) that it has not applied, in milliseconds. */
+  /** How long the node has been running with outdated routes (its network configuration), in milliseconds. */
   readonly routesBehindMs: number;
 };

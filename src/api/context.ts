@@ -7,8 +7,8 @@ import type { SocketHandlers } from "./websocket.ts";
 /** The caller of a request: the owner of the Unix socket, or a token. */
 export type Actor = {
   /**
-   * The key for per-caller data; "anybody" is an anonymous caller. Never use the name as a key: a token's name can be
-   * reused, and it can be "socket".
+   * Identifies the caller in limits and caches; "anybody" is an anonymous caller. Never use `name` for this: a token's
+   * name can be reused, and it can be "socket".
    */
   readonly id: TokenId | "socket" | "anybody";
   /** The name in the audit log: "socket", or the token's name. */

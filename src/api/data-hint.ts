@@ -1,5 +1,5 @@
-// Says what to do when a task cannot run because the node with its volume's data is unavailable. Another node does not
-// help such a task, so the usual hints about placement and lost nodes would mislead. Pure.
+// Builds the hint for a task that cannot run because the node with its volume's data is unavailable. The task cannot
+// move to another node, so the usual hints about placement and lost nodes would mislead. Pure.
 
 import { engineCondition } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
@@ -39,7 +39,7 @@ function isOnEveryUsableNode({ state, presence }: World, old: readonly NodeId[])
   return usable.length > 0 && usable.every(({ id }) => old.includes(id));
 }
 
-/** Returns undefined if the node is available. */
+/** Returns the hint for a volume whose data is on this node, or undefined if the node is available. */
 function hintForNode(world: World, node: Node | undefined, volume: string): string | undefined {
   const withoutNode = `run davit volume promote ${volume} (from a second copy), davit volume restore ${volume} --node NODE (from a backup) or davit volume forget ${volume} (without the data)`;
   if (node === undefined) return `add the host again with davit node add. If it is gone for good, ${withoutNode}`;

@@ -32,8 +32,8 @@ export type ExecContext = {
 };
 
 /**
- * Opens the exec stream, then upgrades the request to a WebSocket. In this order, a failure to open the stream is a
- * plain HTTP error.
+ * Opens the exec stream, then upgrades the request to a WebSocket. The stream is opened first, so that a failure can
+ * still be returned as a plain HTTP error.
  */
 export async function bridgeExec(
   { deps, actor, c, node }: ExecContext,

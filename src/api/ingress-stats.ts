@@ -13,8 +13,8 @@ import type { Backend } from "./backend.ts";
 export type NodeStatsResult = { readonly node: Node; readonly stats: NodeTrafficStats | string };
 
 /**
- * Queries all connected nodes and returns the results sorted by node name. Never rejects. Disconnected nodes get a
- * reason without being queried.
+ * Queries all connected nodes and returns the results sorted by node name. Never rejects. A disconnected node is not
+ * queried; its result says why it has no statistics.
  */
 export async function collectTrafficStats(backend: Backend): Promise<readonly NodeStatsResult[]> {
   const { state, presence } = backend.world();

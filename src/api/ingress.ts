@@ -131,7 +131,10 @@ export function certificateViews({ backend }: ApiDependencies): readonly Certifi
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time. */
+/**
+ * Builds the view of a certificate. The source "own" means that a user supplied it, so davit does not renew it.
+ * `jitterOf` must be the function that renewal planning uses, so that the view shows the same renewal time.
+ */
 function certificateView(record: Certificate, jitterOf: (name: string) => number): CertificateView {
   const { id, source, hosts, issuer, notBeforeMs, notAfterMs, trouble: lastError, nextTryAtMs, index } = record;
   const renewsAtMs =
@@ -153,7 +156,7 @@ function certificateView(record: Certificate, jitterOf: (name: string) => number
   };
 }
 
-/** A certificate that exists is `valid`, even if its renewal is failing. */
+/** A certificate that has been issued (`sealedPem`, its encrypted PEM) is `valid`, even if its renewal is failing. */
 function certificateState(record: Certificate | undefined): CertificateView["state"] {
   if (record?.sealedPem !== undefined) return "valid";
   return record?.trouble === undefined ? "waiting" : "failing";

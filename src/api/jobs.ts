@@ -1,6 +1,6 @@
 // Handles the API endpoints for jobs and their runs, builds their views, and reports a job's progress to waiting CLI
-// commands. A command that starts a run waits until the run ends. For a job that runs on a schedule or after other
-// jobs, the command only waits until the trigger is known.
+// commands. A command that starts a run waits until the run ends. It does not wait for runs that start on a schedule or
+// after other jobs; it only reports when the job runs next.
 
 import { resolveJob, runJob, suspendJob } from "../core/commands/jobs.ts";
 import { currentVersion } from "../core/commands/versions.ts";
@@ -106,8 +106,8 @@ function jobDetailView(world: World, service: Service): JobDetailView {
 }
 
 /**
- * Builds the view of one run. `wanted` is the number of tasks that must complete; `missed` counts missed scheduled
- * times.
+ * Builds the view of one run. `wanted` is the number of tasks that must complete, `tickAt` is the run's scheduled time,
+ * and `missed` counts missed scheduled times.
  */
 function runView(world: World, run: JobRun): RunView {
   const { state } = world;

@@ -17,8 +17,8 @@ export const MAX_REQUESTS_PER_TOKEN = 128;
  */
 export const MAX_STREAMS = 64;
 /**
- * Maximum log and exec streams per node, for one token and for all tokens together. An agent allows 64, so forgotten
- * `logs --follow` commands cannot lock out other tokens or the socket's owner.
+ * Maximum log and exec streams per node, for one token and for all tokens together. Both are below the agent's limit of
+ * 64, so forgotten `logs --follow` commands cannot lock out other tokens or the owner of the Unix socket.
  */
 const MAX_NODE_STREAMS_PER_TOKEN = 40;
 const MAX_NODE_STREAMS_ALL_TOKENS = 56;

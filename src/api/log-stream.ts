@@ -18,8 +18,8 @@ const MAX_PARALLEL_LOGS = 200;
 export type LogQuery = { readonly follow?: boolean; readonly tail?: number; readonly since?: string };
 
 /**
- * Streams the logs of the selected tasks: the current tasks of each slot, or its newest ended task if it has no current
- * one.
+ * Streams the logs of the selected tasks. For each slot (replica position), it reads the current tasks, or the newest
+ * ended task if there is no current task.
  */
 export function logStream(
   deps: ApiDependencies,

@@ -19,6 +19,7 @@ type MetricFamily = {
   readonly getValue: (stats: TrafficStats) => number;
 };
 
+/** Ingress metrics. Each is exported per service and node. */
 const INGRESS_FAMILIES: readonly MetricFamily[] = [
   counter(
     "requests",

@@ -208,7 +208,8 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
 
 /**
  * Builds the view of one node. `tasks` are the tasks that should run on it. The fields `engineTrouble` and
- * `networkTrouble` hold error messages.
+ * `networkTrouble` hold error messages. `unseenSince` is when a lost node was last seen. `world.leaving` holds the
+ * nodes whose hosts are shutting down.
  */
 function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
@@ -289,6 +290,7 @@ function statusMessage(
   return [stale, network].filter((text) => text !== undefined).join("; ");
 }
 
+/** Returns the node's connection state. "silent" means that it is not responding, but is not considered lost yet. */
 function presenceOf(world: World, node: Node): NodeView["presence"] {
   if (node.confirmedDeadAtMs !== undefined) return "confirmed dead";
   if (!world.state.nodeStatus.has(node.id)) return "joining";

@@ -1,5 +1,5 @@
 // Computes a service's progress towards its desired state, and whether a CLI command that waits for it is done. The
-// message always says what is being waited for. Pure.
+// result includes a message that explains the wait. Pure.
 
 import type { ProgressView } from "../contract/system.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
@@ -107,7 +107,9 @@ function deferredRemovalMessage(count: number): string {
     : `${count} tasks on nodes that cannot be reached are removed when these are back`;
 }
 
-/** Whether the task is being stopped. It is removed from the routes first, then its agent stops it. */
+/**
+ * Whether the task is being stopped. It is first removed from load balancing (`withdrawal`), then its agent stops it.
+ */
 function isStopping(task: Task): boolean {
   return task.desired !== "running" || task.withdrawal !== undefined;
 }
@@ -119,6 +121,10 @@ function mayHaveContainer(world: World, task: Task): boolean {
   return task.desired === "running" || (status !== undefined && !hasTerminated(status));
 }
 
+/**
+ * Returns the outcome for a service that exists and is not a job. The rollout state "watching" is the monitor period
+ * after all tasks are updated. `service.moves` are the unfinished task moves of a rebalance.
+ */
 function serviceOutcome(
   world: World,
   summary: ServiceSummary,
@@ -151,7 +157,7 @@ function serviceOutcome(
   if (restartLoop !== undefined) return restartLoop;
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
-    // A silent node is not lost yet, and may still take the task.
+    // A silent (unresponsive) node is not lost yet, and may still run the task.
     const done = !hasStartingTask(world, summary) && !isAnyNodeSilent(world);
     return { state: "unplaceable", done, ok: false, message: placementFailure };
   }
@@ -198,8 +204,9 @@ function isResumePending({ asked: requests }: Service, rollout: Rollout): boolea
 }
 
 /**
- * Returns the outcome of a canary or blue-green rollout whose new tasks are all healthy beside the old ones. The
- * command does not wait for a manual promotion.
+ * Returns the outcome of a canary or blue-green rollout whose new tasks are all healthy beside the old tasks. The state
+ * is "trial" before the promotion, and "switched" once traffic has moved to the new tasks. The command does not wait
+ * for a manual promotion.
  */
 function sideBySideOutcome(
   { service, version }: ServiceSummary,
@@ -291,7 +298,10 @@ function placementFailureMessage(world: World, summary: ServiceSummary): string 
   return blockedTask === undefined ? undefined : `${taskName(blockedTask, world.state)}: ${blockedTask.waiting}`;
 }
 
-/** Whether the task is stranded, and the planner only waits a few seconds in case Docker is restarting. */
+/**
+ * Whether the task is stranded (down, on a node whose Docker does not respond) and will be replaced soon. The planner
+ * only waits a few seconds in case Docker is restarting.
+ */
 function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary, task: Task): boolean {
   if (!isStranded(world, task) || task.onlyNode !== undefined || version.spec.replaceAfterMs !== undefined)
     return false;

@@ -62,6 +62,11 @@ function rolloutDetailView({ state }: World, service: Service): RolloutDetailVie
   };
 }
 
+/**
+ * Builds the view of a service's current rollout. In the state "trial", new tasks run beside the old tasks and are
+ * promoted after `holdMs`. In the state "switched" (blue-green), the new tasks get the traffic and the old tasks are
+ * kept for `keepMs`.
+ */
 function rolloutViewOf(state: State, service: Service): RolloutView | undefined {
   const rollout = state.rollout.get(service.id);
   if (rollout === undefined || rollout.toVersion !== service.version || rollout.fromVersion === undefined)

@@ -1,5 +1,6 @@
-// Delays the completion of a waiting command until all nodes route to its services. Tasks become healthy shortly before
-// that, and users call a service right after a deploy. Each waiting command has its own instance.
+// Delays the completion of a waiting CLI command until all nodes route traffic to its services. Tasks become healthy
+// shortly before the routes arrive, so a request sent right after a deploy could otherwise fail. Each waiting command
+// has its own instance.
 
 import type { ProgressView } from "../contract/system.ts";
 import { nodesBehind } from "../core/facts/nodes.ts";
@@ -7,7 +8,7 @@ import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 
-/** Minimum wait for routes that the message mentions. Route propagation usually takes less time. */
+/** The progress message mentions the wait for routes only after this time. Route propagation is usually faster. */
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
 
 /**

@@ -1,5 +1,5 @@
 // Diagnoses why a service is not running correctly, by applying an ordered list of rules to its tasks. A task that is
-// merely starting or waiting for its turn is not a problem. Pure.
+// merely starting, or waiting for another task, is not a problem. Pure.
 
 import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
@@ -36,7 +36,7 @@ const PLACEMENT_HINT =
   "no node can take the task: change what the service asks for (replicas, constraints, resources, ports), or provide a node that has it";
 const EXIT_HINT = "read the task's logs, then correct the service's image, command or settings";
 
-/** Fewer failures are common while the services that a task needs are starting. */
+/** The number of failures that counts as a crash loop. A few failures are normal while a task's dependencies start. */
 const CRASH_LOOP_FAILURES = 3;
 /** How long a task must run after repeated failures before it counts as recovered. */
 const RECOVERY_MS = 180_000;
@@ -49,7 +49,8 @@ type Rule = {
 
 /**
  * The first matching rule wins. A new attempt keeps the previous attempt's failure reason until its container runs. The
- * rules also match on the reason, so that the hint always fits the reason.
+ * rules also match on the reason, so that the hint always fits the reason. A "stranded" task is down and cannot be
+ * restarted, because Docker does not respond on its node.
  */
 const RULES: readonly Rule[] = [
   {
@@ -134,7 +135,10 @@ export function serviceProblem(world: World, service: Service, liveTasks: readon
     : undefined;
 }
 
-/** Returns the problem of a task that waits for its predecessor to stop on a node where Docker does not answer. */
+/**
+ * Returns the problem of a task that waits for its predecessor to stop on a node where Docker does not respond.
+ * `onlyPrepare` means that the new container is created but not started yet.
+ */
 function replacementProblem({ state }: World, task: Task): ServiceView["problem"] {
   const isWaiting = task.waitsFor === "task" || task.onlyPrepare === true;
   const old = isWaiting && task.replaces !== undefined ? state.task.get(task.replaces) : undefined;
@@ -150,7 +154,7 @@ function replacementProblem({ state }: World, task: Task): ServiceView["problem"
   };
 }
 
-/** Returns the problem of a task that has ended for good although it should not, or that keeps failing. */
+/** Returns the problem of a task that should run but has exited and will not be restarted, or that keeps failing. */
 export function exitProblem(
   world: World,
   nowMs: number,
@@ -176,13 +180,19 @@ export function exitProblem(
   return { cause: "exit", reason, hint: EXIT_HINT, taskId: looping.id };
 }
 
-/** The start time comes from the node's clock. If that is wrong, only the duration of the warning changes. */
+/**
+ * Whether the task has failed repeatedly and was restarted recently. The start time comes from the node's clock; if
+ * that clock is wrong, only the duration of the warning changes.
+ */
 function isInCrashLoop(status: TaskStatus | undefined, nowMs: number): boolean {
   if (status?.state !== "running" || failedAttempts(status) < CRASH_LOOP_FAILURES) return false;
   return Math.abs(nowMs - status.stateAtMs) < RECOVERY_MS;
 }
 
-/** Returns the problem of a global or sleeping service that has no task, if no node could take one. */
+/**
+ * Returns the problem of a service without tasks that is global or scaled to zero while idle (`asleep` is 0), if no
+ * node could run its first task.
+ */
 export function firstTaskProblem(
   world: World,
   nowMs: number,
@@ -225,7 +235,10 @@ function hasProblem(world: World, task: Task, liveTasks: readonly Task[]): boole
   return isHealthy(world, task) ? hasWarning(world.state.taskStatus.get(task.id)) : !isCompleted(world.state, task);
 }
 
-/** Whether the task counts as healthy although its agent reports that it is not listening. */
+/**
+ * Whether the task counts as healthy although its agent reports that it is not listening. If `unresizedTo` is set, the
+ * reason is about a failed change of resource limits instead.
+ */
 function hasWarning(status: TaskStatus | undefined): boolean {
   return status?.healthy === true && status.reason !== "" && status.unresizedTo === undefined;
 }

@@ -137,11 +137,11 @@ function tasksOf(world: World, serviceId: string): readonly Task[] {
 export type ServiceSummary = {
   readonly service: Service;
   readonly version: ServiceVersion;
-  /** The tasks that should run and are not being deregistered. */
+  /** The tasks that should run and are not being removed from load balancing (`withdrawal`). */
   readonly live: readonly Task[];
   /**
-   * The live tasks that fill the slots. While two versions run side by side, only the tasks of the serving version
-   * count.
+   * The live tasks that count as the service's replicas. While two versions run side by side, only the tasks of the
+   * serving version count.
    */
   readonly serving: readonly Task[];
   readonly healthy: readonly Task[];
@@ -217,7 +217,10 @@ function countGlobalNodes(world: World, version: ServiceVersion, live: readonly 
   return count;
 }
 
-/** Builds the view of a service as it appears in lists. `asleep` means that the service is scaled to zero. */
+/**
+ * Builds the view of a service as it appears in lists. `asleep` means that the service is scaled down because it is
+ * idle.
+ */
 export function serviceView(
   world: World,
   nowMs: number,

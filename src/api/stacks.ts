@@ -19,6 +19,7 @@ import { optionalField } from "./view-helpers.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
+  // The stack's index is its ETag: a number that changes whenever one of its services, networks or volumes changes.
   const currentIndexOf = (name: string): number | undefined =>
     backend.dryRun((state, { hash }) => unchanged(stackIndex(state, name, hash)))?.index;
 
@@ -83,6 +84,7 @@ function stackViews(services: readonly ServiceView[]): readonly StackView[] {
   return [...stacks].sort(([a], [b]) => (a < b ? -1 : 1)).map(([name, members]) => stackView(name, members));
 }
 
+/** "trial" is the canary or blue-green phase in which new tasks run beside the old tasks. */
 const ROLLOUT_IN_PROGRESS_STATES: ReadonlySet<RolloutState | undefined> = new Set([
   "trial",
   "updating",

@@ -109,7 +109,10 @@ async function readAudit(
   return (await backend.audit(0, Number.MAX_SAFE_INTEGER)).slice(-query.last).slice(0, limit);
 }
 
-/** Sends a backup even if the audit entry cannot be written, because a full disk is a good reason to make a backup. */
+/**
+ * Sends a backup even if the audit entry cannot be written, because users need backups especially when the disk is
+ * full.
+ */
 async function sendBackup(deps: ApiDependencies, actor: Actor): Promise<Response> {
   const { bytes, manifest } = await deps.backend.backup();
   const message = `${bytes.length} bytes, up to revision ${manifest.revision}`;

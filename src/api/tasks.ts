@@ -65,7 +65,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
       return await bridgeExec({ deps, actor, c, node }, () => backend.openExec(task.id, options));
     },
     "POST /v1/rebalance": async ({ query, body, actor }) => {
-      // Use the current presence and measurements, but the records that the command sees when it is committed.
+      // Use the nodes' current connection states and metrics, but the stored records as they are at commit time.
       const command = rebalance({ worldOf: (state) => ({ ...backend.world(), state }), confirmedMoves: body.moves });
       if (query.dryRun === true) return { dryRun: true, revision: backend.revision(), ...backend.dryRun(command) };
       const { result, revision } = await mutate(deps, actor, "rebalance", command);
@@ -91,7 +91,10 @@ function parseArgv(text: string): readonly string[] {
   throw new DavitError("invalid_input", `exec: argv must be a JSON list of 1 to ${MAX_ARGUMENTS} texts`);
 }
 
-/** Builds the view of one task. */
+/**
+ * Builds the view of one task. `unseenSince` is when its lost node was last seen, and `probeAnswer` is the last health
+ * check response. `status.outage` is a failure that the agent detected while Docker was not responding.
+ */
 export function taskView(world: World, task: Task): TaskView {
   const { state } = world;
   const service = state.service.get(task.serviceId);
@@ -137,6 +140,10 @@ function stateOf(task: Task, status: TaskStatus | undefined): TaskState {
   return task.nodeId === undefined ? "pending" : "assigned";
 }
 
+/**
+ * Explains the task's current state. `withdrawal` is set while the task is being removed from load balancing before it
+ * stops.
+ */
 function reasonFor(world: World, task: Task, status: TaskStatus | undefined): string {
   if (task.waiting !== undefined) return task.waiting;
   if (task.nodeId !== undefined && isLost(world, task.nodeId)) {

@@ -1,5 +1,5 @@
-// Caches the JSON responses of read requests until the next change. Entries also expire after 250 ms, because node
-// measurements change without a commit. A client therefore always sees its own writes.
+// Caches the JSON responses of read requests. Every commit clears the cache, so a client always sees its own writes.
+// Entries also expire after 250 ms, because node measurements change without a commit.
 
 /** Maximum number of cached responses. It is enough for all dashboard pages and the commands of a busy team. */
 const MAX_ENTRIES = 256;

@@ -216,7 +216,8 @@ class CertificateOrder {
   }
 
   async #buildProof({ token }: Challenge): Promise<ChallengeResponse> {
-    // Validate the token (RFC 8555, section 8.1), because every node's proxy reads it as part of a line.
+    // Validate the token (RFC 8555, section 8.1), because it is inserted into a line of text that every node's proxy
+    // parses.
     if (!/^[\w-]{1,512}$/.test(token)) throw this.#failure("its challenge has a token that is not base64url");
     const keyAuthorization = `${token}.${await calculateJwkThumbprint(await this.#publicJwk())}`;
     if (!this.#settings.useDnsChallenge) return { kind: "http", token, answer: keyAuthorization };

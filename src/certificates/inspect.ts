@@ -5,7 +5,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts";
 import { hostProblem } from "../core/model/ingress.ts";
 
-/** Maximum size of the PEM. The nodes' proxies read it in one piece, together with some surrounding text. */
+/** Maximum size of the PEM. It must fit, with some surrounding text, into a single read by the nodes' proxies. */
 const MAX_PEM_BYTES = 14_000;
 
 export type InspectedCertificate = {

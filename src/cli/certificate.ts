@@ -10,7 +10,7 @@ import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } fro
 import { certificateNames, oneRef } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 
-/** davit certificate ls */
+/** davit certificate ls. A certificate's `trouble` is the last error in obtaining or renewing it. */
 const certificateLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: { brief: "list the TLS certificates" },
   parameters: { flags: { json: JSON_FLAG } },

@@ -83,7 +83,7 @@ export type ComposeResult = {
   readonly secrets: readonly SecretSource[];
 };
 
-/** Asks the coordinator which directories already have a volume. */
+/** Asks the coordinator which local directories have already been converted to volumes. */
 type FindVolumes = () => Promise<HasVolume>;
 
 /**

@@ -104,7 +104,7 @@ async function sshDialer(
     );
     void shell.closed.then(() => (connection = undefined));
     const path = address.path === "" ? await findRemoteSocket(shell) : address.path;
-    // The client reports an error without a code as an unavailable coordinator, which waiting commands retry.
+    // Rethrow as a plain Error: the client reports that as `unavailable`, so waiting commands retry.
     return () => shell.dial(path).catch((cause: unknown) => Promise.reject(new Error(reasonOf(cause), { cause })));
   };
   let connection: Promise<() => Promise<Duplex>> | undefined;

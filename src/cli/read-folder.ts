@@ -19,7 +19,10 @@ const PERMISSION_BITS = 0o777;
 
 type ScannedEntry = { readonly path: string; readonly stats: Stats };
 
-/** Reads the directory recursively. Never throws: errors are returned as a "failed" result. */
+/**
+ * Reads the directory recursively. The result is "small" with the entries, "large" if a size limit is exceeded, or
+ * "failed". Never throws.
+ */
 export function readFolder(folder: string): FolderContents {
   let path = "";
   try {

@@ -15,7 +15,10 @@ import { formatDuration } from "./render/units.ts";
 export type AwaitedService = {
   readonly id: string;
   readonly name: string;
-  /** What the command's change left. If set, the wait fails when a later change has replaced it. */
+  /**
+   * The version and mode right after this command's change. If set, the wait fails when a later change has replaced
+   * them.
+   */
   readonly expected?: Pick<ServiceView, "version" | "mode">;
   /** A version that the command asked for or left in place. An automatic rollback to it is no failure of the command. */
   readonly acceptedVersion?: number;
@@ -37,7 +40,10 @@ export const WAIT_FLAGS = {
     default: false,
   },
 } as const;
-/** For commands that wait for a volume transfer: without this flag, only their other waits have a time limit. */
+/**
+ * The --timeout flag of commands that wait for a volume transfer. It has no default, so without it the wait for the
+ * transfer has no time limit.
+ */
 export const TRANSFER_TIMEOUT_FLAG = {
   kind: "parsed",
   parse: parseDuration,
@@ -47,7 +53,10 @@ export const TRANSFER_TIMEOUT_FLAG = {
 export const DEFAULT_TIMEOUT_MS = parseDuration(WAIT_FLAGS.timeout.default);
 export type WaitFlags = { readonly detach: boolean; readonly timeout: number; readonly waitMonitor: boolean };
 
-/** Marks a service whose wait succeeds only if it still has this version at the end. */
+/**
+ * Returns the service with its current version as the expected version. Waiting fails if it has another version at the
+ * end.
+ */
 export function expectVersion({ id, name, version, mode }: ServiceView): AwaitedService {
   return { id, name, expected: { version, mode } };
 }
@@ -120,7 +129,10 @@ async function acceptEarlierRollbacks(
   });
 }
 
-/** Progress follows a service's latest change, which may be somebody else's. Throws `conflict` in that case. */
+/**
+ * Throws `conflict` if another command has changed a service meanwhile. The reported progress always refers to a
+ * service's latest change, so it may not be about this command's change.
+ */
 async function requireExpectedVersions(context: CliContext, services: readonly AwaitedService[]): Promise<void> {
   if (services.every(({ expected }) => expected === undefined)) return;
   const client = await context.client();
@@ -206,6 +218,11 @@ function timeoutError({ timeoutMs }: WaitOptions, lastProgress: readonly Progres
   );
 }
 
+/**
+ * Throws if a service has failed; otherwise prints the next steps. In the state "trial", new tasks run beside the old
+ * tasks until they are promoted. In "switched", the new tasks get the traffic and the old tasks are kept for a
+ * rollback. "watching" is the monitor period after an update.
+ */
 function reportOutcome(context: CliContext, progress: readonly ProgressView[], options: WaitOptions): void {
   const failedServices = progress.filter((service) => !service.ok);
   const [first] = failedServices;

@@ -54,7 +54,10 @@ export function createClient(target: ClientTarget, options: ClientOptions = {}):
   return Object.assign(callRoute, { ...streamMethods(transport), ...hostMethods(transport) });
 }
 
-/** Returns the list, or an empty list on `not_found`. Coordinators of the first release lack some list endpoints. */
+/**
+ * Returns the list, or an empty list on `not_found`, because a coordinator that runs davit 0.1.0 lacks some list
+ * endpoints.
+ */
 export async function listIfSupported<View>(request: Promise<readonly View[]>): Promise<readonly View[]> {
   try {
     return await request;

@@ -24,6 +24,7 @@ export function problemError(problem: Problem): DavitError {
   });
 }
 
+/** Converts one detail of a problem document. `wayOut` is the old name of the `hint` field. */
 function detailOf({ wayOut, ...detail }: NonNullable<Problem["errors"]>[number]): ErrorDetail {
   return { ...detail, ...hintOf({ ...detail, wayOut }) };
 }

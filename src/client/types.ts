@@ -13,7 +13,10 @@ export type LogQuery = {
   readonly tail?: number;
   readonly since?: string;
 };
-/** Applies the change only if the record is still at this index. Otherwise the call fails with `out_of_sequence`. */
+/**
+ * Applies the change only if the record's index (its ETag) still has this value. Otherwise the call fails with
+ * `out_of_sequence`.
+ */
 export type IfMatch = { readonly ifMatch?: number };
 
 /** `input` is optional if the route has no required input. */

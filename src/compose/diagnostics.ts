@@ -7,7 +7,10 @@ import { locationKey, type Problem, renderProblem, sortProblems } from "./tree/n
 /** The maximum number of problems (or warnings) that are listed individually. */
 const MAX_PROBLEMS = 500;
 
-/** Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. */
+/**
+ * Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. `trail` holds the
+ * possible causes: unset variables, interpolation errors and Unicode spaces.
+ */
 export function reportedProblems(problems: readonly Problem[], trail: VariableTrail): readonly Problem[] {
   const annotatedProblems = problems
     .filter((problem) => !isFollowUpError(problem, trail))

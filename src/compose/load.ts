@@ -49,7 +49,10 @@ export type LoadInput = {
    * folder has a volume.
    */
   readonly hasVolume?: HasVolume;
-  /** Looks up the bundled code of a function. If absent, each function is reported as a problem. */
+  /**
+   * Looks up the bundled code of a function (a TypeScript file that runs as a service). If absent, each function is
+   * reported as a problem.
+   */
   readonly bundle?: FindBundle;
 };
 
@@ -66,7 +69,9 @@ export type LoadResult = {
   readonly warnings: readonly Problem[];
 };
 
-/** Never throws because of file contents: errors are returned as problems. */
+/**
+ * Loads the files and builds the stack spec. Never throws because of file contents: errors are returned as problems.
+ */
 export function loadStack(input: LoadInput): LoadResult {
   const reader = new Reader(KNOWN_KEYS);
   const trail: VariableTrail = { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };

@@ -47,10 +47,14 @@ export const TASK_STATES = [
 ] as const;
 export type TaskState = (typeof TASK_STATES)[number];
 
+/** The states of a rollout. In "watching", all new tasks are healthy and are still being monitored for failures. */
 export const ROLLOUT_STATES = [
-  /** New tasks run beside all of the old ones: the canaries, or all new tasks of a blue-green rollout. */
+  /**
+   * New tasks run beside all of the old ones, until the promotion: the canaries, or all new tasks of a blue-green
+   * rollout.
+   */
   "trial",
-  /** Blue-green: the new tasks serve, and the old ones are kept for a rollback. */
+  /** Blue-green: the new tasks receive the traffic, and the old ones are kept for a rollback. */
   "switched",
   "updating",
   "watching",

@@ -13,7 +13,10 @@ export const controllerStatusSchema = z
      * that failure.
      */
     lastRun: optional(z.object({ at: timestamp, ok: z.boolean(), error: optional(text) })),
-    /** Number of consecutive failures. Failures that are reported on a volume, a node or an image do not count. */
+    /**
+     * The number of consecutive failures. It excludes failures that are already reported for a volume, a node or an
+     * image.
+     */
     failures: integer,
   })
   .openapi("ControllerStatus");

@@ -23,7 +23,10 @@ const imageSchema = z
     sizeBytes: integer,
     /** False once the name refers to another image or was removed. */
     isCurrent: z.boolean(),
-    /** False if the coordinator lacks layers, for example after a restore. Nodes then get the image from each other. */
+    /**
+     * False if the coordinator lacks layers, for example after a restore. Nodes then download the image from each
+     * other.
+     */
     isComplete: z.boolean(),
     pushedAt: timestamp,
     /** Names of the services that use the image in one of their stored versions. */

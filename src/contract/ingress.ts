@@ -33,11 +33,11 @@ export type IngressRouteView = Infer<typeof ingressRouteSchema>;
 const trafficStatsSchema = z
   .object({
     /**
-     * Response counts by the first digit of the status code, including responses that the proxy generated. Connections
-     * that are routed by SNI are not counted.
+     * The number of responses by the first digit of the status code, including responses that the proxy generated. TLS
+     * passthrough connections, which are routed by SNI, are not counted.
      */
     answers: z.object({ "1": count, "2": count, "3": count, "4": count, "5": count }),
-    /** Requests that were routed to the service. For routes by SNI, this counts connections. */
+    /** Requests that were routed to the service. For TLS passthrough routes, this counts connections. */
     requests: count,
     bytesIn: count,
     bytesOut: count,

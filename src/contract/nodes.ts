@@ -11,6 +11,10 @@ import type { Problem } from "./problem.ts";
 
 const availability = z.enum(["active", "pause", "drain"]);
 
+/**
+ * A node in API responses. `presence` is its reachability: "silent" means that it is not responding but does not count
+ * as lost yet. The mesh is the overlay network between the nodes.
+ */
 const nodeSchema = z
   .object({
     id: text,
@@ -42,8 +46,8 @@ const nodeSchema = z
      */
     refusal: optional(text),
     /**
-     * True if the node is late in applying its routes (its network configuration). The limit is the time that a
-     * graceful stop waits for routes.
+     * True if the node is late in applying its routes (its network configuration), by more than the time that a
+     * graceful task stop waits for them.
      */
     routesStale: z.boolean(),
     unseenSince: optional(timestamp),

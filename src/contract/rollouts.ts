@@ -18,7 +18,10 @@ const rolloutSchema = z
     toVersion: integer,
     strategy: z.enum(["rolling", "canary", "blue-green", "rollback"]),
     state: rolloutStateSchema,
-    /** The same as `state`, except that a paused rollout shows the state in which it was paused. */
+    /**
+     * The same as `state`, except that a paused rollout shows the state in which it was paused. `isUnderWay` is true
+     * while the rollout is in progress, even if it is paused.
+     */
     phase: rolloutStateSchema,
     isUnderWay: z.boolean(),
     /** True if the rollout continues only when a user promotes it. In `progress`, below, `of` is the total. */
@@ -36,6 +39,7 @@ const rolloutSchema = z
 /** The latest rollout of a service. A first deploy does not count. */
 export type RolloutView = Infer<typeof rolloutSchema>;
 
+/** A version is `stable` once it was fully rolled out and its monitor period passed without a failure. */
 const versionSchema = z.object({
   version: integer,
   isCurrent: z.boolean(),

@@ -97,8 +97,8 @@ const placementSchema = z.strictObject({
   /** Place tasks on nodes that run no task of these services. */
   antiAffinity: optional(affinities),
   /**
-   * Co-location: the full name of a replicated service. Each slot is placed on the same node as that service's slot
-   * with the same number.
+   * Co-location: the full name of a replicated service. Each replica is placed on the same node as that service's
+   * replica with the same number.
    */
   with: optional(text),
   /** From 0 (the default) to MAX_PRIORITY. Services with a higher priority are placed first. */
@@ -138,13 +138,14 @@ const templateSchema = z.strictObject({
   ports: z.array(portSchema).max(MAX_ITEMS),
   networks: z.array(attachmentSchema).max(MAX_ITEMS),
   /**
-   * How long a task without a health check must run to count as healthy. The value 1,000 means "not set": the task is
-   * then ready when it listens on its ports.
+   * How long a task without a health check must run to count as healthy. The default, 1,000, is special: the task is
+   * then ready as soon as it listens on its ports.
    */
   settleMs: durationMs,
   /**
-   * With `stop`, a node stops its tasks when its lease is not renewed, so that a slot never runs twice. `stop` is
-   * rejected as input until nodes have a watchdog that enforces it.
+   * What a node does with the task when it is cut off from the coordinator and its lease expires. `keep` leaves the
+   * task running. `stop` stops it, so that a replica never runs twice; this value is rejected until nodes have a
+   * watchdog that enforces it.
    */
   onLeaseLost: z.enum(["keep", "stop"]),
   /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal. Default: 60 s. */
@@ -227,7 +228,7 @@ const scaleSpecSchema = z.strictObject({
   min: count,
   /** The service scales down after this long without a connection. */
   idleMs: count,
-  /** The TCP container ports on which a connection wakes the service, in ascending order. */
+  /** The TCP container ports on which a connection scales the service up again, in ascending order. */
   ports: z.array(count).max(MAX_ITEMS),
 });
 export type ScaleSpec = Infer<typeof scaleSpecSchema>;
@@ -328,8 +329,8 @@ const volumeSpecSchema = z.strictObject({
       /** The time between the end of one sync and the start of the next. Default: 5 minutes. */
       everyMs: optional(durationMs),
       /**
-       * If the volume's node is lost, services fail over to the volume replica automatically, unless it lags by more
-       * than this time. If absent, a user decides.
+       * The maximum replication lag for automatic failover. If the volume's node is lost and the lag is within this
+       * limit, services fail over to the volume replica. If absent, a user decides.
        */
       promoteMs: optional(durationMs),
     }),

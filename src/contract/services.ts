@@ -66,7 +66,7 @@ const serviceExplainSchema = z
     summary: text,
     /** The reasons why tasks are waiting, most frequent first, each with the names of its tasks. */
     waiting: z.array(z.object({ reason: text, tasks: z.array(text) })),
-    /** Eligible nodes (`takes` is true) by rank, then the other nodes by name. */
+    /** The nodes that can run the task (`takes` is true) by rank, then the other nodes by name. */
     nodes: z.array(
       z.object({
         node: text,
@@ -115,7 +115,7 @@ const serviceFields = {
   ports: z.array(portSchema),
   updateStatus: optional(updateStatusSchema),
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
-  /** Set if the service is scaled down because it was idle. */
+  /** Set if the service is scaled down because it was idle (scale to zero). */
   asleep: optional(z.literal(true)),
   /** The reasons why tasks have no node, most frequent first. */
   waiting: z.array(text),

@@ -62,7 +62,11 @@ const clusterProblemSchema = z
     problemVariant("controller_failing", { failures: integer }),
   ])
   .openapi("ClusterProblem");
-/** A problem of the cluster. Programs should rely on `kind` and its fields; the texts are for people and may change. */
+/**
+ * A problem of the cluster. Programs should rely on `kind` and its fields; the texts are for people and may change.
+ * Presence "silent" means that a node is not responding but does not count as lost yet. "service_adopted" means that
+ * the service's version was rebuilt from its running tasks during a restore.
+ */
 export type ClusterProblem = Infer<typeof clusterProblemSchema>;
 
 export const clusterProblemsSchema = z.array(clusterProblemSchema);

@@ -27,6 +27,7 @@ export type VersionView = Infer<typeof versionSchema>;
 
 const eventSubjectSchema = z.object({ kind: text, id: text, name: text });
 
+/** `key` is the recovery key, which decrypts the backups of the coordinator's state that are stored on the nodes. */
 const recoverySchema = z
   .object({
     key: text,
@@ -70,6 +71,10 @@ const auditSchema = z
   .openapi("AuditEntry");
 export type AuditView = Infer<typeof auditSchema>;
 
+/**
+ * In state "trial", canary or blue-green tasks run beside the old ones. In "switched", a blue-green update has moved
+ * the traffic to the new tasks. In "watching", all new tasks are healthy and are still being monitored for failures.
+ */
 export const progressSchema = z
   .object({
     service: text,

@@ -15,6 +15,10 @@ export const hostPortSchema = z.object({
   protocol: z.enum(["tcp", "udp"]),
 });
 
+/**
+ * A task in API responses. `slot` is its replica number. After a failure, `lastOutput` has its last lines of output,
+ * and `probeAnswer` the last response to its health check.
+ */
 export const taskSchema = z
   .object({
     id: text,

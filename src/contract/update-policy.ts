@@ -12,7 +12,7 @@ export type CountOrPercent = Infer<typeof countOrPercentSchema>;
 
 /** The alternatives to a rolling update in batches. */
 const strategySchema = z.discriminatedUnion("kind", [
-  /** Canary: a few new tasks start beside the old ones. No old task stops before the promotion. */
+  /** Canary: a few new tasks start beside the old ones. No old task stops until the rollout is promoted (approved). */
   z.strictObject({
     kind: z.literal("canary"),
     canaries: countOrPercentSchema,
@@ -40,7 +40,7 @@ const requiredFields = {
   failureAction: z.enum(["pause", "continue", "rollback"]),
   /** The fraction of tasks, from 0 to 1, that may fail before `failureAction` applies. */
   maxFailureRatio: z.number(),
-  /** How long after convergence a failure still triggers `failureAction`. This does not delay the rollout. */
+  /** How long after all tasks are updated a failure still triggers `failureAction`. This does not delay the rollout. */
   monitorMs: z.number(),
 } as const;
 const optionalFields = {
@@ -52,8 +52,8 @@ const optionalFields = {
   /** If absent, tasks are updated in batches. A rollback policy never has a strategy. */
   strategy: optional(strategySchema),
   /**
-   * If a rollout makes no progress for this long, `failureAction` applies, except that `continue` pauses it. If absent,
-   * the default deadline applies.
+   * If a rollout makes no progress for this long, `failureAction` applies. With `continue`, the rollout is paused
+   * instead. If absent, the default deadline applies.
    */
   progressDeadlineMs: optional(z.number()),
 } as const;

@@ -26,7 +26,8 @@ const volumeSchema = z
     /** Names of the nodes that have its data. */
     nodes: z.array(text),
     /**
-     * Names of removed nodes whose hosts have the volume's data. Its services wait for them. Absent if there are none.
+     * Names of removed nodes whose hosts still have the volume's data. The volume's services cannot start until such a
+     * host rejoins or the data is abandoned. Absent if there are none.
      */
     removedNodes: optional(z.array(text)),
     /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */

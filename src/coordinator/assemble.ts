@@ -20,7 +20,10 @@ import { beginEpoch } from "./keys/start-up.ts";
 import { KeyRotationController } from "./keys/key-rotation-controller.ts";
 import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
 
-/** The commit queue that holds the loaded state, and the epochs of this coordinator. */
+/**
+ * The commit queue that holds the loaded state, and the epoch chain: the list of coordinator starts, each with its own
+ * number (epoch).
+ */
 export type InitializedState = {
   readonly queue: CommitQueue;
   readonly chain: EpochChain;
@@ -39,7 +42,7 @@ export async function initializeState(input: {
   readonly random: Random;
   /** Returns the records that every cluster needs. They are created only at the first start. */
   readonly initialRecords?: (state: State) => Promise<readonly Change[]>;
-  /** Called once if the coordinator must exit: see CommitQueue. */
+  /** Called once if the coordinator must exit, for example because the outcome of a commit is unknown. */
   readonly fatal: (error: DavitError) => void;
 }): Promise<InitializedState> {
   const { store, loaded, clock, random, initialRecords, fatal } = input;

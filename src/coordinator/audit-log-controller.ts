@@ -1,5 +1,5 @@
-// Writes denied requests (refusals) to the audit log. They are aggregated in memory and written every few seconds. Ten
-// thousand denied requests from one client therefore cause one entry and no disk load.
+// Writes denied requests (refusals) to the audit log. They are aggregated in memory and written every few seconds, so
+// ten thousand denied requests from one client cause one entry and almost no disk load.
 
 import type { AuditDraft } from "../core/model/records.ts";
 import { addRefusal, type Refusals } from "../core/model/refusals.ts";

@@ -1,4 +1,5 @@
 // Implements the Backend interface, through which the HTTP API reaches the commit queue, the controllers and the nodes.
+// A "world" is the stored state plus runtime data such as node reachability. To "seal" a value is to encrypt it.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, TaskExecOptions, TaskLogLine, TaskLogOptions } from "../api/backend.ts";
@@ -283,7 +284,7 @@ async function waitForDrain(
   let lastProgressMs = startedMs;
   report({ step: "drain", state: "started", message: "move its tasks to other nodes", elapsedMs: 0 });
   for (;;) {
-    // A completed task never moves to another node.
+    // Do not wait for tasks that have run to completion, because they are never moved to another node.
     const remaining = [...queue.state.task.values()].filter(
       (task) => task.nodeId === node.id && !hasReleasedResources(queue.state, task) && !isCompleted(queue.state, task),
     );

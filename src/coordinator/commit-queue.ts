@@ -12,6 +12,7 @@ import type { Precondition, Store } from "../ports/store.ts";
 
 export type CommitRequest = {
   readonly changes: readonly Change[];
+  /** Preconditions on the records' versions. The store rejects the commit if one of them does not hold. */
   readonly guards?: readonly Precondition[];
   readonly events?: readonly EventDraft[];
   readonly audit?: readonly AuditDraft[];

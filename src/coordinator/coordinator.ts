@@ -44,7 +44,7 @@ export type CoordinatorInput = {
   readonly reconnectMs: ReconnectPolicy;
   readonly trust: Trust;
   readonly unseal: (sealed: string) => string;
-  /** Called if this coordinator must exit because most agents follow a different epoch chain. */
+  /** Called if this coordinator must exit because most agents have accepted another coordinator. */
   readonly fatal: (error: DavitError) => void;
   /** Notifies the SSH layer that a node was removed. */
   readonly onNodeRemoved: (id: NodeId) => void;
@@ -52,7 +52,7 @@ export type CoordinatorInput = {
 
 /**
  * `sessionCount` is the number of sessions opened with a node. `isSettled` is true if the node is ready and has applied
- * routes in its latest session.
+ * its routes (the network configuration) in its latest session.
  */
 export type ConnectionStatus = { readonly sessionCount: number; readonly isSettled: boolean };
 
@@ -140,8 +140,8 @@ export class Coordinator {
   }
 
   /**
-   * Returns the planner's input: a committed state plus runtime data that is not stored, such as node presence and
-   * metrics (`measured`).
+   * Returns the planner's input: a committed state plus runtime data that is not stored, such as node presence
+   * (reachability), metrics (`measured`) and the nodes that are shutting down (`leaving`).
    */
   worldOf(state: State): World {
     return {

@@ -56,14 +56,15 @@ export type Upload = {
   /** Files next to the Compose file; `data` is base64. */
   readonly files: readonly { readonly name: string; readonly data: string }[];
   /**
-   * Set once the user has confirmed the plan; `index` is the stack's index in that plan. If absent, the deploy is a dry
-   * run.
+   * Set once the user has confirmed the plan; `index` is the stack's revision number that the plan was based on. If
+   * absent, the deploy is a dry run.
    */
   readonly confirmed?: { readonly index: number | undefined };
 };
 
 type TerminalSize = { readonly cols: number; readonly rows: number };
 
+/** A call that the page opens: a single API request ("ask"), an event stream ("follow"), a deploy or a shell. */
 export type Call =
   | { readonly kind: "ask"; readonly route: RequestRoute; readonly input: unknown }
   | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown }

@@ -36,7 +36,10 @@ export class Tab {
     this.#send = send;
   }
 
-  /** Handles a message from the page. Throws if the message violates the protocol. */
+  /**
+   * Handles a message from the page. It opens a call ("ask" is a single API request, "follow" an event stream) or
+   * controls one ("more" requests the next batch, "keys" is shell input). Throws if the message violates the protocol.
+   */
   receive(message: PageMessage): void {
     const openCall = this.#calls.get(message.id);
     // If the shell failed to open, its own call reports the error, so it is ignored here.

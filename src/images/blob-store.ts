@@ -58,7 +58,10 @@ export class BlobStore implements BlobSource {
     return missingBlobs;
   }
 
-  /** Ends a push's claim on these blobs. From now on they are kept only while an image uses them. */
+  /**
+   * Marks these blobs as no longer needed by a push, by resetting their modification time. From now on they are kept
+   * only while an image uses them.
+   */
   async release(blobs: readonly ImageBlob[]): Promise<void> {
     for (const { digest } of blobs) await this.#touch(digest, 0);
   }

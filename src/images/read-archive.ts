@@ -1,6 +1,6 @@
-// Reads OCI archives and the output of `docker save` from either image store. All entries are decompressed into one
-// temporary file and looked up by digest, so no name in the archive is ever used as a path. The file is unlinked at
-// once, so nothing is left behind however the process ends.
+// Reads OCI archives and the output of `docker save`, from Docker's classic image store or containerd. All entries are
+// decompressed into one temporary file and looked up by digest, so no name in the archive is ever used as a path. The
+// file is unlinked immediately, so it disappears even if the process crashes.
 
 import { createHash } from "node:crypto";
 import { type FileHandle, mkdtemp, open, rm } from "node:fs/promises";

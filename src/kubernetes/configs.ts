@@ -34,8 +34,9 @@ export type FolderFile = {
 };
 
 /**
- * Returns the files of a folder that is sent with the stack, and the name of their ConfigMap. Adds a note for entries
- * that a ConfigMap cannot hold.
+ * Returns the files of a folder that is deployed with the stack, and the name of their ConfigMap. `parts` are the IDs
+ * of the chunks that hold the encoded folder. Adds a note (a warning for the user) for entries that a ConfigMap cannot
+ * hold.
  */
 export function folderFiles(
   { stack }: StackContext,

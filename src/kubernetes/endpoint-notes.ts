@@ -1,5 +1,6 @@
-// Adds notes for the endpoint settings of a service (load balancing, draining, scale to zero, links, network policy)
-// that Kubernetes lacks or handles differently. Pure.
+// Adds notes (warnings in the export) for the endpoint settings of a service that Kubernetes lacks or handles
+// differently: load balancing, draining, scale to zero, links and network policy. `spec.reach` holds the settings for
+// how clients reach the service. Pure.
 
 import type { ServiceContext } from "./context.ts";
 

@@ -1,5 +1,5 @@
-// Handles davit functions in the Kubernetes export. Kubernetes has no runtime for their code bundles. So only their
-// workloads, variables and routes are exported, and a note says which image to build. Pure.
+// Handles davit's serverless functions in the Kubernetes export. Kubernetes has no runtime for their code bundles. So
+// only their workloads, variables and routes are exported, and a note tells the user which image to build. Pure.
 
 import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isFunction } from "../core/model/function.ts";
 import type { ServiceSpec, StackSpec } from "../core/model/service-spec.ts";

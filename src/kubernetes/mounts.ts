@@ -38,7 +38,10 @@ export type PodMounts = {
   readonly templates: readonly { readonly volume: string; readonly name: string }[];
   /** True if the pod uses a claim, either standalone or from a template. */
   readonly hasClaims: boolean;
-  /** True if the pod is the only writer of a pinned volume, so it must stop before its replacement starts. */
+  /**
+   * True if the pod is the only writer of a pinned volume (one on a node's local disk), so it must stop before its
+   * replacement starts.
+   */
   readonly isPinned: boolean;
   /** For each shared volume, the services (including this one) whose pods must run on the same node. */
   readonly colocationGroups: readonly (readonly string[])[];

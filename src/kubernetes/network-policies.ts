@@ -1,6 +1,6 @@
 // Converts Compose networks to NetworkPolicies: only services on a common network can connect, and published ports stay
-// open to all. If policies are turned off, every pod can reach every other, and a note says so when the file expects
-// isolation. Pure.
+// open to all. If policies are turned off, every pod can reach every other; the export then warns if the Compose file
+// relies on isolation. Pure.
 
 import type { ServiceContext, StackContext } from "./context.ts";
 import { type Manifest, formatValue, type Value } from "./manifest.ts";

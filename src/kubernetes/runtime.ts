@@ -1,4 +1,5 @@
-// Adds notes for container options that have no equivalent in a pod. Each note suggests an alternative. Pure.
+// Adds notes (warnings in the export) for container options that have no equivalent in a pod. Each note suggests an
+// alternative. Pure.
 
 import type { ContainerSpec, RuntimeOptions } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";

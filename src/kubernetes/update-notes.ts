@@ -1,5 +1,5 @@
-// Adds notes for the update, rollback and restart settings of a service that Kubernetes lacks or handles differently.
-// Pure.
+// Adds notes (warnings in the export) for the update, rollback and restart settings of a service that Kubernetes lacks
+// or handles differently. Pure.
 
 import { DEFAULT_TASK_LEASE_MS } from "../core/model/lease.ts";
 import type { ServiceSpec } from "../core/model/service-spec.ts";

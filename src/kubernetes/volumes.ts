@@ -1,5 +1,6 @@
 // Decides how each named volume is exported: as a claim, a StatefulSet's claim template, an NFS share, a directory on
-// the node, or memory. Pods that share a pinned volume are placed on one node, as davit does with their tasks. Pure.
+// the node, or memory. Pods that share a pinned volume (one on a node's local disk) are placed on one node, as davit
+// does with their tasks. Pure.
 
 import { isPinnedVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "../core/model/service-spec.ts";
 import { type AddNote, formatValue } from "./manifest.ts";

@@ -1,5 +1,6 @@
-// Converts a service to a Kubernetes workload: a Deployment, a StatefulSet (for pinned volumes), a DaemonSet, a Job or
-// a CronJob. The update policy becomes the update strategy, and differences in behaviour get a note. Pure.
+// Converts a service to a Kubernetes workload: a Deployment, a StatefulSet (for pinned volumes, which are on a node's
+// local disk), a DaemonSet, a Job or a CronJob. The update policy becomes the update strategy, and differences in
+// behaviour get a note for the user. Pure.
 
 import type { ServiceSpec } from "../core/model/service-spec.ts";
 import { claimTemplate } from "./claims.ts";
@@ -90,8 +91,8 @@ export function usesHostPorts({ ports, container }: ServiceSpec["template"]): bo
 }
 
 /**
- * Returns minReadySeconds, which replaces the delay between batches. Without a health check, it also covers the minimum
- * time that a task must run to be ready.
+ * Returns minReadySeconds, which replaces the delay between batches. Without a health check, it also covers `settleMs`,
+ * the minimum time that a task must run to be ready.
  */
 function minReadyOf({ template, update }: ServiceSpec): number | undefined {
   const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";

@@ -45,7 +45,7 @@ export class IssueRefusedError extends DavitError {
 }
 
 export interface CertificateIssuer {
-  /** The URL of the ACME directory. Accounts are stored under it. */
+  /** The URL of the ACME directory. It is also the key under which the account is stored. */
   readonly directoryUrl: string;
   /** Returns the kind of challenge that is used for the host. */
   readonly challengeKind: (host: string) => ChallengeResponse["kind"];

@@ -1,6 +1,6 @@
-// Defines the interfaces through which the agent applies routes on its node. The mesh, firewall, DNS resolver and
-// ingress each have a controller, which gets the whole view and reconciles its own part idempotently. The simulator
-// replaces all of them.
+// Defines the interfaces through which the agent applies routes (the network configuration from the coordinator) on its
+// node. The mesh, firewall, DNS resolver and ingress each have a controller, which gets the whole view and reconciles
+// its own part idempotently. The simulator replaces all of them.
 
 import type { ServiceId, TaskId } from "../core/model/ids.ts";
 import type {
@@ -35,8 +35,8 @@ export type NetworkView = {
 };
 
 /**
- * The agent's listener for a sleeping service. `ports` maps each container port to the port at `address` on which the
- * agent accepts its connections.
+ * The agent's listener for a service that is scaled to zero. `ports` maps each container port to the port at `address`
+ * on which the agent accepts its connections.
  */
 export type Activation = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
 

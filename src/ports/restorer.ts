@@ -5,7 +5,10 @@ import type { BackupManifest } from "../core/model/backup.ts";
 
 export type RestoreRequest = {
   readonly dataDir: string;
-  /** A verified backup. If absent, the data in the directory is kept, and the nodes are made to accept it. */
+  /**
+   * A verified backup. If absent, the data already in the directory is kept, and the restore only makes the nodes
+   * accept a coordinator that runs with that data.
+   */
   readonly backup?: UnpackedBackup;
   /** Allows replacing newer data, and taking over nodes from a running coordinator. */
   readonly force: boolean;
@@ -32,7 +35,7 @@ export type NodePreview = {
   readonly tasks?: number;
   /** Why the node did not respond, or will reject the coordinator. Empty if there is no problem. */
   readonly problem: string;
-  /** The newest state backup on the node, if it is newer than the backup being restored. */
+  /** The name of the newest state backup on the node, if it is newer than the backup being restored. */
   readonly newerCopy?: string;
 };
 

@@ -6,11 +6,17 @@ import type { Refusal } from "../core/model/refusals.ts";
 import type { MutableState } from "../core/model/world.ts";
 import type { Epoch, EpochChain } from "../core/model/lease.ts";
 
-/** The record must have this index (0: it must not exist). Otherwise the whole commit fails with `out_of_sequence`. */
+/**
+ * The record must have this index, which is its version number (0: it must not exist). Otherwise the whole commit fails
+ * with `out_of_sequence`.
+ */
 export type Precondition = { readonly kind: RecordKind; readonly id: string; readonly index: number };
 
 export type Commit = {
-  /** Must be the store's newest epoch. Otherwise the commit fails with `forked_history`. */
+  /**
+   * The coordinator's epoch, which increases with each start. It must be the store's newest epoch. Otherwise another
+   * coordinator has started, and the commit fails with `forked_history`.
+   */
   readonly epoch: number;
   readonly atMs: number;
   readonly changes: readonly Change[];

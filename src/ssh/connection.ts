@@ -1,5 +1,5 @@
 // Opens an authenticated SSH connection with keep-alives, through jump hosts if needed. Verifies each host key before
-// it offers a key, and turns every failure into a clear error. host-shell.ts and node-links.ts use the connection.
+// it logs in, and turns every failure into a clear error. host-shell.ts and node-links.ts use the connection.
 
 import { connect as connectTcp, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
@@ -19,13 +19,13 @@ export type Hop = {
 
 export type KeepAlive = { readonly intervalMs: number; readonly misses: number };
 /**
- * The keep-alive for control connections, which must detect a dead peer within one lease. The fourth tick, after 6 s,
- * finds three unanswered keep-alives.
+ * The keep-alive for control connections, which carry heartbeats and must detect a dead peer within the node's lease
+ * time. The connection closes after 6 s, when three keep-alives are unanswered.
  */
 export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, misses: 3 };
 /**
- * The keep-alive for bulk connections. It is more tolerant, because on a slow link it can be queued behind megabytes of
- * upload.
+ * The keep-alive for bulk connections, which carry logs and uploads. It is more tolerant, because on a slow link a
+ * keep-alive can be queued behind megabytes of data.
  */
 export const BULK_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, misses: 6 };
 
@@ -36,7 +36,9 @@ export type ConnectOptions = {
   readonly connectTimeoutMs: number;
   /** Timeout for the SSH handshake and the login. */
   readonly handshakeTimeoutMs: number;
-  /** Tunnels through this connection instead of connecting from this machine. Used for indirect probes. */
+  /**
+   * Tunnels through this connection instead of connecting from this machine. Used to reach a node through another node.
+   */
   readonly through?: Connection;
 };
 

@@ -1,6 +1,6 @@
-// Implements a control stream on any duplex stream. Frames are written one at a time from a bounded queue. If the queue
-// overflows, the agent has stopped reading, so the stream is closed as stuck. The coordinator then reconnects, and
-// memory use stays bounded.
+// Implements the control stream, which carries protocol frames between the coordinator and an agent, on any duplex
+// stream. Frames are written one at a time from a bounded queue. An overflow means that the agent has stopped reading,
+// so the stream is closed and the coordinator reconnects.
 
 import type { Duplex } from "node:stream";
 import { reasonOf } from "../core/model/errors.ts";

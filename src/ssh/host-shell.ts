@@ -137,7 +137,7 @@ function collectResult(
   });
 }
 
-/** Writes standard input in chunks, each when the remote side has room for it. Rejects if `onSent` throws. */
+/** Writes standard input in chunks, and waits for each write to finish. Rejects if `onSent` throws. */
 async function sendInChunks(
   channel: ClientChannel,
   stdin: Uint8Array,

@@ -25,8 +25,8 @@ import { BULK_SOCKET, CONTROL_SOCKET, USER } from "./paths.ts";
 export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jump">;
 
 /**
- * Timeout for the TCP connection. A lease lasts 6 s, and a failure must be detected early enough to leave time for an
- * indirect probe.
+ * Timeout for the TCP connection. A node's lease lasts 6 s, and a failure must be detected early enough to retry
+ * through another node.
  */
 const CONNECT_TIMEOUT_MS = 3_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
@@ -76,8 +76,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /**
-   * Returns a shell of the user `davit` on the bulk connection. The cluster's key allows only a few commands, such as
-   * uninstalling.
+   * Returns a shell of the user `davit` on the bulk connection. The cluster's SSH key is restricted to a few commands,
+   * such as the one that uninstalls davit.
    */
   async shell(target: NodeTarget): Promise<HostShell> {
     return new SshHostShell(await this.#bulkConnection(target), { rootAccess: "is-root" });

@@ -3,8 +3,8 @@
 import { DavitError, type ErrorKind } from "../core/model/errors.ts";
 
 /**
- * `no-access`: the right host no longer accepts the key. `other-host`: the host at this address has a different host
- * key.
+ * `no-access`: the host is the expected one, but rejects the login key. `other-host`: the host at this address has a
+ * different host key.
  */
 export type PermanentLoginFailure = "no-access" | "other-host";
 

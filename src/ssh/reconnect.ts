@@ -1,8 +1,8 @@
 // Computes the backoff between attempts to reconnect to a node.
 
 /**
- * The number of attempts that fit into one lease (6 s). They follow each other quickly, so that a brief outage has no
- * effect.
+ * The number of attempts with a short delay. They fit into a node's lease (6 s), so that a brief outage does not make
+ * the lease expire.
  */
 const QUICK_ATTEMPTS = 8;
 const QUICK_MAX_MS = 1_000;

@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { AgentWorld, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 describe("task exits and retries", () => {
-  test("a crashed task reports its last output and is restarted after its delay", async () => {
+  test("a crashed task reports its last output and is restarted after the restart delay", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     world.engine.exit("c1", 3, { output: "cannot open /etc/web.conf\n" });
@@ -125,7 +125,7 @@ describe("restarts of the agent, the engine and the host", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1, healthy: true });
   });
 
-  test("an agent that lost attempts.json adopts containers by their labels", async () => {
+  test("an agent that lost its attempts.json file recognises existing containers by their labels and adopts them", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     world.engine.exit("c1", 1);
@@ -150,7 +150,7 @@ describe("restarts of the agent, the engine and the host", () => {
     }
   });
 
-  test("after a host reboot no task is reported as healthy until the engine responds", async () => {
+  test("after a host reboot no task is reported as healthy until Docker responds", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     await world.clock.advance(2_000);
@@ -172,7 +172,7 @@ describe("restarts of the agent, the engine and the host", () => {
     expect(world.createCalls).toBe(1);
   });
 
-  test("the agent creates no container while the engine is unreachable, and resumes when the engine is back", async () => {
+  test("the agent creates no container while Docker is unreachable, and resumes when Docker is back", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     world.engine.fail("ping", "unreachable", "connection refused");
@@ -187,7 +187,7 @@ describe("restarts of the agent, the engine and the host", () => {
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 1 });
   });
 
-  test("the agent saves assignments to disk before it acts on them", async () => {
+  test("the agent saves its task assignments to disk before it acts on them", async () => {
     const world = await new AgentWorld().start();
     const release = world.disk.blockWrites();
     const receiving = world.assign(taskAssignmentOf(1));
@@ -228,7 +228,7 @@ describe("restarts of the agent, the engine and the host", () => {
     });
   });
 
-  test("the agent saves an attempt to disk before it creates the container", async () => {
+  test("the agent records a task's new attempt on disk before it creates the container", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     const release = world.disk.blockWrites();
@@ -243,7 +243,7 @@ describe("restarts of the agent, the engine and the host", () => {
 });
 
 describe("engine timeouts while a container starts", () => {
-  test("after an engine timeout during a start, the agent inspects the container instead of creating or starting it again", async () => {
+  test("when Docker times out while starting a container, the agent inspects the container instead of creating or starting it again", async () => {
     const world = await new AgentWorld().start();
     world.engine.fail("inspectContainer", "timeout", "inspect container: no answer within 30 s");
     await world.assign(taskAssignmentOf(1));

@@ -9,7 +9,7 @@ import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
 const PREFIX = "com.docker.network";
 
 describe("bridge options", () => {
-  test("the bridge options disable masquerading, so that source addresses are kept, and set the MTU", () => {
+  test("davit's Docker bridge is created with an MTU and without masquerading, so that source addresses are kept", () => {
     expect(bridgeOptions("davit0", "20.10.24+dfsg1", 1_420)).toEqual({
       [`${PREFIX}.bridge.name`]: "davit0",
       [`${PREFIX}.bridge.enable_ip_masquerade`]: "false",
@@ -31,7 +31,7 @@ describe("bridge options", () => {
     },
   );
 
-  test("the bridge check names the options that differ and accepts a different MTU", () => {
+  test("checking an existing Docker bridge reports the options that differ from the required ones, but tolerates a different MTU", () => {
     const wanted = bridgeOptions("davit0", "28.0.0", 1_420);
     expect(findBridgeMismatch({ ...wanted, [`${PREFIX}.driver.mtu`]: "1500" }, wanted)).toBeUndefined();
     expect(findBridgeMismatch({ [`${PREFIX}.bridge.name`]: "davit0" }, wanted)).toEqual({

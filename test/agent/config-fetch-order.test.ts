@@ -5,7 +5,7 @@ import type { ConfigRequest } from "../../src/core/protocol/frames.ts";
 import { ConfigFetcher } from "../../workers/agent/state/config-fetcher.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
-test("the agent fetches configs one chunk at a time, even after one config was missing, and stops fetching when the session ends", async () => {
+test("the agent fetches configs one chunk at a time, even after one config was missing, and stops when the coordinator disconnects", async () => {
   const asked: ConfigRequest[] = [];
   const fetcher = new ConfigFetcher((frame) => void asked.push(frame), new FakeClock());
   const ends = Promise.allSettled(["a", "b", "c", "d"].map((config) => fetcher.fetch(config)));

@@ -87,7 +87,7 @@ describe("a config that a task mounts", () => {
     expect(world.disk.durable.get(`configs/${idOf(large)}`)).toBe(large);
   });
 
-  test("a config is fetched once for all its mounts, and not again for a later attempt", async () => {
+  test("a config is fetched only once, even if it is mounted several times or its task restarts", async () => {
     const world = await agentWith(keys).start();
     const link = await connect(world, sideOf(world), taskWithMounts(mountOf(), mountOf({ target: "/b", mode: 0o400 })));
     await expectRunning(world);
@@ -110,7 +110,7 @@ describe("a config that a task mounts", () => {
     expect(world.engine.running[0]?.configs).toHaveProperty(["/etc/site.conf"]);
   });
 
-  test("a config and its mounted files are deleted once no assignment uses it", async () => {
+  test("a config and its mounted files are deleted from a node once no task there uses the config", async () => {
     const other = "other";
     const world = await agentWith(keys).start();
     const side = sideOf(world, [TEXT, other]);
@@ -122,7 +122,7 @@ describe("a config that a task mounts", () => {
     expect(world.core.assignments.tasks.size).toBe(1);
   });
 
-  test("when a host joins again as a different node, the agent deletes the configs of the earlier node", async () => {
+  test("when a host rejoins as a different node, the agent deletes the configs that it stored before", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world), taskWithMounts(mountOf()));
     await expectRunning(world);
@@ -143,7 +143,7 @@ describe("a folder that is uploaded with a stack", () => {
   const filled = taskAssignmentOf(1, { volumes: [{ ...volume, parts: ids }] });
   const place = "/var/lib/docker/volumes/shop_data/_data";
 
-  test("an uploaded folder is assembled from its chunks, mounted into the container and deleted when no assignment uses it", async () => {
+  test("an uploaded folder is assembled from its chunks, mounted into the container and deleted when no task on the node uses it", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world, [...parts, TEXT]);
     const mount = { kind: "folder", name: "./conf", target: "/etc/app", parts: ids } as const;
@@ -158,7 +158,7 @@ describe("a folder that is uploaded with a stack", () => {
     expect(await world.disk.list("configs")).toContain(ids[0]);
   });
 
-  test("an uploaded folder fills a new volume once, and not again for a later attempt", async () => {
+  test("an uploaded folder is copied into a new volume once, and not again when the task restarts", async () => {
     const world = await agentWith(keys).start();
     await connect(world, sideOf(world, parts), filled);
     await expectRunning(world);
@@ -245,7 +245,7 @@ describe("a config that does not arrive", () => {
     expect(configRequests(link)).toHaveLength(2);
   });
 
-  test("a config that arrives damaged fails the attempt with that reason, and the next attempt fetches it again", async () => {
+  test("a config that arrives damaged fails the task's attempt with that reason, and the next attempt fetches the config again", async () => {
     const world = await agentWith(keys).start();
     const side = sideOf(world);
     side.sections = sectionsOf([NODE, taskWithMounts(mountOf())]);

@@ -49,13 +49,13 @@ test.each([
   "/usr/sbin/dockerd -H fd:// --containerd=SOCKET",
   "dockerd --containerd SOCKET --containerd-namespace=moby",
   "dockerd --containerd=/absent.sock --containerd=unix://SOCKET",
-])("the ping fails while the containerd of `%s` hangs", async (commandLine) => {
+])("pinging Docker fails while containerd hangs, when Docker was started with `%s`", async (commandLine) => {
   const host = await startDocker(commandLine);
   await startContainerd(host);
   await expect(new DockerEngine(host.dockerSocket, SHORT_TIMEOUT_MS).ping()).rejects.toMatchObject(HANG);
 });
 
-test("pings share one connection while containerd hangs, and succeed when it continues", async () => {
+test("while containerd hangs, the agent's pings share one connection, and they succeed once containerd responds again", async () => {
   const host = await startDocker("dockerd --containerd=SOCKET");
   let hangs = true;
   const connections = await startContainerd(host, (socket) => hangs || socket.write(SETTINGS_FRAME));
@@ -70,7 +70,7 @@ test("pings share one connection while containerd hangs, and succeed when it con
   await expect(docker.ping()).rejects.toMatchObject(HANG);
 });
 
-test("the ping succeeds at each step of a restart of containerd", async () => {
+test("pinging Docker succeeds at every stage of a containerd restart", async () => {
   const host = await startDocker("dockerd --containerd=SOCKET");
   const docker = new DockerEngine(host.dockerSocket);
   await expect(docker.ping(), "no socket").resolves.toBeUndefined();
@@ -87,7 +87,7 @@ test.each([
   ["the process ID belongs to another program", "kubelet --containerd=SOCKET", undefined],
   ["the process does not exist", "dockerd --containerd=SOCKET", "99999999"],
   ["the process ID file is empty", "dockerd --containerd=SOCKET", ""],
-])("the ping ignores a containerd that hangs if %s", async (_, commandLine, pid) => {
+])("pinging Docker succeeds despite a hanging containerd if %s", async (_, commandLine, pid) => {
   const host = await startDocker(commandLine);
   if (pid !== undefined) await writeFile(host.pidFile, pid);
   await startContainerd(host);

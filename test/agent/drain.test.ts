@@ -39,7 +39,7 @@ async function running(
 }
 
 describe("connection draining at task shutdown", () => {
-  test("a draining task without connections stops after a short wait for packets in flight and a single connection check", async () => {
+  test("a draining task without connections stops after the agent has waited briefly for packets in flight and checked for connections once", async () => {
     const { world, connections, shutDown } = await running();
     await shutDown();
     await world.clock.advance(240);
@@ -74,7 +74,7 @@ describe("connection draining at task shutdown", () => {
     expect(world.engine.running).toEqual([]);
   });
 
-  test("a draining task stops after the drain time, even if connections remain or cannot be counted", async () => {
+  test("a draining task stops when its drain timeout expires, even if connections remain or cannot be counted", async () => {
     for (const trouble of [undefined, "conntrack is not there"]) {
       const { world, connections, shutDown } = await running(5_000);
       connections.open = 1;
@@ -87,7 +87,7 @@ describe("connection draining at task shutdown", () => {
     }
   });
 
-  test("an agent restart does not reset a task's drain time", async () => {
+  test("an agent restart does not reset the time that a stopping task waits for its connections to close", async () => {
     const { world, connections, shutDown } = await running(5_000);
     connections.open = 1;
     await shutDown();

@@ -45,7 +45,7 @@ function answer(url: string, response: ServerResponse): void {
   else response.writeHead(201).end('{"Id":"e1"}');
 }
 
-test("an exec times out with an error that names the command if the engine never opens the connection", async () => {
+test("if Docker never opens the connection for an exec, the exec times out with an error that names the command", async () => {
   onStart = () => {};
   await expect(startExec(http, "c1", TERMINAL, () => {}, 50)).rejects.toMatchObject({
     fault: "timeout",

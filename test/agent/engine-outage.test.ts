@@ -37,7 +37,7 @@ class HangingEngine extends FakeEngine {
 test.each([
   ["does not count while the engine is stopped", StoppedEngine, undefined],
   ["counts while the engine answers", FakeEngine, false],
-])("a health check whose command cannot be started %s", async (_, Engine, healthy) => {
+])("when a health check's command cannot be started, that failure %s", async (_, Engine, healthy) => {
   const clock = new FakeClock();
   const prober = new Prober(createProbeRunner(new Engine(clock), clock), clock, () => {});
   const health = { ...template().health, probe: { kind: "command", argv: ["true"] } } as const;
@@ -46,7 +46,7 @@ test.each([
   expect(prober.verdicts.get("c1")?.healthy).toBe(healthy);
 });
 
-test("the agent reads its node facts within two seconds even if the engine hangs", async () => {
+test("the agent collects its host's details within two seconds, even if Docker hangs", async () => {
   const clock = new FakeClock();
   const fixed = { bootId: "boot-1", agentVersion: "1.0.0" };
   const facts = new NodeFactsReader(new HangingEngine(clock), clock, fixed, () => new Set()).read();

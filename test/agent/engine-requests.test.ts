@@ -249,18 +249,18 @@ describe("engine responses", () => {
     [404, "No such container: ab", "not_found"],
     [400, "invalid mount config", "invalid"],
     [500, "something else", "failed"],
-  ])("the engine error %i %s is classified as %s", (status, message, fault) => {
+  ])("a Docker error with status %i and message %s is classified as %s", (status, message, fault) => {
     expect(classifyError(status, message)).toBe(fault);
   });
 
-  test("the agent uses the newest API version that both sides support, and refuses an engine that is too old", () => {
+  test("the agent uses the newest API version that both it and Docker support, and refuses a Docker that is too old", () => {
     expect(negotiatedVersion("1.41")).toBe("1.41");
     expect(negotiatedVersion("1.47")).toBe("1.47");
     expect(negotiatedVersion("1.60")).toBe("1.53");
     expect(() => negotiatedVersion("1.40")).toThrow("its API 1.40 is older than 1.41 (Docker 20.10)");
   });
 
-  test("a container that never ran has no start time, and the last output of its health check is kept", () => {
+  test("inspecting a container returns the last output of its health check, and no start time if it never ran", () => {
     const state = {
       Status: "created",
       ExitCode: 0,

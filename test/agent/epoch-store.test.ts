@@ -28,13 +28,13 @@ async function acceptConcurrently(
 }
 
 describe("two concurrent session handshakes", () => {
-  test("when an older and then a newer epoch connect concurrently, both are accepted and the newer one is stored", async () => {
+  test("when two coordinators connect concurrently, the one with the older epoch first, the agent accepts both and stores the newer epoch", async () => {
     const { disk, kinds } = await acceptConcurrently(AFTER_A, AFTER_B);
     expect(kinds).toEqual(["accepted", "accepted"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);
   });
 
-  test("when a newer and then an older epoch connect concurrently, the older one is refused", async () => {
+  test("when two coordinators connect concurrently, the one with the newer epoch first, the agent refuses the older one", async () => {
     const { disk, kinds } = await acceptConcurrently(AFTER_B, AFTER_A);
     expect(kinds).toEqual(["accepted", "forked"]);
     expect(JSON.parse(disk.durable.get("epoch.json") ?? "")).toEqual(C);

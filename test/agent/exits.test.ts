@@ -9,7 +9,7 @@ import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 const UNLIMITED_RESTARTS = { condition: "any", delayMs: 1_000, maxAttempts: 0, windowMs: 0 } as const;
 
 describe("container exits", () => {
-  test("a container exit without an engine event is detected by polling within a minute", async () => {
+  test("when Docker sends no event for a container's exit, the agent detects the exit by polling within a minute", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     world.engine.exitWithoutEvent("c1", 1);
@@ -40,7 +40,7 @@ describe("container exits", () => {
     expect(world.status(2)).toMatchObject({ state: "running", attempt: 4 });
   });
 
-  test("setting the wall clock back by an hour does not delay the next attempt", async () => {
+  test("setting the wall clock back by an hour does not delay the restart of a failed task", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1, { restart: UNLIMITED_RESTARTS }));
     world.engine.exit("c1", 1);
@@ -77,7 +77,7 @@ describe("container exits", () => {
     },
   );
 
-  test("an exit long after a signal, such as a reload signal, is not attributed to that signal", async () => {
+  test("when a container exits long after it received a signal, such as a reload signal, the exit is not attributed to that signal", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1, { restart: { ...UNLIMITED_RESTARTS, delayMs: 20_000 } }));
     world.engine.signalOutside("c1", 1);
@@ -147,7 +147,7 @@ describe("reported task status", () => {
     expect(said.at(-1)?.attempt).toBeGreaterThan(5);
   });
 
-  test("receiving the same assignments again in steady state causes only read-only engine calls", async () => {
+  test("when the agent receives the same task assignments again, it makes only read-only Docker calls", async () => {
     const world = await new AgentWorld().start();
     await world.assign(
       taskAssignmentOf(1),

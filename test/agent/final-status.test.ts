@@ -40,7 +40,7 @@ describe("the final status of a task", () => {
     expect(world.core.statuses()).toMatchObject([{ state: "complete", exhausted: true }]);
   });
 
-  test("a session reports a task's final status only after it is on disk", async () => {
+  test("the agent reports a task's final status to the coordinator only after saving it to disk", async () => {
     const world = await agentWith(keys).start();
     const side = new CoordinatorSide(keys, [{ epoch: 1, nonce: "a" }], world.clock);
     const session = await side.connect(world).opening;

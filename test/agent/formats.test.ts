@@ -37,7 +37,7 @@ const anyChunks = fc.array(
 );
 
 describe("the engine's output stream", () => {
-  test("the engine's output stream is decoded correctly wherever the network splits it", () => {
+  test("Docker's multiplexed output stream is decoded correctly wherever the network splits it", () => {
     fc.assert(
       fc.property(anyChunks, fc.array(fc.nat()), (chunks, cuts) => {
         const wire = Buffer.concat(chunks.map((chunk) => engineFrame(chunk.stream, chunk.bytes)));
@@ -60,7 +60,7 @@ describe("the engine's output stream", () => {
     );
   });
 
-  test("input that is not an engine output stream is rejected immediately", () => {
+  test("input that is not in the format of Docker's output stream is rejected immediately", () => {
     expect(() => new LogFrameDecoder().push(new TextEncoder().encode("plain text"))).toThrow("not the engine's stream");
   });
 });
@@ -114,7 +114,7 @@ describe("log lines", () => {
     expect(lines.end()).toEqual([{ stream: "stdout", at: AT, text: "begun" }]);
   });
 
-  test("a log line over 16 KiB, which the engine splits into timestamped pieces, is joined into one line with one timestamp", () => {
+  test("a log line over 16 KiB, which Docker splits into timestamped pieces, is joined into one line with one timestamp", () => {
     const piece = "x".repeat(16 * 1024);
     const frames = [`${AT} ${piece}`, `${AT} ${piece}`, `${AT} end\n`];
     for (const chunks of [frames, [frames.join("")]]) {
@@ -124,7 +124,7 @@ describe("log lines", () => {
     }
   });
 
-  test("a log line that is too long to show whole keeps its timestamp in every part", () => {
+  test("when an overlong log line is split into parts, every part has the line's timestamp", () => {
     const piece = "x".repeat(16 * 1024);
     const lines = new LogLineSplitter();
     const read = [...Array.from({ length: 5 }, () => `${AT} ${piece}`), `${AT} end\n`].flatMap((text) =>
@@ -141,7 +141,7 @@ describe("log lines", () => {
     expect(lines.end()).toEqual([]);
   });
 
-  test("a failed task keeps as many of its last output lines as fit, starting at the beginning of a line", () => {
+  test("a failed task's saved output is cut to its last whole lines that fit the size limit", () => {
     const text = Array.from({ length: 1_000 }, (_, line) => `line ${line}`).join("\n");
     const kept = tailOfText(`${text}\n\n`);
     expect(new TextEncoder().encode(kept).length).toBeLessThanOrEqual(MAX_OUTPUT_BYTES);
@@ -177,7 +177,7 @@ describe("image names", () => {
 });
 
 describe("host ports", () => {
-  test("the host port named in an engine error is matched against the task's own ports", () => {
+  test("when a Docker error names a host port, the agent looks that port up among the task's own ports", () => {
     const work = taskAssignmentOf(1, {
       hostPorts: [
         { published: 8080, target: 80, protocol: "tcp" },

@@ -28,13 +28,16 @@ test.each([
   ["rejects", () => Promise.reject(new Error("private")), "fetch failed: Error: private"],
   ["returns a text", () => "private", "fetch must return a Response, not string"],
   ["returns nothing", () => undefined, "fetch must return a Response, not undefined"],
-])("a function handler that %s causes a 500 response without details and a log line", async (_, fetch, line) => {
-  const { call, lines, timers } = serving(fetch);
-  const answer = await call();
-  expect([answer?.status, await answer?.text()]).toEqual([500, "The function failed.\n"]);
-  expect(lines).toEqual([`GET /pay: 500, ${line}`]);
-  expect(timers.size).toBe(0);
-});
+])(
+  "when a function's handler %s, the error is logged and the client gets a 500 response without details",
+  async (_, fetch, line) => {
+    const { call, lines, timers } = serving(fetch);
+    const answer = await call();
+    expect([answer?.status, await answer?.text()]).toEqual([500, "The function failed.\n"]);
+    expect(lines).toEqual([`GET /pay: 500, ${line}`]);
+    expect(timers.size).toBe(0);
+  },
+);
 
 test("a function handler that never responds causes a 504 response at the timeout", async () => {
   const { call, lines, timers } = serving(() => Promise.withResolvers().promise);

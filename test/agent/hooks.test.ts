@@ -116,7 +116,7 @@ describe("post_start hooks", () => {
 });
 
 describe("pre_stop hooks", () => {
-  test("pre_stop hooks run before the stop signal, and the stop gets the rest of the grace period", async () => {
+  test("pre_stop hooks run before the stop signal, and the container gets the rest of the grace period to exit", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = () => world.clock.sleep(3_000).then(() => 0);
     const graces: (number | undefined)[] = [];
@@ -135,7 +135,7 @@ describe("pre_stop hooks", () => {
     expect(graces[0]).toBeGreaterThan(6_900);
   });
 
-  test("pre_stop hooks that fail or cannot be started do not delay the stop", async () => {
+  test("pre_stop hooks that fail or cannot be started do not delay stopping the container", async () => {
     const world = await new AgentWorld().start();
     world.engine.onExec = (_, request) =>
       request.argv[0] === "a" ? Promise.resolve(1) : Promise.reject(new EngineError("invalid", "not found"));

@@ -58,7 +58,7 @@ async function advanceInSteps({ clock }: AgentWorld, ms: number): Promise<void> 
 }
 
 describe("host shutdown", () => {
-  test("during a host shutdown, the agent waits until no task is still moving, then reports to its peers that it has no ready tasks", async () => {
+  test("during a host shutdown, the agent waits for its tasks to move to other nodes, then reports to those nodes that it has no ready tasks", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 1_000);
@@ -76,7 +76,7 @@ describe("host shutdown", () => {
     expect(waitedMs()).toBeDefined();
   });
 
-  test("the agent announces the host shutdown again in a new session", async () => {
+  test("during a host shutdown, the agent announces the shutdown again when the coordinator reconnects", async () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 500);

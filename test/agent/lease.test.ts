@@ -21,18 +21,18 @@ function heartbeats(count: number, everyMs: number, lease: AgentLease = initialL
 }
 
 describe("the agent's lease", () => {
-  test("a lease counts from when the acknowledged heartbeat was sent, however late the renewal arrives", () => {
+  test("a node's lease starts at the time its heartbeat was sent, however late the coordinator's renewal arrives", () => {
     const lease = applyRenewal(heartbeats(3, 2_000), 2, LEASE_MS);
     expect(lease.endsBootMs).toBe(2_000 + LEASE_MS);
     expect(isLeaseHeld(lease, 7_999)).toBe(true);
     expect(isLeaseHeld(lease, 8_000)).toBe(false);
   });
 
-  test("a lease is not held before the first renewal", () => {
+  test("a node has no lease until the coordinator's first renewal arrives", () => {
     expect(isLeaseHeld(heartbeats(3, 2_000), 0)).toBe(false);
   });
 
-  test("a duplicate or out-of-order renewal does not extend the lease", () => {
+  test("a duplicate or out-of-order renewal does not extend a node's lease", () => {
     const newest = applyRenewal(heartbeats(3, 2_000), 3, LEASE_MS);
     expect(applyRenewal(newest, 3, 60_000)).toBe(newest);
     expect(applyRenewal(newest, 1, 60_000)).toBe(newest);
@@ -46,7 +46,7 @@ describe("the agent's lease", () => {
     expect(applyRenewal(lease, 2, LEASE_MS).grantedSeq).toBe(2);
   });
 
-  test("a lease keeps its remaining time in a new session, and renewals for the old session's heartbeats are ignored", () => {
+  test("when the coordinator reconnects, a node's lease keeps its remaining time, and renewals for heartbeats of the old connection are ignored", () => {
     const held = applyRenewal(heartbeats(3, 2_000), 2, LEASE_MS);
     const next = beginSession(held);
     expect(next.endsBootMs).toBe(held.endsBootMs);

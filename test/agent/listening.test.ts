@@ -32,7 +32,7 @@ describe("the kernel's socket tables", () => {
     expect(parseListeners(`${HEAD}\n${line}\n`, "tcp")).toEqual([{ port: "80/tcp", address: "127.0.0.1", inode: "9" }]);
   });
 
-  test("the listening sockets of this machine are reported with their processes, except for davit's own ports", () => {
+  test("the agent reports its host's listening sockets with their processes, except for davit's own ports", () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     try {
       const own = { protocol: "tcp", port: server.port, address: "127.0.0.1" };

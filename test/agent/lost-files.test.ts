@@ -35,7 +35,7 @@ async function startWithLostFiles(
   return { world, side };
 }
 
-test("an agent that lost its files continues a started attempt under the same number, and the coordinator accepts its status", async () => {
+test("an agent that lost its state files keeps a running task's attempt number, and the coordinator accepts the task's status", async () => {
   const known = statusOf({ state: "preparing", attempt: 4 });
   const { world, side } = await startWithLostFiles(known);
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 4, healthy: true });
@@ -44,23 +44,23 @@ test("an agent that lost its files continues a started attempt under the same nu
   if (told !== undefined) expect(mergeStatus(known, told)).toMatchObject({ state: "running", attempt: 4 });
 });
 
-test("when an agent has lost both its files and a running container, it starts the task's next attempt", async () => {
+test("when an agent has lost both its state files and a task's container, it starts the task's next attempt", async () => {
   const { world } = await startWithLostFiles(statusOf({ state: "running", containerId: "gone", healthy: true }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5, containerId: "c1" });
 });
 
-test("an agent that lost its files starts the next attempt of a task that had failed", async () => {
+test("an agent that lost its state files starts the next attempt of a task that had failed", async () => {
   const { world } = await startWithLostFiles(statusOf({ state: "failed", reason: "exit code 1" }));
   expect(world.status(1)).toMatchObject({ state: "running", attempt: 5 });
 });
 
-test("an agent that lost its files does not run a completed task again", async () => {
+test("an agent that lost its state files does not run a completed task again", async () => {
   const { world } = await startWithLostFiles(statusOf({ state: "complete", exitCode: 0, exhausted: true }));
   expect(world.createCalls).toBe(0);
   expect(world.status(1)).toMatchObject({ state: "complete", attempt: 4, exhausted: true });
 });
 
-test("an agent that lost its files keeps the final status from the coordinator, even if the exited container suggests a failure", async () => {
+test("an agent that lost its state files takes a task's final status from the coordinator, even if the exited container suggests a failure", async () => {
   const labels = { "davit.cluster": CLUSTER_ID, "davit.task": taskId(1), "davit.attempt": "4" };
   const ended = {
     id: "old",
@@ -76,7 +76,7 @@ test("an agent that lost its files keeps the final status from the coordinator, 
   expect([world.createCalls, world.status(1)?.state, world.status(1)?.attempt]).toEqual([0, "complete", 4]);
 });
 
-test("the task status received from the coordinator survives an agent restart that happens before the task starts", async () => {
+test("a task status that the agent received from the coordinator is kept if the agent restarts before it starts the task", async () => {
   const world = await agentWith(keys).start();
   const known = statusOf({ attempt: 3 });
   await world.core.assignments.receive({

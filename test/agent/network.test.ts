@@ -173,7 +173,7 @@ describe("peers of a node", () => {
 });
 
 describe("routes on a node", () => {
-  test("routes are applied before a container starts, and then acknowledged with their revision", async () => {
+  test("a node applies its network configuration before it starts a container, and then acknowledges the configuration's revision", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
     let release = (): void => {};
@@ -218,7 +218,7 @@ describe("routes on a node", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("routes are saved to disk before they are acknowledged, and a later revision without changes is acknowledged too", async () => {
+  test("a node saves its network configuration to disk before acknowledging it, and also acknowledges a later revision without changes", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { session } = await connect(world, side);
     expect(world.disk.durable.get("routes.json")).toContain('"generation":1');
@@ -227,7 +227,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(7);
   });
 
-  test("when the agent cannot apply its routes, it reports the error and retries; new tasks wait, and running tasks continue", async () => {
+  test("when the agent cannot apply its network configuration, it reports the error and retries; new tasks wait, and running tasks continue", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
     const { session } = await connect(world, side);
@@ -248,7 +248,7 @@ describe("routes on a node", () => {
     expect((await world.core.nodeFacts()).networkTrouble).toBeUndefined();
   });
 
-  test("a slow or failing ingress delays only the acknowledgement of routes, not the start of tasks", async () => {
+  test("a slow or failing ingress proxy delays the acknowledgement of a node's network configuration, but not the start of tasks", async () => {
     const firewall = new RecordingController("firewall");
     const ingress = Object.assign(new RecordingController("ingress"), { isExternalOnly: true as const });
     const { world, side } = await startAgent([firewall, ingress]);
@@ -270,7 +270,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(2);
   });
 
-  test("routes are applied by one controller after another, and every controller ends with the newest routes", async () => {
+  test("the agent's network controllers apply a network configuration one after another, and each ends up with the newest version", async () => {
     const [mesh, firewall] = [new RecordingController("mesh"), new RecordingController("firewall")];
     const { world, side } = await startAgent([mesh, firewall]);
     let release = (): void => {};
@@ -292,7 +292,7 @@ describe("routes on a node", () => {
     expect(side.routesApplied.at(-1)).toBe(4);
   });
 
-  test("after a reboot without a coordinator, the saved routes are applied before any container starts", async () => {
+  test("after a reboot without a coordinator, a node applies its saved network configuration before any container starts", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
     await connect(world, side);
@@ -308,7 +308,7 @@ describe("routes on a node", () => {
     expect(world.engine.running).toHaveLength(1);
   });
 
-  test("the agent reports its routes version when a session opens, so only the differences are sent", async () => {
+  test("on connecting, the agent reports the version of its network configuration, so the coordinator sends only the differences", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     await connect(world, side);
     await world.stop();
@@ -325,7 +325,7 @@ describe("routes on a node", () => {
 });
 
 describe("the transfer of routes", () => {
-  test("large routes are sent in chunks that leave room for heartbeats, and are applied together", async () => {
+  test("a large network configuration is sent in chunks, with heartbeats in between, and is applied as a whole", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
     const names = Array.from({ length: 400 }, (_, at) => `service-${String(at).padStart(3, "0")}`);
@@ -344,7 +344,7 @@ describe("the transfer of routes", () => {
     expect(part.applied.every((services) => services.length === 0 || services.length === 400)).toBe(true);
   });
 
-  test("only one routes update is in flight at a time, and changes committed in the meantime follow as one update", async () => {
+  test("a node is sent one network configuration update at a time, and changes made in the meantime follow as a single update", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { link, session } = await connect(world, side);
     for (let revision = 2; revision < 30; revision++) {
@@ -358,7 +358,7 @@ describe("the transfer of routes", () => {
     expect(side.routesApplied.at(-1)).toBe(29);
   });
 
-  test("when a node lacks the base version for an incremental routes update, the coordinator sends the full routes", async () => {
+  test("when a node lacks the base version for an incremental update, the coordinator sends the full network configuration", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     const { link, session } = await connect(world, side);
     link.coordinator.alter = (frame) =>
@@ -374,7 +374,7 @@ describe("the transfer of routes", () => {
     expect(Object.keys(world.core.routes.sections).sort()).toEqual(["mesh", "service/api"]);
   });
 
-  test("secret sections of routes are never written to disk, so they are missing after a reboot until the coordinator resends them", async () => {
+  test("secret parts of the network configuration are never written to disk, so they are missing after a reboot until the coordinator resends them", async () => {
     const { world, side } = await startAgent([new RecordingController("firewall")]);
     side.routes = { ...side.routes, ...routesOf({ "secret/key": serviceOf("the-secret") }) };
     await connect(world, side);

@@ -24,7 +24,7 @@ beforeEach(() => {
 });
 
 describe("peer authentication", () => {
-  test("a peer is accepted if it signs the listener's challenge with the key that the routes list for its node", async () => {
+  test("an agent accepts a peer node that signs a challenge with the key listed for that node in the network configuration", async () => {
     await world.begin();
     await world.authenticatedStream();
     expect(world.standing(2)).toBe("waiting");
@@ -66,7 +66,7 @@ describe("peer authentication", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("a peer is accepted only while the routes list its node with the same key", async () => {
+  test("an agent accepts a peer node only while the network configuration lists that node with the same key", async () => {
     await world.begin();
     const stream = await world.authenticatedStream();
     world.follow(nodeOf(SELF, 1), nodeOf(THIRD, 3));
@@ -87,7 +87,7 @@ describe("peer authentication", () => {
 });
 
 describe("readiness reports of peers", () => {
-  test("a peer's report changes the readiness of its own tasks only", async () => {
+  test("a peer node's readiness report affects only the tasks that run on that peer", async () => {
     await world.begin();
     const stream = await world.authenticatedStream(2, 3, 99);
     world.endpoints = [endpoint(SELF, 1), endpoint(PEER, 2), endpoint(PEER, 4, "waiting"), endpoint(THIRD, 3)];
@@ -97,14 +97,14 @@ describe("readiness reports of peers", () => {
     expect([2, 4, 3].map((number) => world.standing(number))).toEqual(["in", "waiting", "in"]);
   });
 
-  test("a peer's report cannot make a deregistered endpoint ready again", async () => {
+  test("a peer node's readiness report cannot put a deregistered endpoint back into load balancing", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2, "out")];
     await world.authenticatedStream(2);
     expect(world.standing(2)).toBe("out");
   });
 
-  test("a peer's report that changes nothing triggers no update", async () => {
+  test("a peer node's readiness report triggers no update if it changes nothing", async () => {
     await world.begin();
     const stream = await world.authenticatedStream(2);
     for (let round = 0; round < 10; round++) await world.reportReady(stream, 2);

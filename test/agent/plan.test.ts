@@ -155,7 +155,7 @@ describe("the agent's planner", () => {
     );
   });
 
-  test("the agent plans operations only on this cluster's containers, at most one per target, and none for a target that is busy", () => {
+  test("the agent plans operations only on its own cluster's containers, at most one per target, and none while another operation runs on that target", () => {
     fc.assert(
       fc.property(anyInput, fc.subarray([...NUMBERS]), (input, busyNumbers) => {
         const busy = new Set(busyNumbers.map((number) => `task/${taskId(number)}`));
@@ -189,7 +189,7 @@ describe("the agent's planner", () => {
     );
   });
 
-  test("the agent's plan is empty without assignments, whatever containers exist", () => {
+  test("until the agent has received its task assignments, it plans no operation, whatever containers exist", () => {
     fc.assert(
       fc.property(anyInput, (input) => {
         expect(planAgent({ ...input, node: undefined })).toMatchObject({

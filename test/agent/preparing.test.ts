@@ -6,7 +6,7 @@ import { AgentWorld, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const PORT = { published: 8080, target: 80, protocol: "tcp" } as const;
 
-test("when a task is only prepared, the agent creates its container, keeps it across an agent restart, and starts it on request", async () => {
+test("when a task is prepared ahead of its start, the agent creates its container, keeps it across an agent restart, and starts it on request", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(60_000);
@@ -21,7 +21,7 @@ test("when a task is only prepared, the agent creates its container, keeps it ac
   expect(world.createCalls).toBe(1);
 });
 
-test("a task can be prepared while the task that it replaces still uses the same host port", async () => {
+test("a task's container can be created in advance while the task that it replaces still uses the same host port", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { hostPorts: [PORT] }));
   await world.clock.advance(2_000);
@@ -34,7 +34,7 @@ test("a task can be prepared while the task that it replaces still uses the same
   expect([world.status(1)?.state, world.status(2)?.state]).toEqual(["running", "ready"]);
 });
 
-test("a missing image fails a task's preparation with that reason, and the preparation is retried", async () => {
+test("when a task's container cannot be created in advance because its image is missing, the agent reports that reason and retries", async () => {
   const world = await new AgentWorld([]).start();
   await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(100);
@@ -45,7 +45,7 @@ test("a missing image fails a task's preparation with that reason, and the prepa
   expect([world.status(1)?.state, world.engine.running]).toEqual(["ready", []]);
 });
 
-test("a prepared container is recreated without a failure if it is removed outside davit, and deleted when its task shuts down", async () => {
+test("a container created ahead of its start is recreated without counting a failure if it is removed outside davit, and deleted when its task shuts down", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);
@@ -59,7 +59,7 @@ test("a prepared container is recreated without a failure if it is removed outsi
   expect(world.core.runs.all.has(taskId(1))).toBe(true);
 });
 
-test("when a task is prepared before a reboot and crashes after starting, the crash counts as a failure and is not blamed on the reboot", async () => {
+test("when a container is created before a reboot and crashes after a later start, the crash counts as a failure and is not blamed on the reboot", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { onlyPrepare: true }));
   await world.clock.advance(1_000);
@@ -73,7 +73,7 @@ test("when a task is prepared before a reboot and crashes after starting, the cr
   expect([status?.interrupted, status?.reason]).toEqual([undefined, "exit code 137: ended by SIGKILL"]);
 });
 
-test("a prepared task starts as soon as its predecessor has ended, without another message from the coordinator", async () => {
+test("a container created in advance starts as soon as the task that it replaces has ended, without another message from the coordinator", async () => {
   const world = await new AgentWorld().start();
   await world.assign(taskAssignmentOf(1, { hostPorts: [PORT] }));
   await world.clock.advance(2_000);
@@ -102,7 +102,7 @@ test("a prepared task starts as soon as its predecessor has ended, without anoth
   expect(world.status(2)?.state).toBe("running");
 });
 
-test("an agent that restarts while a predecessor is stopping starts the prepared task only after that stop", async () => {
+test("an agent that restarts while an old task is stopping starts the replacement task only after the old one has stopped", async () => {
   const world = await new AgentWorld().start();
   world.engine.stubborn.add(IMAGE);
   await world.assign(taskAssignmentOf(1), taskAssignmentOf(2, { onlyPrepare: true }));

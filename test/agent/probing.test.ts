@@ -46,7 +46,7 @@ function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
   return watched;
 }
 
-test("a container that is up immediately is healthy after 10 ms and is then probed at its interval", async () => {
+test("a container that responds immediately is healthy after 10 ms and is then probed at the configured interval", async () => {
   const watched = watch({}, true);
   await watched.clock.advance(10);
   expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: true, answer: "" });
@@ -68,7 +68,7 @@ test("a network health probe repeats quickly until its first success, so a conta
   expect(late.map((at) => at - first)).toEqual([2_000]);
 });
 
-test("a command probe, which costs a process in the container, runs at doubling intervals during startup", async () => {
+test("during a container's startup, a health check command runs at doubling intervals, because each run starts a process in the container", async () => {
   const watched = watch({ retries: 100, probe: { kind: "command", argv: ["true"] } });
   await watched.clock.advance(8_000);
   expect(watched.at.map((at, index) => at - (watched.at[index - 1] ?? 0))).toEqual([
@@ -76,7 +76,7 @@ test("a command probe, which costs a process in the container, runs at doubling 
   ]);
 });
 
-test("failures of the extra health probes at startup are ignored, so a container becomes unhealthy only after `retries` regular failures", async () => {
+test("failures of the extra, more frequent health probes at startup are ignored, so only `retries` regular failures make a container unhealthy", async () => {
   const watched = watch();
   await watched.clock.advance(5_149);
   expect(watched.prober.verdicts.get("c1")).toBeUndefined();
@@ -122,7 +122,7 @@ test("after a first success, probe failures count even during the start period, 
   expect(watched.prober.verdicts.get("c1")?.healthy).toBe(false);
 });
 
-test("a container that is no longer watched is not probed and has no health result", async () => {
+test("once the agent stops monitoring a container, the container is not probed and has no health result", async () => {
   const watched = watch({}, true);
   await watched.clock.advance(100);
   watched.prober.sync([]);
@@ -131,7 +131,7 @@ test("a container that is no longer watched is not probed and has no health resu
   expect(watched.prober.verdicts.size).toBe(0);
 });
 
-test("a probe result is ignored if it arrives after the container is no longer watched", async () => {
+test("a health probe result is ignored if it arrives after the agent has stopped monitoring the container", async () => {
   const clock = new FakeClock();
   const { promise, resolve } = Promise.withResolvers<{ ok: boolean; answer: string }>();
   const prober = new Prober({ probe: () => promise }, clock, () => {});

@@ -19,7 +19,7 @@ function readAsDocker(header: string): unknown {
 
 describe("the registry login", () => {
   test.each(["p", "pw", "pw3", "pass", "pässword/+?"])(
-    "a registry login with the password %s reaches the engine intact",
+    "a registry login with the password %s reaches Docker intact",
     async (password) => {
       const headers: string[] = [];
       engine = await startSocketEngine((request) => {
@@ -95,7 +95,7 @@ describe("pull errors", () => {
     // something is wrong on this host
     ["failed", "failed to register layer: write /usr/bin/web: no space left on device"],
     ["failed", "failed to register layer: mkdir /usr/bin: permission denied"],
-  ])("a pull error is classified as %s: %s", (fault, message) => {
+  ])("a failed image pull is classified as %s when Docker reports: %s", (fault, message) => {
     expect(classifyPullError(message)).toBe(fault);
   });
 });

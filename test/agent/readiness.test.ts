@@ -42,7 +42,7 @@ describe("the ports that a task must listen on", () => {
     ...more,
   });
 
-  test("a task must listen on its published ports and the ports of its ingress routes, but not on UDP ports", () => {
+  test("to become ready, a task must listen on its published ports and the ports of its ingress routes, except for UDP ports", () => {
     const ports = [port(443), port(80, { mode: "host" }), port(53, { protocol: "udp" })];
     const ingress = [{ host: "a.example", path: "/", port: 8080, protocol: "http", tls: "off" }] as never;
     expect(awaitedPorts(spec({ ports }, { ingress }))).toEqual({ called: [80, 443, 8080], declared: [] });
@@ -70,7 +70,7 @@ describe("the ports that a task must listen on", () => {
     ["a health check", spec({ health: { ...template().health, probe: { kind: "tcp", port: 80 } } })],
     ["the host's network", spec({ container: { ...template().container, networkMode: "host" } })],
     ["a job", spec({}, { mode: { kind: "global-job" } })],
-  ])("no ports are awaited for a service with %s", (_, given) => {
+  ])("the readiness check waits for no port when a service has %s", (_, given) => {
     expect(awaitedPorts(given)).toBeUndefined();
   });
 });
@@ -101,7 +101,7 @@ describe("readiness from a container's listening sockets", () => {
     },
   );
 
-  test("an additional listening port never makes a container less ready", () => {
+  test("a container that listens on an additional port is never rated as less ready than without that port", () => {
     const number = fc.integer({ min: 1, max: 6 });
     const numbers = fc.uniqueArray(number, { maxLength: 4 });
     const place = fc.tuple(fc.constantFrom("any", "127.0.0.1", "10.0.0.2", "0".repeat(31) + "1"), number);
@@ -190,7 +190,7 @@ describe("readiness of a task without a health check", () => {
     expect(world.status(2)?.healthy).toBe(true);
   });
 
-  test("a task whose container exits before it listens gets the full timeout again in the next attempt", async () => {
+  test("when a container exits before it listens on its port, the task's next attempt gets the full readiness timeout again", async () => {
     const world = await new AgentWorld().start();
     world.probes.set(taskId(1), closed);
     await world.assign(taskAssignmentOf(1, awaitingPorts()));

@@ -75,7 +75,7 @@ describe("task start", () => {
     expect(world.engine.running.map((container) => container.id)).toEqual(["old"]);
   });
 
-  test("a davit container without an assignment is stopped and removed, and foreign containers are never touched", async () => {
+  test("a davit container whose task is not assigned to the node is stopped and removed, and non-davit containers are never touched", async () => {
     const world = new AgentWorld();
     const base = { imageId: "", state: "running" } as const;
     const ours = { "davit.cluster": CLUSTER_ID, "davit.task": taskId(9), "davit.attempt": "1" };
@@ -168,7 +168,7 @@ describe("volumes", () => {
     expect(world.status(1)?.reason).toContain("volume shop_data is gone from n1, where its data was");
   });
 
-  test("a volume that disappears between two attempts causes the second attempt to be rejected", async () => {
+  test("if a task's volume disappears between two attempts, the second attempt is rejected", async () => {
     const world = await new AgentWorld().start();
     const mustExist = { ...VOLUME, mustExist: true };
     world.engine.volumes.add("shop_data");
@@ -180,7 +180,7 @@ describe("volumes", () => {
     expect(world.engine.volumes.size).toBe(0);
   });
 
-  test("davit never creates an external volume, and rejects the task if it is missing", async () => {
+  test("davit never creates an external volume, and rejects a task whose external volume is missing", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1, { volumes: [{ ...VOLUME, external: true }] }));
     expect(world.status(1)).toMatchObject({
@@ -194,7 +194,7 @@ describe("volumes", () => {
 describe("host ports", () => {
   const hostPorts = [{ published: 8080, target: 80, protocol: "tcp" }] as const;
 
-  test("a task is rejected if a foreign process uses its host port, and the reason names that process", async () => {
+  test("a task is rejected if a process outside davit uses its host port, and the reason names that process", async () => {
     const world = await new AgentWorld().start();
     world.portOwners.set("8080/tcp", "nginx (pid 7)");
     await world.assign(taskAssignmentOf(1, { hostPorts }));

@@ -40,7 +40,7 @@ function nodeAt(clock: FakeClock): RequestContext {
 }
 
 describe("request tokens", () => {
-  test("the agent accepts an unexpired request token from the issuer for this node, scope and epoch", async () => {
+  test("the agent accepts an unexpired request token that the coordinator issued for this node with the right scope and epoch", async () => {
     expect(await checkRequest(nodeAt(new FakeClock()), await tokenOf(), "agent:logs")).toMatchObject({ aud: NODE_ID });
   });
 

@@ -29,7 +29,7 @@ async function running(): Promise<AgentWorld> {
 }
 
 describe("new limits for a running container", () => {
-  test("new limits are applied once to the running container, in the same attempt, and the status reports their version", async () => {
+  test("new resource limits are applied once to a running container without a restart, and the task's status reports the new service version", async () => {
     const world = await running();
     const [before] = world.engine.running;
     expect(world.status(1)).toMatchObject({ limitsOf: 1, healthy: true });
@@ -42,7 +42,7 @@ describe("new limits for a running container", () => {
     expect(updates(world)).toHaveLength(1);
   });
 
-  test("a new version with unchanged limits causes no container update", async () => {
+  test("a new service version with unchanged resource limits causes no container update", async () => {
     const world = await running();
     await world.assign(taskAssignmentOf(1, limited(0.5, 64, 2)));
     await world.clock.advance(1_000);

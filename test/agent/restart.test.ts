@@ -27,12 +27,15 @@ describe("the restart policy", () => {
     ["was interrupted", { interrupted: true }, { condition: "none" }, "again"],
     ["was interrupted as a job", { interrupted: true, isJob: true }, { condition: "none" }, "no more"],
   ];
-  test.each(rows)("for an attempt that %s (%j) the restart policy %j decides: %s", (_, ended, policy, verdict) => {
-    const decision = decideRetry(RUN, { ...FAILED, ...ended, policy: { ...POLICY, ...policy } });
-    expect("exhausted" in decision ? "no more" : "again").toBe(verdict);
-  });
+  test.each(rows)(
+    "when a task's attempt %s (%j) under the restart policy %j, the task runs %s",
+    (_, ended, policy, verdict) => {
+      const decision = decideRetry(RUN, { ...FAILED, ...ended, policy: { ...POLICY, ...policy } });
+      expect("exhausted" in decision ? "no more" : "again").toBe(verdict);
+    },
+  );
 
-  test("an attempt that the host interrupted is retried immediately and does not count against the limit", () => {
+  test("a task that is interrupted by its host is restarted immediately, and the restart does not count towards the maximum number of attempts", () => {
     const tried: TaskRun = { ...RUN, streak: 5, retriedAtMs: [NOW_MS - 2, NOW_MS - 1] };
     const policy = { ...POLICY, maxAttempts: 1 };
     expect(decideRetry(tried, { ...FAILED, policy, interrupted: true })).toEqual({ retryAtMs: NOW_MS, streak: 0 });
@@ -52,7 +55,7 @@ describe("the restart policy", () => {
     expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, streak: 1 });
   });
 
-  test("only attempts within the restart window count against the maximum", () => {
+  test("only attempts within the restart policy's window count towards the maximum number of attempts", () => {
     const policy = { ...POLICY, maxAttempts: 2, windowMs: 60_000 };
     const spread: TaskRun = { ...RUN, retriedAtMs: [NOW_MS - 90_000, NOW_MS - 30_000] };
     const close: TaskRun = { ...RUN, retriedAtMs: [NOW_MS - 40_000, NOW_MS - 30_000] };
@@ -61,7 +64,7 @@ describe("the restart policy", () => {
     expect(decideRetry(spread, { ...FAILED, policy: { ...policy, windowMs: 0 } })).toMatchObject({ exhausted: true });
   });
 
-  test("every restart from the second consecutive failure on is delayed, whatever the policy", () => {
+  test("from its second consecutive failure on, a task is restarted with a delay, whatever its restart policy", () => {
     fc.assert(
       fc.property(fc.nat(5_000), fc.integer({ min: 1, max: 1_000 }), (delayMs, streak) => {
         const decision = decideRetry({ ...RUN, streak }, { ...FAILED, policy: { ...POLICY, delayMs } });

@@ -32,19 +32,22 @@ describe("writes of overlapping sessions", () => {
   test.each([
     ["work.json", (disk: MemoryDisk) => AssignmentStore.load(disk)],
     ["routes.json", (disk: MemoryDisk) => RoutesStore.load(disk)],
-  ])("%s holds the newer session's data even if the older session's write is slower", async (name, load) => {
-    const disk = new SlowFirstWriteDisk();
-    const held = await load(disk);
-    const older = held.receive({ ...OLDER, put: {}, drop: [] });
-    const newer = held.receive({ ...NEWER, put: {}, drop: [] });
-    await settle();
-    disk.endFirst();
-    await Promise.all([older, newer]);
-    expect(held.position).toEqual(NEWER);
-    expect(JSON.parse(disk.durable.get(name) ?? "")).toMatchObject({ position: NEWER });
-  });
+  ])(
+    "when two coordinator sessions overlap, the file %s ends up with the newer session's data, even if the older session writes more slowly",
+    async (name, load) => {
+      const disk = new SlowFirstWriteDisk();
+      const held = await load(disk);
+      const older = held.receive({ ...OLDER, put: {}, drop: [] });
+      const newer = held.receive({ ...NEWER, put: {}, drop: [] });
+      await settle();
+      disk.endFirst();
+      await Promise.all([older, newer]);
+      expect(held.position).toEqual(NEWER);
+      expect(JSON.parse(disk.durable.get(name) ?? "")).toMatchObject({ position: NEWER });
+    },
+  );
 
-  test("when two sessions save issuer keys concurrently, the newer session's keys are kept even if the older session writes more slowly", async () => {
+  test("when two coordinator sessions save token verification keys concurrently, the newer session's keys are kept even if the older session writes more slowly", async () => {
     const disk = new SlowFirstWriteDisk();
     const keys = await IssuerKeys.load(disk, ["joined"]);
     const older = keys.replace(["old"]);

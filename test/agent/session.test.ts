@@ -59,7 +59,7 @@ test("when large assignments are sent in chunks, the next chunk waits while the 
 });
 
 describe("session authentication", () => {
-  test("a session opens with a valid issuer token and the node's signature, and the agent then holds a lease", async () => {
+  test("a session opens when the coordinator sends a valid token and the agent sends its signature, and the agent then has a lease", async () => {
     const { world, side } = await connected();
     await world.clock.advance(10);
     expect(world.core.isConnected).toBe(true);
@@ -92,7 +92,7 @@ describe("session authentication", () => {
     expect(world.core.isConnected).toBe(false);
   });
 
-  test("the coordinator refuses an agent whose key differs from the one that joined", async () => {
+  test("the coordinator refuses an agent whose key differs from the key that its node joined with", async () => {
     const stranger = { ...keys, agent: await createIssuerKey() };
     const world = await agentWith(stranger).start();
     const side = new CoordinatorSide(keys, CHAIN, world.clock);
@@ -139,7 +139,7 @@ describe("session authentication", () => {
 });
 
 describe("the chain of epochs", () => {
-  test("the agent accepts a restarted coordinator that extends the epoch chain, and saves the new epoch before it answers", async () => {
+  test("the agent accepts a restarted coordinator whose epoch follows the last known one, and saves the new epoch before it answers", async () => {
     const { world } = await connected();
     expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 2, nonce: "b" });
     const next = new CoordinatorSide(keys, [...CHAIN, { epoch: 3, nonce: "c" }], world.clock);
@@ -172,7 +172,7 @@ describe("the chain of epochs", () => {
     ],
   ];
   test.each(forks)(
-    "a coordinator with %s is refused as forked history, and the current session continues",
+    "the agent refuses a coordinator with %s because their histories have diverged, and keeps its current session",
     async (_, chain) => {
       const { world } = await connected();
       const copy = new CoordinatorSide(keys, chain, world.clock);
@@ -185,7 +185,7 @@ describe("the chain of epochs", () => {
     },
   );
 
-  test("the agent remembers the accepted epoch across a restart", async () => {
+  test("after a restart, the agent still knows the coordinator epoch that it last accepted", async () => {
     const { world } = await connected();
     await world.stop();
     await world.start();
@@ -193,7 +193,7 @@ describe("the chain of epochs", () => {
     await expect(copy.connect(world).opening).rejects.toMatchObject({ code: "forked_history" });
   });
 
-  test("a newer session replaces the older one, which is closed as superseded", async () => {
+  test("when the agent accepts a newer coordinator session, it closes the older session with the reason 'superseded'", async () => {
     const { world, side, link } = await connected();
     await world.clock.advance(10);
     const newer = new CoordinatorSide(keys, [...CHAIN, { epoch: 3, nonce: "c" }], world.clock);
@@ -206,7 +206,7 @@ describe("the chain of epochs", () => {
 });
 
 describe("issuer keys", () => {
-  test("the agent accepts a new issuer key from a handshake signed with the old key, and keeps the new key across a restart", async () => {
+  test("the agent accepts the coordinator's new token key in a handshake signed with the old key, and keeps the new key across a restart", async () => {
     const { world, side } = await connected();
     const rotated = await createIssuerKey();
     side.issuer = rotated;
@@ -223,7 +223,7 @@ describe("issuer keys", () => {
 });
 
 describe("assignments", () => {
-  test("assignments arrive, their task runs, and the agent then reports them as applied", async () => {
+  test("the agent runs a newly assigned task and then reports its assignments as applied", async () => {
     const { world, side, session } = await connected();
     side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
     side.revision = 7;
@@ -264,7 +264,7 @@ describe("assignments", () => {
     expect(link.agent.sent).toContainEqual({ type: "observe", tasks: [], gone: [taskId(1)] });
   });
 
-  test("a change of assignments sends only the changed sections and leaves other tasks untouched", async () => {
+  test("when a node's assignments change, the coordinator sends only the changed parts, and other tasks are untouched", async () => {
     const { world, side, session, link } = await connected();
     side.sections = sectionsOf([NODE, taskAssignmentOf(1), taskAssignmentOf(2)]);
     session.sendAssignments();
@@ -296,7 +296,7 @@ describe("assignments", () => {
     expect(world.status(1)?.state).toBe("running");
   });
 
-  test("the agent ignores late assignments from an earlier epoch", async () => {
+  test("the agent ignores assignments that arrive late from a coordinator with an earlier epoch", async () => {
     const { world, side, session, link } = await connected();
     side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
     session.sendAssignments();
@@ -364,7 +364,7 @@ describe("clock jumps and network cuts", () => {
     },
   );
 
-  test("without valid renewals the lease expires six seconds after the last acknowledged heartbeat, even if other frames arrive", async () => {
+  test("without valid renewals, a node's lease expires six seconds after the last acknowledged heartbeat, even if other messages arrive", async () => {
     const { world, side, session, link } = await connected();
     await world.clock.advance(2_010);
     const lastGranted = world.core.lease.endsBootMs;
@@ -393,7 +393,7 @@ describe("clock jumps and network cuts", () => {
     },
   );
 
-  test("the lease expires when the agent's own frames are dropped", async () => {
+  test("a node's lease expires when its agent's messages do not reach the coordinator", async () => {
     const { world, link, side } = await connected();
     await world.clock.advance(10);
     link.agent.isCut = true;
@@ -403,7 +403,7 @@ describe("clock jumps and network cuts", () => {
     expect(world.core.lease.isHeld).toBe(false);
   });
 
-  test("the lease keeps its remaining time after an agent restart and is lost after a reboot", async () => {
+  test("a node's lease keeps its remaining time after an agent restart, but is lost after a host reboot", async () => {
     const { world } = await connected();
     await world.clock.advance(10);
     const endsBootMs = world.core.lease.endsBootMs;

@@ -28,7 +28,7 @@ async function challenged(): Promise<{ readonly stream: Queue; readonly frames: 
 describe("a peer that falls silent", () => {
   const SILENCE_MS = 4 * PEER_INTERVAL_MS;
 
-  test("a silent peer's endpoints are probed, become not ready after two failed probes and ready again after one success", async () => {
+  test("when a peer node stops reporting, its endpoints are probed: two failed probes mark one as not ready, and one success as ready again", async () => {
     await world.begin();
     await world.authenticatedStream(2);
     world.endpoints = [endpoint(PEER, 2)];
@@ -44,7 +44,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("a peer's endpoints are not probed while that peer keeps reporting", async () => {
+  test("a peer node's endpoints are not probed while that peer keeps sending readiness reports", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
     world.links.isThere = false;
@@ -57,7 +57,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("when a peer goes silent, its 'ready' reports expire at once, but 'not ready' reports last ten seconds or until a coordinator is connected", async () => {
+  test("when a peer node stops reporting, its 'ready' reports expire at once, but 'not ready' reports last ten seconds or until a coordinator connects", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2), endpoint(PEER, 4, "waiting")];
     await world.authenticatedStream(4);
@@ -72,7 +72,7 @@ describe("a peer that falls silent", () => {
     expect(world.standing(2)).toBe("in");
   });
 
-  test("when the routes mark an endpoint as not ready, a silent peer's last report keeps it ready only until that report expires", async () => {
+  test("when the coordinator marks an endpoint as not ready, an unresponsive peer's last 'ready' report overrides this only until the report expires", async () => {
     await world.begin();
     world.endpoints = [endpoint(PEER, 2)];
     await world.authenticatedStream(2);
@@ -83,7 +83,7 @@ describe("a peer that falls silent", () => {
     expect([world.standing(2), world.changes]).toEqual(["waiting", 1]);
   });
 
-  test("a silent peer's endpoints are probed in limited batches until all have been covered", async () => {
+  test("when a peer node stops reporting, all its endpoints are probed, in batches of limited size", async () => {
     await world.begin();
     world.endpoints = Array.from({ length: 150 }, (_, at) => ({ ...endpoint(PEER, 2), address: `10.210.2.${at}` }));
     await world.clock.advance(SILENCE_MS);
@@ -95,7 +95,7 @@ describe("a peer that falls silent", () => {
 });
 
 describe("the local node", () => {
-  test("a node uses the readiness in the routes for its own tasks only until it has observed those tasks itself", async () => {
+  test("a node relies on the coordinator for the readiness of its own tasks only until it has checked those tasks itself", async () => {
     await world.begin();
     expect(world.standing(1)).toBe("in");
     world.ready = new Set();

@@ -78,7 +78,7 @@ test("a node requests only the image layers that it lacks, but requests all laye
   expect(asked).toEqual([]);
 });
 
-test("fetching a stored image fails after a timeout if it is never sent, and immediately if the coordinator does not have it", async () => {
+test("fetching an image from the coordinator fails after a timeout if no data arrives, and immediately if the coordinator does not have the image", async () => {
   const { images, clock, asked } = nodeWithoutPeers();
   const { reference } = await imageOf(["base"]);
   const unsent = images.fetch(reference).catch(String);
@@ -91,7 +91,7 @@ test("fetching a stored image fails after a timeout if it is never sent, and imm
   expect(await lost).toContain("send it again with davit deploy --build");
 });
 
-test("a node removes only stored images that neither the coordinator nor its own tasks need", async () => {
+test("a node removes an image that was pushed to the cluster only if neither the coordinator nor the node's tasks need it", async () => {
   const [kept, assigned, unused, foreign] = await Promise.all([
     imageOf(["a"]),
     imageOf(["b"]),
@@ -151,7 +151,7 @@ test("when fetching an image, a node skips a peer that has different content und
   expect(n1.engine.images.get(reference)?.layers).toEqual(layers);
 });
 
-test("a node serves only the cluster's stored images, and only to peers that sign with their own key", async () => {
+test("a node serves only images that were pushed to the cluster, and only to peer nodes that authenticate with their own key", async () => {
   const start = await mesh();
   const [n1, n2, impostor] = await Promise.all([start("n1"), start("n2"), start("n3", "n2")]);
   const image = await imageOf(["a"]);

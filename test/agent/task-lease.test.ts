@@ -50,7 +50,7 @@ describe("the task lease", () => {
     expect(world.status(1)?.state).not.toBe("running");
   });
 
-  test("an expired task lease stops the container without counting as a failure, and a renewal starts the task again", async () => {
+  test("when a task's lease expires, its container is stopped without counting a failure, and a renewal starts the task again", async () => {
     const world = await started();
     await world.clock.advance(LEASE_MS - 3_000);
     expect(world.engine.running).toHaveLength(1);

@@ -73,14 +73,14 @@ test("writing a folder replaces the leftovers of an interrupted attempt and neve
   expect([join(there, "a"), elsewhere].map((path) => readFileSync(path, "utf8"))).toEqual(["new", "untouched"]);
 });
 
-test("reading a folder leaves out .git, and a folder with only a .gitkeep counts as empty", () => {
+test("reading a local folder for upload skips .git, and a folder with only a .gitkeep counts as empty", () => {
   mkdirSync(join(here, ".git"));
   writeFileSync(join(here, ".git", "HEAD"), "");
   writeFileSync(join(here, ".gitkeep"), "");
   expect(readFolder(here)).toEqual({ kind: "small", entries: [], leftOut: [".git"] });
 });
 
-test("a folder counts as small up to 200 files and 1 MiB", () => {
+test("a local folder counts as small enough to upload if it has at most 200 files and 1 MiB", () => {
   for (let at = 0; at < 200; at++) writeFileSync(join(here, `${at}`), "");
   expect(entries()).toHaveLength(201);
   writeFileSync(join(here, "0"), new Uint8Array(1_048_576));
@@ -116,7 +116,7 @@ test.each([
   expect(() => decodeFolder(new TextEncoder().encode(JSON.stringify(value)))).toThrow("read a folder's files");
 });
 
-test("arbitrary folder entries are either refused or stay inside the folder", () => {
+test("whatever paths an uploaded folder contains, they are either refused or written inside the target folder", () => {
   const path = constantFrom("a", "b", "c", "a/b", "a/c", "a/b/c", ".", "..", "a/../b", "/a");
   const owned = { path, mode: nat(0o1000), data: constantFrom("", "YQ==") };
   const entry = record({ kind: constantFrom("file", "directory", "directory", "link"), to: path, ...owned });

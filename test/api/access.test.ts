@@ -80,7 +80,7 @@ describe("roles", () => {
     }
   });
 
-  test("an admin can create, list and revoke tokens over TCP, like the owner on the socket", async () => {
+  test("an admin can create, list and revoke tokens over TCP, just as the cluster's owner can over the Unix socket", async () => {
     const serving = await serve();
     const admin = await serving.clientOf("admin");
     const made = await admin("POST /v1/tokens", { body: { name: "ci", role: "viewer", expiresInSeconds: 60 } });

@@ -63,7 +63,7 @@ describe("stacks and services", () => {
     expect(version).toBe(2);
   });
 
-  test("the next read sees a write, although reads are cached", async () => {
+  test("an API read right after a write returns the new data, although reads are cached", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     for (const replicas of [3, 4, 5]) {
@@ -106,7 +106,7 @@ describe("stacks and services", () => {
     expect(error.details.map((detail) => detail.message).sort()).toEqual(["shop_store", "shop_web"]);
   });
 
-  test("a change with a stale index is refused as out_of_sequence and changes nothing", async () => {
+  test("a change based on an outdated record index is refused with the error out_of_sequence and changes nothing", async () => {
     const { client } = await serve();
     await deploy(client, SHOP);
     const { index } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
@@ -168,7 +168,7 @@ describe("stacks and services", () => {
 });
 
 describe("nodes", () => {
-  test("one patch changes a node's labels, availability and name, and repeating it does not change the index", async () => {
+  test("one PATCH request changes a node's labels, availability and name, and repeating the request does not modify the node's record", async () => {
     const { backend, client } = await serve();
     backend.model.node("n1", { old: "1" });
     const patch = { availability: "drain", labels: { disk: "ssd", old: null }, name: "first" } as const;
@@ -196,7 +196,7 @@ describe("nodes", () => {
     });
   });
 
-  test("a join streams its steps and returns the node, and a failed join throws the error with its hint and details", async () => {
+  test("joining a host streams the join's steps and returns the new node, and a failed join throws an error with a hint and details", async () => {
     const { backend, client } = await serve();
     backend.joinSteps = [{ step: "preflight", state: "done", message: "Debian 12", elapsedMs: 5 }];
     const told: string[] = [];

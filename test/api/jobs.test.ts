@@ -32,7 +32,7 @@ function endAll({ backend }: Serving, isFine = true): void {
 }
 
 describe("a job", () => {
-  test("a deployed job runs, succeeds and appears in the run history, and its progress follows the run", async () => {
+  test("a deployed job runs, succeeds and appears in the run history, and its progress stream reports on that run", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client, backend } = serving;
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_seed" });
@@ -111,7 +111,7 @@ describe("a job", () => {
     expect(first).toMatchObject([{ done: false, message: "run 1: 0 of 2 tasks have completed" }]);
   });
 
-  test("the progress stream of a job ends when the run ends, even if a node has not applied the newest routes", async () => {
+  test("the progress stream of a job ends when the run ends, even if a node has not applied the newest network configuration", async () => {
     const serving = await serveWith(jobOf("seed"));
     const { client, backend } = serving;
     backend.behind.add("n1");

@@ -53,7 +53,7 @@ async function create(serving: Serving, key: string, body: unknown, token?: stri
 }
 
 describe("unfinished request bodies", () => {
-  test("one token's unfinished requests do not block other tokens or the owner", async () => {
+  test("one token's unfinished API requests do not block requests with other tokens or over the Unix socket", async () => {
     const serving = await serve();
     const token = await serving.tokenOf("deployer");
     const other = await serving.clientOf("viewer");
@@ -125,7 +125,7 @@ describe("unfinished request bodies", () => {
 describe("cached responses to repeated requests", () => {
   const request = { name: "ci", role: "admin" };
 
-  test("cached responses are not shared between the socket's owner and a token named 'socket', or between a revoked and a new token of the same name", async () => {
+  test("cached responses are not shared between Unix socket callers and a token named 'socket', or between a revoked and a new token of the same name", async () => {
     const serving = await serve();
     const made = await create(serving, "k1", request);
     expect(made.status).toBe(201);
@@ -176,7 +176,7 @@ describe("cached responses to repeated requests", () => {
 });
 
 describe("logs and commands on a node", () => {
-  test("one token cannot use up all of a node's log streams, so other tokens and the owner can still follow logs", async () => {
+  test("one token cannot use up all of a node's log streams, so other callers can still follow logs", async () => {
     const serving = await serve();
     const { backend, client } = serving;
     backend.model.node("n1");

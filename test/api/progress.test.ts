@@ -28,7 +28,7 @@ test("when no node can run a service's new version, the progress stream ends wit
   expect(view.message).toBe("web.1: 2 nodes lack label disk=ssd");
 });
 
-test("the progress stream of an unschedulable service stays open while nodes are silent but not yet marked as lost", () => {
+test("the progress stream of an unschedulable service stays open while nodes are not responding but not yet marked as lost", () => {
   const world = running();
   for (const name of ["n1", "n2"]) world.presence.set(asId(name), "silent");
   world.deploy("api", two, template());
@@ -145,7 +145,7 @@ test("when a service is removed, the progress stream counts the stopping tasks a
   expect(messages()).toBe("removed; 2 tasks on nodes that cannot be reached are removed when these are back");
 });
 
-test("progress keeps waiting for a task that is about to be replaced because Docker does not answer", () => {
+test("when a task is about to be replaced because Docker does not respond, its service's progress stream stays open", () => {
   const world = running();
   const status = world.state.nodeStatus.get("n1") ?? expect.fail("no node");
   const engine = { reason: "Docker does not answer", sinceMs: world.nowMs };

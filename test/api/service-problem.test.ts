@@ -62,7 +62,7 @@ test("a service that no node can run reports what the nodes lack", () => {
   expect(problemIn(model)?.reason).toBe("web.1: 1 node lacks label disk=ssd");
 });
 
-test("when a service's data is on a lost node, the hint is to bring that node back", () => {
+test("when a service's data is on a lost node, the reported problem suggests bringing that node back", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.lose(asId("n1"));
@@ -73,15 +73,18 @@ test("when a service's data is on a lost node, the hint is to bring that node ba
 test.each([
   ["runs", undefined],
   ["fails", "web.1: exit code 1"],
-])("when the replacement of a lost task %s, only the replacement determines the service's problem", (_, reason) => {
-  const model = deployed();
-  model.run(12_000);
-  for (const name of ["n2", "n3"]) model.node(name);
-  if (reason !== undefined) model.broken.add("web:v1");
-  model.lose(asId("n1"));
-  model.run(12_000);
-  expect(problemIn(model)?.reason).toBe(reason);
-});
+])(
+  "when a lost node's task is replaced and the replacement %s, the service's reported problem depends only on the replacement",
+  (_, reason) => {
+    const model = deployed();
+    model.run(12_000);
+    for (const name of ["n2", "n3"]) model.node(name);
+    if (reason !== undefined) model.broken.add("web:v1");
+    model.lose(asId("n1"));
+    model.run(12_000);
+    expect(problemIn(model)?.reason).toBe(reason);
+  },
+);
 
 test("when an update fails, the service's problem suggests a rollback, and rolling back clears the problem", () => {
   const model = deployed();
@@ -95,37 +98,40 @@ test("when an update fails, the service's problem suggests a rollback, and rolli
   expect(problemIn(model)).toBeUndefined();
 });
 
-test.each(["service", "job"])("services that depend on a %s report a problem only once it has failed", async (kind) => {
-  const { backend, client } = await serve();
-  backend.model.node("n1");
-  const after = (name: string, service: string, condition: "service_healthy" | "service_completed_successfully") => ({
-    ...serviceOf("shop", name),
-    dependsOn: [{ service, condition, required: true, restart: false }],
-  });
-  const image = "first:v1";
-  const isJob = kind === "job";
-  const first = isJob
-    ? { ...serviceOf("shop", "a", { image, mode: { kind: "global-job" } }), job: JOB }
-    : serviceOf("shop", "a", { image });
-  await deploy(
-    client,
-    stackOf("shop", [
-      first,
-      after("b", "shop_a", isJob ? "service_completed_successfully" : "service_healthy"),
-      after("c", "shop_b", "service_healthy"),
-    ]),
-  );
-  const reasons = (): unknown =>
-    serviceViews(backend.world(), backend.nowMs())
-      .slice(1)
-      .map(({ problem }) => problem?.reason.split(":")[0]);
-  backend.model.planUntilIdle();
-  expect(reasons()).toEqual([undefined, undefined]);
-  for (const { id, nodeId } of backend.model.state.task.values())
-    if (nodeId !== undefined) backend.model.status(id, { state: "failed", reason: "exit code 1", exhausted: isJob });
-  backend.model.planUntilIdle();
-  expect(reasons()).toEqual(["shop_a comes first", "shop_b comes first"]);
-});
+test.each(["service", "job"])(
+  "a service that depends on another %s reports a problem only once that dependency has failed",
+  async (kind) => {
+    const { backend, client } = await serve();
+    backend.model.node("n1");
+    const after = (name: string, service: string, condition: "service_healthy" | "service_completed_successfully") => ({
+      ...serviceOf("shop", name),
+      dependsOn: [{ service, condition, required: true, restart: false }],
+    });
+    const image = "first:v1";
+    const isJob = kind === "job";
+    const first = isJob
+      ? { ...serviceOf("shop", "a", { image, mode: { kind: "global-job" } }), job: JOB }
+      : serviceOf("shop", "a", { image });
+    await deploy(
+      client,
+      stackOf("shop", [
+        first,
+        after("b", "shop_a", isJob ? "service_completed_successfully" : "service_healthy"),
+        after("c", "shop_b", "service_healthy"),
+      ]),
+    );
+    const reasons = (): unknown =>
+      serviceViews(backend.world(), backend.nowMs())
+        .slice(1)
+        .map(({ problem }) => problem?.reason.split(":")[0]);
+    backend.model.planUntilIdle();
+    expect(reasons()).toEqual([undefined, undefined]);
+    for (const { id, nodeId } of backend.model.state.task.values())
+      if (nodeId !== undefined) backend.model.status(id, { state: "failed", reason: "exit code 1", exhausted: isJob });
+    backend.model.planUntilIdle();
+    expect(reasons()).toEqual(["shop_a comes first", "shop_b comes first"]);
+  },
+);
 
 const PORT = { target: 80, published: { from: 8080, to: 8080 }, protocol: "tcp", mode: "host" } as const;
 const STOPPED = "it was stopped outside davit, for example with docker stop (SIGTERM, exit code 0)";
@@ -192,7 +198,7 @@ test.each([
   ["is lost", (model: WorldModel) => model.lose(asId("n1")), "davit volume forget data"],
   ["has no Docker", stopDocker, "restart Docker on n1"],
 ])(
-  "when the node with a sleeping service's data %s, the service reports that problem, and gives the same hint after waking",
+  "when a service is scaled to zero and the node with its data %s, the service reports that problem, with the same hint after waking",
   (_, fail, hint) => {
     const model = deployed({ volume: "data" });
     fallAsleep(model);
@@ -211,7 +217,7 @@ test.each([
   },
 );
 
-test("a sleeping service reports a problem when no node has its required label, unless the service is scaled to 0", () => {
+test("a service that was scaled to zero for being idle reports a problem when no node has its required label, unless its replica count is 0", () => {
   const model = new WorldModel();
   model.node("n1", { edge: "yes" });
   model.deploy("web", one, template({ placement: ON_EDGE }));
@@ -230,7 +236,7 @@ test("a service that uses all of its node's capacity reports no problem while it
   expect(model.live("web")).toEqual([]);
 });
 
-test("when a service's data is on a lost node, the hint does not suggest confirming that the node is dead", () => {
+test("when a service's data is on a lost node, the reported problem does not suggest confirming that the node is dead", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.lose(asId("n1"));
@@ -255,7 +261,7 @@ test.each([
   },
 );
 
-test("an update that cannot stop the old task because Docker does not answer is a problem", () => {
+test("a service reports a problem when its update cannot stop the old task because Docker does not respond", () => {
   const model = deployed();
   model.run(12_000);
   model.node("n2");
@@ -274,7 +280,7 @@ test("an update that cannot stop the old task because Docker does not answer is 
   expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
 });
 
-test("a service whose data is on a node that is confirmed dead is told to promote its second copy", () => {
+test("when the node with a service's data is confirmed dead, the reported problem suggests promoting the volume's replica", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   model.node("n2");

@@ -44,7 +44,7 @@ async function watchProblems({ url }: Serving, token: string): Promise<() => Wat
   return () => got.filter(({ event }) => event === "state").map(({ data }) => (data as WatchState).problems);
 }
 
-test("the status lists node problems before service problems and gives the cause of a service's problem as a field", async () => {
+test("the cluster status lists node problems before service problems, and gives the cause of a service problem in a separate field", async () => {
   const { client } = await serveWithProblems();
   const status = await client("GET /v1/status");
   expect(getStatus.answer.parse(status)).toEqual(status);
@@ -57,7 +57,7 @@ test("the status lists node problems before service problems and gives the cause
   expect(nodes.map(({ missingLabel }) => missingLabel)).toEqual([{ name: "disk", value: "ssd" }, undefined]);
 });
 
-test("the status lists a job as a problem while no node can run it and after its run has failed", async () => {
+test("the cluster status lists a job as a problem while no node can run it, and also after a failed run", async () => {
   const { client, backend } = await serve();
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
   await deploy(client, stackOf("shop", [{ ...serviceOf("shop", "seed", { mode }), job: JOB }]));
@@ -71,7 +71,7 @@ test("the status lists a job as a problem while no node can run it and after its
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_failed", run: 1 }]);
 });
 
-test("the status lists a job whose run makes three later runs skip, and its failure after that", async () => {
+test("the cluster status reports a job when one long run causes three scheduled runs to be skipped, and again when that run fails", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
@@ -90,7 +90,7 @@ test("the status lists a job whose run makes three later runs skip, and its fail
   expect(problems, "while the next run is active").toMatchObject([{ kind: "job_failed", run: 1 }]);
 });
 
-test("the status lists a job whose last three runs were replaced before they ended", async () => {
+test("the cluster status reports a job when each of its last three runs was replaced by the next run before finishing", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
@@ -102,7 +102,7 @@ test("the status lists a job whose last three runs were replaced before they end
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "job_runs_cancelled" }]);
 });
 
-test("the status lists a job whose run has lasted over an hour at the first skipped run", async () => {
+test("the cluster status reports a job after a single skipped run if the active run has lasted over an hour", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
@@ -117,7 +117,7 @@ test("the status lists a job whose run has lasted over an hour at the first skip
   expect(kinds).toEqual([[], [], ["job_runs_skipped"]]);
 });
 
-test("the status warns of an automatic rollback for a day, and of a maintenance page", async () => {
+test("the cluster status shows a warning for a day after an automatic rollback, and while a service is in maintenance mode", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   backend.model.broken.add("web:bad");
@@ -135,7 +135,7 @@ test("the status warns of an automatic rollback for a day, and of a maintenance 
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "service_in_maintenance" }]);
 });
 
-test("the status lists a user's own certificate as a problem from two weeks before it expires", async () => {
+test("the cluster status lists an uploaded certificate as a problem starting two weeks before it expires", async () => {
   const serving = await serve();
   await populateCluster(serving);
   const { client, backend } = serving;
@@ -147,7 +147,7 @@ test("the status lists a user's own certificate as a problem from two weeks befo
   expect(await kinds()).toContain("certificate_expiring");
 });
 
-test("davit status warns that a cluster without problems has no nodes", async () => {
+test("davit status warns when the cluster has no nodes, even if it has no other problems", async () => {
   const { client, backend } = await serve();
   const [empty, joined] = [new Harness({ client }), new Harness({ client })];
   expect(await empty.run("status")).toBe(0);
@@ -158,7 +158,7 @@ test("davit status warns that a cluster without problems has no nodes", async ()
   expect([joined.stdout, joined.stderr]).toEqual(["no problems\n", ""]);
 });
 
-test("the remedy for a job whose data is on a drained node names that node", async () => {
+test("when a job's data is on a drained node, the hint in the cluster status names that node", async () => {
   const { client, backend } = await serve();
   const node = backend.model.node("n1");
   const mode = { kind: "replicated-job", completions: 1, concurrency: 1 } as const;
@@ -173,7 +173,7 @@ test("the remedy for a job whose data is on a drained node names that node", asy
   expect(problem?.remedy).toContain("davit node activate n1");
 });
 
-test("the status warns of a service that a restore found on the nodes, until it is deployed again", async () => {
+test("when a restored coordinator adopts a service that it found on the nodes, the cluster status warns until that service is deployed again", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   await deploy(client, stackOf("shop", [serviceOf("shop", "web")]));
@@ -186,7 +186,7 @@ test("the status warns of a service that a restore found on the nodes, until it 
   expect((await client("GET /v1/status")).problems).toEqual([]);
 });
 
-test("a silent node is an error while failover is suspended", async () => {
+test("while failover is suspended, the cluster status reports an unresponsive node as an error", async () => {
   const { client, backend } = await serve();
   backend.model.presence.set(backend.model.node("n1"), "silent");
   backend.model.failoverSuspended = true;
@@ -195,7 +195,7 @@ test("a silent node is an error while failover is suspended", async () => {
   ]);
 });
 
-test("a token for one stack sees only the problems of that stack, and no controllers", async () => {
+test("with a token limited to one stack, the cluster status shows only that stack's problems and omits the coordinator's controllers", async () => {
   const { clientOf } = await serveWithProblems();
   const client = await clientOf("deployer", "shop");
   expect(await client("GET /v1/status")).toMatchObject({
@@ -209,7 +209,7 @@ test("a token for one stack sees only the problems of that stack, and no control
   expect(cli.stderr).toContain("cannot see the controllers");
 });
 
-test("the watch stream reports the end of a problem, but not to a token that is limited to another stack", async () => {
+test("the watch stream reports that a problem is resolved, but not to a token that is limited to another stack", async () => {
   const serving = await serveWithProblems();
   const { client, backend, clock, tokenOf } = serving;
   const { problems } = await client("GET /v1/status");
@@ -226,7 +226,7 @@ test("the watch stream reports the end of a problem, but not to a token that is 
   expect(limited()).toEqual([{ set: [problems[2]], removed: [] }, undefined]);
 });
 
-test("davit status prints each problem with its reason and remedy, and controllers only with --verbose", async () => {
+test("davit status prints each problem with its reason and a hint, and lists the coordinator's controllers only with --verbose", async () => {
   const { client } = await serveWithProblems();
   const printed = async (...flags: string[]): Promise<string> => {
     const cli = new Harness({ client });
@@ -252,7 +252,7 @@ test("davit status prints each problem with its reason and remedy, and controlle
   expect(JSON.parse(await printed("--json"))).toEqual(await client("GET /v1/status"));
 });
 
-test("the table of controllers shows when each ran last and why it failed", () => {
+test("the controller table in davit status shows when each controller last ran and why it failed", () => {
   const at = new Date(0).toISOString();
   const controllers = [
     { name: "images", state: "idle", failures: 0 },

@@ -123,7 +123,7 @@ describe("events", () => {
 });
 
 describe("progress", () => {
-  test("the progress of a deploy ends once every task is healthy, without waiting for the monitor period", async () => {
+  test("the progress stream of a deploy ends once every task is healthy, without waiting for the monitor period", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -148,7 +148,7 @@ describe("progress", () => {
     });
   });
 
-  test("the progress of a deploy waits up to 10 s for connected nodes to apply its routes, and names those that lag", async () => {
+  test("the progress stream of a deploy waits up to 10 s for connected nodes to apply the new network configuration, and names those that have not", async () => {
     const { client, backend } = await serve();
     for (const name of ["n1", "n2"]) backend.model.node(name);
     backend.behind.add("n2");
@@ -238,7 +238,7 @@ describe("progress", () => {
     expect(asked.got.at(-1)?.[0]).toMatchObject({ state: "rolled_back", done: true, ok: true });
   });
 
-  test("the progress of a scale-down is done when the surplus tasks have stopped", async () => {
+  test("the progress stream of a scale-down ends when the surplus tasks have stopped", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(client, SHOP);
@@ -256,7 +256,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]).toMatchObject({ state: "converged", ok: true, desired: 1, healthy: 1 });
   });
 
-  test("a service converges when its tasks complete as their restart policy allows", async () => {
+  test("a service counts as converged when its tasks have completed and its restart policy does not restart them", async () => {
     const { client, backend } = await serve();
     backend.model.node("n1");
     await deploy(

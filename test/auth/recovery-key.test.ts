@@ -22,7 +22,7 @@ const HEADER: StateBackupHeader = {
 const KEY = newRecoveryKey(createSystemRandom());
 
 describe("the recovery key", () => {
-  test("a recovery key has five groups and is parsed regardless of case, separators and look-alike characters", () => {
+  test("a recovery key has five groups of characters and is parsed regardless of case, separators and look-alike characters", () => {
     expect(KEY).toMatch(/^([0-9A-HJKMNP-TV-Z]{5}-){4}[0-9A-HJKMNP-TV-Z]{5}$/);
     expect(
       parseRecoveryKey(` ${KEY.toLowerCase().replaceAll("-", " ").replaceAll("0", "o").replaceAll("1", "l")} `),
@@ -31,7 +31,7 @@ describe("the recovery key", () => {
       expect(() => parseRecoveryKey(wrong)).toThrow("not a recovery key");
   });
 
-  test("a recovery key decrypts a state backup that it encrypted, and rejects a modified or truncated one", () => {
+  test("a state backup encrypted with a recovery key decrypts with that key, unless the backup was modified or truncated", () => {
     const bytes = fc.uint8Array({ maxLength: 300 });
     fc.assert(
       fc.property(bytes, fc.nat(), (backup, place) => {

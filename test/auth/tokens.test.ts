@@ -117,7 +117,7 @@ describe("token claims", () => {
     ["that answers another challenge", { challenge: "z" }, "unauthenticated"],
     ["without the scope", { scope: "agent:exec" }, "forbidden"],
   ];
-  test("a token with the expected claims is accepted, and so is an expired one within the leeway", () => {
+  test("a token with the expected claims is accepted, even if it has expired within the allowed clock skew", () => {
     expect(() => checkClaims(CLAIMS, right)).not.toThrow();
     expect(() => checkClaims(CLAIMS, { ...right, nowSeconds: 161, leewaySeconds: 2 })).not.toThrow();
   });

@@ -90,7 +90,7 @@ test("the dashboard's buttons for services, nodes and jobs change the cluster, a
   await expectText(main, "job.suspend");
 });
 
-test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads, and discards the plan when the input changes", async () => {
+test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads, and discards a deploy plan when the Compose input changes", async () => {
   const { page, main } = await openShop();
   const showPlan = (): Promise<void> => page.getByRole("button", { name: "Show the plan" }).click();
   const upload = (buffer: Buffer): Promise<void> =>
@@ -112,7 +112,7 @@ test("the dashboard shows Compose errors with their line, accepts UTF-16 uploads
   await expectText(page.getByRole("link", { name: "blog_web" }), "blog:2");
 });
 
-test("the dashboard proposes a missing node label, and Enter in the value field saves it without a line break", async () => {
+test("the dashboard suggests adding a missing node label, and pressing Enter in the value field saves the label without a line break", async () => {
   const { page, main, client, backend } = await openShop();
   const constraints = [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
@@ -127,7 +127,7 @@ test("the dashboard proposes a missing node label, and Enter in the value field 
   await expectText(main, "fast_dbhealthy");
 });
 
-test("the dashboard lists a lost node as a problem, but not the services that already run on other nodes", async () => {
+test("the dashboard lists a lost node as a problem, but not its services once they run on other nodes", async () => {
   const { page, main, client, backend } = await openShop();
   const [{ node = "" } = {}] = await client("GET /v1/tasks", { service: "shop_db" });
   backend.model.lose(asId(node));

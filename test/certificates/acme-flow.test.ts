@@ -246,7 +246,7 @@ describe("ACME renewal information", () => {
     expect(await createAcmeIssuer(settings, new FakeClock()).renewalAdvice(pem)).toBeUndefined();
   });
 
-  test("an ACME renewal order names the certificate that it replaces, and is retried without it if the server rejects that", async () => {
+  test("an ACME renewal order names the certificate that it replaces, and is retried without that field if the server rejects it", async () => {
     server.renewal = window;
     const pem = chain();
     await issue(false, undefined, new QuickClock(), pem);

@@ -114,7 +114,7 @@ describe("ACME nonces", () => {
   });
 });
 
-test("requesting a certificate from a stopped ACME server fails with an error that says it does not answer", async () => {
+test("requesting a certificate from a stopped ACME server fails with an error that says the server does not respond", async () => {
   await server.stop();
   expect((await requestCertificate()).reason).toContain("it does not answer");
 });

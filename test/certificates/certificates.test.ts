@@ -52,7 +52,7 @@ describe("the cluster's own CA", () => {
 });
 
 describe("user-supplied certificates", () => {
-  test("a user's certificate is accepted with its chain in any order and is stored with the leaf first for the proxy", () => {
+  test("an uploaded certificate is accepted with its chain in any order, and is stored with the leaf certificate first", () => {
     const taken = inspectCertificate(
       "mine",
       `${authority.certificatePem}${certificate(["*.b.test", "a.test"])}`,

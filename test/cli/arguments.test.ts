@@ -40,14 +40,14 @@ describe("argument preprocessing", () => {
     expect(prepareArguments(["service", "exec", "web"]).args).toEqual(["service", "exec", "web"]);
   });
 
-  test("--json among davit's own arguments selects JSON error output", () => {
+  test("--json makes davit print errors as JSON only when it is one of davit's own arguments", () => {
     expect(prepareArguments(["node", "ls", "--json"]).wantsJson).toBe(true);
     expect(prepareArguments(["node", "ls"]).wantsJson).toBe(false);
   });
 });
 
 describe("coordinator addresses", () => {
-  test("a host is parsed as a socket path, a URL or an SSH target", () => {
+  test("the value of --host is parsed as a socket path, a URL or an SSH target", () => {
     expect(parseHost("/run/davit.sock", {})).toEqual({ kind: "socket", path: "/run/davit.sock" });
     expect(parseHost("unix:///run/davit.sock", {})).toEqual({ kind: "socket", path: "/run/davit.sock" });
     expect(parseHost("https://davit.example.org/", {})).toEqual({ kind: "url", url: "https://davit.example.org" });
@@ -55,12 +55,12 @@ describe("coordinator addresses", () => {
     expect(parseHost("ssh://me@h/run/d.sock", {})).toEqual({ kind: "ssh", target: "me@h", path: "/run/d.sock" });
   });
 
-  test("a missing or empty host defaults to the local socket", () => {
+  test("when --host is missing or empty, the CLI uses the local socket", () => {
     expect(parseHost(undefined, { HOME: "/home/me" })).toMatchObject({ kind: "socket" });
     expect(parseHost("", { DAVIT_DATA_DIR: "/tmp" })).toMatchObject({ kind: "socket" });
   });
 
-  test("an invalid host is rejected with an example of the correct form", () => {
+  test("an invalid --host value is rejected with an example of the correct form", () => {
     expect(() => parseHost("coordinator", {})).toThrow("'coordinator' is not a valid host");
     expect(() => parseHost("ssh://", {})).toThrow("write ssh://");
   });
@@ -75,7 +75,7 @@ describe("value parsers and exit codes", () => {
       expect(() => parseDuration(wrong)).toThrow("is not a duration");
   });
 
-  test("key=value sets a label, and key- removes it", () => {
+  test("the argument `key=value` sets a label, and `key-` removes it", () => {
     expect(parseLabelChanges(["disk=ssd", "zone-", "note=a=b"])).toEqual({ disk: "ssd", zone: null, note: "a=b" });
     expect(() => parseLabels(["zone-"])).toThrow("a new node has none");
     expect(() => parseLabels(["zone"])).toThrow("is not a label");

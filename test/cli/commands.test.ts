@@ -200,7 +200,7 @@ describe("commands that change the cluster", () => {
     expect(cli.stdout).toBe("n1 is empty\n");
   });
 
-  test("`node drain` lists the remaining tasks on a timeout, and the drain continues in the background after Ctrl-C", async () => {
+  test("when `node drain` times out it lists the remaining tasks, and after Ctrl-C the drain continues in the background", async () => {
     const { cli } = await shop();
     expect(await cli.run("node", "drain", "n1", "--timeout", "5s")).toBe(5);
     expect(cli.stderr).toMatch(/drain n1: 3 tasks left: shop_\w+\.1/);

@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { connectTo } from "../../src/cli/connect.ts";
 import { makeKey, startFakeHost } from "../ssh/fake-host.ts";
 
-test("a coordinator whose socket does not answer over SSH is unavailable, so that waiting commands try again", async () => {
+test("when the coordinator's socket does not respond over SSH, the CLI treats it as unavailable, so that waiting commands retry", async () => {
   const key = makeKey();
   const host = await startFakeHost({ authorized: [key.publicKey], allowsSocketForwarding: true });
   const home = mkdtempSync(join(tmpdir(), "davit-ssh-"));

@@ -28,7 +28,7 @@ async function machine() {
   return { client, cwd, send };
 }
 
-test("an uploaded Compose file is rejected for every key that refers to a local file", async () => {
+test("a Compose file uploaded in the dashboard is rejected if any of its keys refers to a local file", async () => {
   const { send, cwd } = await machine();
   const file = join(cwd, ".env");
   const cases: readonly (readonly [object, object?])[] = [
@@ -46,7 +46,7 @@ test("an uploaded Compose file is rejected for every key that refers to a local 
     expect(JSON.stringify((await refusal(send(web, top))).details)).toContain("reads nothing on this machine");
 });
 
-test("an uploaded Compose file with a function or a secret command is rejected, and the command does not run", async () => {
+test("a Compose file uploaded in the dashboard is rejected if it defines a function or reads a secret from a command, and that command does not run", async () => {
   const { send, cwd } = await machine();
   const secrets = { a: { "x-davit": { command: ["/usr/bin/touch", join(cwd, "ran")] } } };
   expect((await refusal(send({ secrets: ["a"] }, { secrets }))).details[0]?.message).toContain("runs none");
@@ -65,7 +65,7 @@ test("an uploaded Compose file gets variables and files only from the upload", a
   expect(mounts).toMatchObject([{ kind: "secret" }]);
 });
 
-test("planning an upload changes nothing, and confirming the plan fails if the stack has changed since", async () => {
+test("previewing the deploy of an uploaded Compose file changes nothing, and confirming it fails if the stack has changed in the meantime", async () => {
   const { send, client } = await machine();
   await send({});
   expect(await client("GET /v1/services")).toEqual([]);

@@ -53,7 +53,7 @@ describe("export output", () => {
     expect(cli.stdout).toContain("imagePullSecrets:\n        - name: registry\n");
   });
 
-  test("export adds a note for depends_on in both its short and long syntax", async () => {
+  test("the Kubernetes export adds a note for depends_on in both its short and long syntax", async () => {
     const db = "  db: { image: redis, healthcheck: { disable: true } }\n";
     for (const form of ["[db]", "{ db: { condition: service_healthy } }"]) {
       const { stdout } = await run(folderWith(`${COMPOSE}    depends_on: ${form}\n${db}`), "--kubernetes");
@@ -93,7 +93,7 @@ describe("rejected exports", () => {
     ["a way of publishing that there is not", ["--publish", "host"], "host"],
     ["a variable that no service has", ["--secret-env", "TOKEN"], "no service has such a variable"],
     ["a Compose file with a problem", ["-f", "missing.yaml"], "read missing.yaml"],
-  ])("export rejects %s and gives the reason", async (_, words, reason) => {
+  ])("the Kubernetes export rejects %s and gives the reason", async (_, words, reason) => {
     const { code, stdout, stderr } = await run(folderWith(), "--kubernetes", ...words);
     expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
     expect(stderr).toContain(reason);
@@ -101,7 +101,7 @@ describe("rejected exports", () => {
 });
 
 describe("exported files", () => {
-  test("export --output writes one file per manifest and one for the notes, and can overwrite its own files", async () => {
+  test("`davit export --output` writes one file per manifest and one for the export's notes, and can overwrite files from an earlier export", async () => {
     const folder = folderWith();
     const { code, stdout } = await run(folder, "--kubernetes", "--output", "out/k8s");
     expect({ code, stdout }).toEqual({ code: 0, stdout: "wrote 3 manifests. Next: kubectl apply -f out/k8s\n" });

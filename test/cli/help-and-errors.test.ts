@@ -104,15 +104,18 @@ describe("stack errors found by the coordinator", () => {
       "b: port 80/tcp is also published by shop_a",
     ],
     ["a: {image: a, secrets: [pw]}\nsecrets: {pw: {external: true}}", "pw: there is no secret 'pw'"],
-  ])("a stack error found by the coordinator is reported once, with file and line: %s", async (services, message) => {
-    const cli = await cliWith(`name: shop\nservices:\n  ${services}\n`);
-    expect(await cli.run("deploy", "--dry-run")).not.toBe(0);
-    expect(cli.stderr).toMatch(
-      /^davit: cannot deploy shop: 1 problem\n {2}- compose\.yaml:\d:\d+ (services|secrets)\./,
-    );
-    expect(cli.stderr.split(message)).toHaveLength(2);
-    expect(cli.stderr.match(/davit secret create/g)?.length ?? 0).toBeLessThan(2);
-  });
+  ])(
+    "when the coordinator finds an error in a stack, the CLI reports it once, with file and line: %s",
+    async (services, message) => {
+      const cli = await cliWith(`name: shop\nservices:\n  ${services}\n`);
+      expect(await cli.run("deploy", "--dry-run")).not.toBe(0);
+      expect(cli.stderr).toMatch(
+        /^davit: cannot deploy shop: 1 problem\n {2}- compose\.yaml:\d:\d+ (services|secrets)\./,
+      );
+      expect(cli.stderr.split(message)).toHaveLength(2);
+      expect(cli.stderr.match(/davit secret create/g)?.length ?? 0).toBeLessThan(2);
+    },
+  );
 
   test("an invalid --name is reported as an error in the flag, not in the Compose file", async () => {
     const cli = await cliWith(SHOP);

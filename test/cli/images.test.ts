@@ -63,7 +63,7 @@ test("an interrupted image push resumes in the middle of a layer", async () => {
   expect((await push(version("a"))).sentBytes).toBeLessThan(1_050_000);
 });
 
-test("an image name resolves to the newest push at the next deployment, and a rollback restores the previous image", async () => {
+test("after an image is pushed again under the same name, the next deploy uses the newest push, and a rollback restores the previous image", async () => {
   const { push, deployed, imageIn, client } = await user();
   const first = await push(version("a"));
   expect(await deployed("shop", "app:1")).toBe(first.reference);
@@ -126,7 +126,7 @@ test("image push explains why an archive, name or path is invalid", async () => 
   expect(await said("app")).toContain("docker command is not installed");
 });
 
-test("a service with build but no image needs --build on its first deployment, which builds for the nodes' platform", async () => {
+test("a service with a build section but no image needs --build on its first deploy, and is then built for the nodes' platform", async () => {
   const { run, write, cwd, imageIn } = await user();
   await write(version("a"));
   writeFileSync(join(cwd, "compose.yaml"), "name: shop\nservices: {web: {build: .}}");
@@ -179,7 +179,7 @@ test("deploy --build uses the digest that it pushed to a registry, and a rollbac
   expect((await run(["deploy", "--detach"])).stdout).toContain("nothing to change");
 });
 
-test("a deployment without --build keeps the pushed digest until the file names another image", async () => {
+test("a deploy without --build keeps using the digest of the last pushed image until the Compose file names another image", async () => {
   const { build, edit, imageIn, run } = await registryUser();
   await build("a");
   const again = await run(["deploy", "--detach"]);
@@ -203,7 +203,7 @@ test("a service deployed with only an image tag keeps that tag until the next --
   expect(await imageIn("shop")).toBe(pinned("a"));
 });
 
-test("every service that uses a built image gets the image's digest, even if it writes the name or tag differently or is added later", async () => {
+test("every service that uses a built image is pinned to its digest, even if the service spells the image name differently or is added later", async () => {
   const compose = `${BUILDS_WEB.replace("build: .", "build: {tags: [team/web:2]}")}  worker: {image: registry.test/web}\n  tagged: {image: team/web:2}\n  other: {image: team/web:1}\n`;
   const { build, edit, images, run } = await registryUser(compose);
   await build("a");
@@ -226,20 +226,20 @@ test("when an image is both stored in the cluster and pushed to a registry under
   expect(await imageIn("shop")).toBe(reference);
 });
 
-test("an image for a registry is built for the nodes' platform, without attestations that change its digest each time", async () => {
+test("an image that is pushed to a registry is built for the nodes' platform and without attestations, which would change its digest on every build", async () => {
   const { build, cwd } = await registryUser();
   await build("a");
   expect(readFileSync(join(cwd, "calls"), "utf8")).toContain(`1 build --tag ${TAG} --platform linux/amd64 ${cwd}\n`);
 });
 
-test("deploy --build uses the tag and warns if docker push prints no digest", async () => {
+test("when docker push prints no digest, `deploy --build` warns and deploys the image by its tag", async () => {
   const { build, imageIn } = await registryUser();
   await build("a");
   expect((await build("?")).stderr).toContain(`warning: web: docker push printed no digest for ${TAG}`);
   expect(await imageIn("shop")).toBe(TAG);
 });
 
-test("an image can be removed right after its stack is removed, while nodes still have its containers", async () => {
+test("an image can be removed right after the stack that used it, even while the stack's containers still exist on nodes", async () => {
   const { push, run, deployed, backend, client } = await user();
   await push(version("a"));
   await deployed("shop", "app:1");

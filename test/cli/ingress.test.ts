@@ -42,7 +42,7 @@ async function shop(accessLog: boolean): Promise<Shop> {
 }
 
 describe("ingress statistics", () => {
-  test("ingress stats shows totals or per-node values, and warns about nodes that are not included", async () => {
+  test("`ingress stats` shows totals or per-node values, and warns about nodes whose numbers are missing", async () => {
     const { cli } = await shop(false);
     const sum = cli();
     expect(await sum.run("ingress", "stats", "shop_web")).toBe(0);

@@ -111,7 +111,7 @@ describe("job tables", () => {
     wanted: 3,
   };
 
-  test("the job history shows how many missed scheduled runs a run makes up for, and adds 'or more' when the count reaches its limit", () => {
+  test("`job history` shows how many missed runs a catch-up run covers, and adds 'or more' when counting stopped at its limit", () => {
     const text = renderRuns([{ ...run, missed: 29 }, { ...run, missed: 1_000 }, run], NOW_MS).split("\n");
     expect(text.map((line) => line.split(/ {2,}/)[2])).toEqual([
       "CAUSE",

@@ -73,7 +73,7 @@ function unknownHostKeyError({ knownHosts, host: target }: JoinRequest, host = t
 }
 
 describe("davit node add", () => {
-  test("node add joins several hosts at once and prints each step on a line with its host", async () => {
+  test("`node add` joins several hosts at once and prints each step together with the name of its host", async () => {
     const { cli, add, requests, backend } = await createJoinFixture();
     expect(await add("root@10.0.0.11", "web-2", "--label", "disk=ssd")).toBe(0);
     expect(requests.map(({ user, host, port, labels }) => ({ user, host, port, labels }))).toEqual([
@@ -124,7 +124,7 @@ describe("davit node add", () => {
     expect(cli.stderr).toContain("run the same command again");
   });
 
-  test("node add skips a host that is already a node, but fails if the node is registered under another address", async () => {
+  test("`node add` skips a host that is already a node, but fails if that node is registered under another address", async () => {
     const message = "the host is already node n1 of this cluster";
     const details = [{ where: "membership", kind: "already_node", node: "n1", message } as const];
     const { cli, add, backend, requests } = await createJoinFixture(
@@ -206,7 +206,7 @@ describe("davit node add", () => {
     expect(cli.stderr).toBe("davit: no host was added: you did not accept the host keys\n");
   });
 
-  test("join progress that arrives during a prompt is printed after the prompt", async () => {
+  test("progress messages that arrive while `node add` is prompting the user are printed after the prompt", async () => {
     const cli = new Harness({ isTerminal: true });
     const board = new JoinProgressPrinter(cli.context());
     board.step("n1", { step: "agent", state: "started", message: "upload the agent", elapsedMs: 0 });

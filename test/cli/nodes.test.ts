@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
-test("node ls lists joining hosts with their current steps until they become nodes", async () => {
+test("`node ls` lists hosts that are still joining, each with its current join steps, until they become nodes", async () => {
   const { client, backend } = await serve();
   const cli = new Harness({ client, nowMs: 42_000 });
   const steps = new Map([

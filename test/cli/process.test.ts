@@ -76,7 +76,7 @@ test("the CLI exits with 2 for an invalid DAVIT_HOST, and with 5 when the coordi
   expect(shell("$DAVIT node ls", cwd, { DAVIT_HOST: "http://127.0.0.1:1" }).stderr).toContain("set DAVIT_TOKEN");
 });
 
-test("`davit up` with docker compose arguments suggests `davit deploy`, and --check reports whether the options are valid", () => {
+test("`davit up` suggests `davit deploy` when given docker compose arguments, and `davit up --check` reports whether its options are valid", () => {
   const cwd = folderWithLargeFile();
   for (const words of ["-d", "compose.yaml"]) {
     const { code, stderr } = shell(`$DAVIT up ${words}`, cwd);

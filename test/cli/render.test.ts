@@ -130,7 +130,7 @@ describe("progress", () => {
     ]);
   });
 
-  test("a progress display that does not fit omits healthy tasks first, then all tasks", () => {
+  test("when the progress display does not fit the terminal, it omits healthy tasks first, then all tasks", () => {
     const services = ["a", "b", "c"].map((name) => progressView(name));
     expect(progressLines(services, 6, plain).filter((line) => line.startsWith("  "))).toEqual([
       "  a.2                       n1            v1  starting",
@@ -180,7 +180,7 @@ describe("errors", () => {
     expect(renderError(new Error("oops"), true)).toMatch(/render\.test\.ts/);
   });
 
-  test("a JSON error has a code, a message, details and a hint, which is repeated under its old name wayOut", () => {
+  test("a JSON error has a code, a message, details and a hint, and repeats the hint in the legacy field wayOut", () => {
     expect(JSON.parse(renderErrorAsJson(error))).toEqual({
       error: {
         code: "unplaceable",

@@ -20,7 +20,7 @@ async function deployWeb(strategy: UpdateStrategy): Promise<Serving & { readonly
 }
 
 describe("canary and blue-green rollouts", () => {
-  test("when a canary awaits promotion, `service update` prints the next commands and exits; `rollout promote` then waits for the service to converge", async () => {
+  test("when a canary awaits promotion, `service update` suggests the next commands and exits; `rollout promote` then waits for the service to converge", async () => {
     const { backend, cli } = await deployWeb(CANARY);
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));

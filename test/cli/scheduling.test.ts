@@ -111,7 +111,7 @@ describe("scheduling", () => {
     expect(cli.asked).toHaveLength(2);
   });
 
-  test("node drain also names a sleeping service whose data is on the node", async () => {
+  test("`node drain` also warns about a service that is scaled to zero and has its data on the node", async () => {
     const { backend, cli } = await shop({ answers: ["no"] });
     const { service } = backend.model.state;
     for (const record of service.values()) service.set(record.id, { ...record, asleep: 0 });
@@ -162,7 +162,7 @@ describe("scheduling", () => {
     expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).resources.generic).toEqual({});
   });
 
-  test("generic resources with IDs are shown on the node, and each ID is assigned to one task", async () => {
+  test("a node shows the IDs of its generic resources, such as GPUs, and each ID is assigned to only one task", async () => {
     const { backend, client, cli } = await shop();
     expect(await cli.run("node", "update", "n1", "--generic", "gpu=GPU-a,GPU-b")).toBe(0);
     expect(cli.stdout).toContain("n1 is at 10.0.0.11 and has gpu=GPU-a,GPU-b\n");

@@ -59,7 +59,7 @@ describe("davit deploy", () => {
     ["[no-such-program]", "there is no program 'no-such-program' here"],
     ["[sh, -c, exit 3]", "sh ended with code 3"],
     ["[printf, '']", "its value is empty"],
-  ])("deploy fails when a secret's command produces no value: %s", async (command, message) => {
+  ])("a deploy fails when the command that provides a secret returns no value: %s", async (command, message) => {
     const { client, backend } = await serve();
     const cwd = folderWith({ "compose.yaml": composeWith(`{x-davit: {command: ${command}}}`) });
     const cli = new Harness({ client, cwd, env: { PATH: process.env["PATH"] ?? "" } });
@@ -69,7 +69,7 @@ describe("davit deploy", () => {
   });
 });
 
-test("stack config shows a service's secret without running the secret's command", async () => {
+test("`stack config` lists a service's secret without running the command that provides the secret's value", async () => {
   const cwd = folderWith({ "compose.yaml": composeWith("{x-davit: {command: [touch, ran]}}") });
   for (const flags of [[], ["--json"], ["--explain"]]) {
     const cli = new Harness({ cwd, env: { PATH: process.env["PATH"] ?? "" } });

@@ -24,7 +24,7 @@ async function runTop({ client }: Serving, ...argv: string[]): Promise<Harness> 
   return cli;
 }
 
-test("without a terminal, davit top prints once, lists the busiest service first, and warns about missing nodes", async () => {
+test("without a terminal, `davit top` prints once, lists the busiest service first, and warns about nodes that sent no data", async () => {
   const serving = await shop();
   const { stdout, stderr } = await runTop(serving);
   expect(stdout).toMatchInlineSnapshot(`

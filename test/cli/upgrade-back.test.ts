@@ -52,7 +52,7 @@ test("when a coordinator downgrade is killed at any step, the binary stays intac
   }
 });
 
-test("a coordinator rollback leaves the current version running when the data cannot be migrated back", async () => {
+test("when the database cannot be migrated back, a coordinator downgrade leaves the current version running", async () => {
   const { place, read, back } = upgradedHost();
   writeFileSync(place("full"), "");
   await expect(back()).rejects.toThrow("the disk is full");

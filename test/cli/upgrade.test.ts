@@ -173,7 +173,7 @@ test("an upgrade uses SSH for a node with an incompatible agent, and skips other
 });
 
 describe("davit upgrade --back", () => {
-  test("upgrade --back rolls back the agents first, then the coordinator, and migrates the data to the older schema", async () => {
+  test("`upgrade --back` downgrades the agents first, then the coordinator, and migrates the database to the older schema", async () => {
     const machine = new CoordinatorMachine();
     machine.previous = hash("old");
     machine.installed = hash(NEW_BINARY);
@@ -188,7 +188,7 @@ describe("davit upgrade --back", () => {
     expect(machine.running).toBe(hash("old"));
   });
 
-  test("upgrade --back fails without a previous version, and does nothing if this version is not installed", async () => {
+  test("`upgrade --back` fails when there is no previous version, and does nothing if the CLI's own version is not the installed one", async () => {
     const machine = new CoordinatorMachine();
     const other = await createUpgradeFixture(machine);
     expect(await other.run("--back", "--yes")).toBe(0);

@@ -29,7 +29,7 @@ async function waitForPendingRun({ backend }: Serving): Promise<Parameters<typeo
   });
 }
 
-test("volume backup waits for the result, and a failure is reported by the command, in volume ls and in the metrics", async () => {
+test("`volume backup` waits for the backup to end, and a failure appears in its output, in `volume ls` and in the metrics", async () => {
   const serving = await shop();
   const { backend, client } = serving;
   const nowhere = new Harness({ client });
@@ -80,7 +80,7 @@ test("volume snapshots lists backups, and volume restore asks for confirmation b
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ kind: "restore", snapshot: "1a2b3c4d" });
 });
 
-test("volume snapshots lists the other volumes if one repository cannot be read, and names that volume", async () => {
+test("when one volume's backup repository cannot be read, `volume snapshots` names that volume and still lists the backups of the others", async () => {
   const { backend, client } = await shop();
   const { volume, volumeBackup } = backend.model.state;
   const [data = expect.fail("no volume")] = volume.values();

@@ -36,7 +36,7 @@ test("volume inspect shows a volume's nodes and the services that mount it, and 
   expect(cli.stderr).toContain("shop_date");
 });
 
-test("volume ls shows a volume's size on each node, and volume prune deletes stale data after confirmation", async () => {
+test("`volume ls` shows a volume's size on each node, and `volume prune` deletes outdated copies of its data after confirmation", async () => {
   const { backend, client } = await serve();
   const [home, other] = [join(backend, "n1"), join(backend, "n2")];
   await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
@@ -278,16 +278,19 @@ async function serveMove(): Promise<Serving & { readonly failTry: (reason: strin
 test.each([
   ["volume", "move", "shop_data", "n2"],
   ["node", "drain", "n1", "--move-volumes"],
-])("%s %s stops waiting after --timeout, and says that the move continues", async (...argv) => {
-  const { backend, client } = await serveMove();
-  const cli = new Harness({ client });
-  expect(await cli.run(...argv, "--timeout", "1s")).toBe(5);
-  expect(cli.stderr).toMatch(/the move of shop_data has not finished after 1.*s\n.*continues in the background/);
-  expect(cli.stderr).toContain("davit volume move shop_data n1");
-  expect(backend.model.state.volumeTransfer.size).toBe(1);
-});
+])(
+  "the command `%s %s` stops waiting for a volume move after --timeout, and says that the move continues",
+  async (...argv) => {
+    const { backend, client } = await serveMove();
+    const cli = new Harness({ client });
+    expect(await cli.run(...argv, "--timeout", "1s")).toBe(5);
+    expect(cli.stderr).toMatch(/the move of shop_data has not finished after 1.*s\n.*continues in the background/);
+    expect(cli.stderr).toContain("davit volume move shop_data n1");
+    expect(backend.model.state.volumeTransfer.size).toBe(1);
+  },
+);
 
-test("without --timeout, volume move waits for days", async () => {
+test("without --timeout, `volume move` keeps waiting even if the move takes days", async () => {
   const { backend, client } = await serveMove();
   const cli = new Harness({ client });
   const moved = cli.run("volume", "move", "shop_data", "n2");
@@ -301,7 +304,7 @@ test("without --timeout, volume move waits for days", async () => {
   expect(await moved, cli.stderr).toBe(0);
 });
 
-test("volume move fails when five tries that it has waited for failed for the same reason", async () => {
+test("`volume move` stops waiting and exits with an error after it has seen five attempts fail for the same reason", async () => {
   const { backend, client, failTry } = await serveMove();
   for (let count = 0; count < 9; count++) await failTry("an earlier error");
   const cli = new Harness({ client });
@@ -315,7 +318,7 @@ test("volume move fails when five tries that it has waited for failed for the sa
   expect(backend.model.state.volumeTransfer.size).toBe(1);
 });
 
-test("volume ls shows a move and why it fails", async () => {
+test("`volume ls` shows a volume move that is in progress, and the reason when it is failing", async () => {
   const { client, failTry } = await serveMove();
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
@@ -326,7 +329,7 @@ test("volume ls shows a move and why it fails", async () => {
   expect(cli.stderr).toContain("the last try to move shop_data to n2 failed: ./big: Read error");
 });
 
-test("volume prune keeps the old copies and the replaced data of a volume whose node is down", async () => {
+test("while a volume's node is down, `volume prune` keeps the volume's outdated copies and the data that an import replaced", async () => {
   const { backend, client } = await serveShop();
   const other = join(backend, "n2");
   const { volume, volumePin, volumeDeletion } = backend.model.state;
@@ -342,7 +345,7 @@ test("volume prune keeps the old copies and the replaced data of a volume whose 
   expect([volumeDeletion.size, volume.size]).toEqual([0, 2]);
 });
 
-test("status reports a deletion of volume data that fails, but not one that waits for its node", async () => {
+test("`davit status` reports a failing deletion of volume data, but not a deletion that is only waiting for its node", async () => {
   const { backend, client } = await serveShop();
   const nodeId = join(backend, "n2");
   const kindsWith = async (fields: { readonly failure?: string }): Promise<readonly string[]> => {
@@ -356,7 +359,7 @@ test("status reports a deletion of volume data that fails, but not one that wait
   expect(await kindsWith({})).toEqual([]);
 });
 
-test("volume forget warns if the named node has no known data of the volume, and names the way back", async () => {
+test("`volume forget --node` warns if the given node has no known data of the volume, and prints the command that undoes the change", async () => {
   const { backend, client } = await serveShop();
   join(backend, "n2");
   backend.model.lose(asId("n1"));
@@ -368,7 +371,7 @@ test("volume forget warns if the named node has no known data of the volume, and
   expect(known.stderr).toBe("");
 });
 
-test("the hint for an import into a volume with data on several nodes names --node", async () => {
+test("when a volume has data on several nodes, `volume import` suggests choosing one with --node", async () => {
   const { backend, client } = await serveShop();
   const { volume, volumePin } = backend.model.state;
   const nodeIds = [asId<"node">("n1"), join(backend, "n2")];
@@ -378,7 +381,7 @@ test("the hint for an import into a volume with data on several nodes names --no
   expect(cli.stderr).toContain("--node");
 });
 
-test("the progress of a move does not say that a sleeping service runs", async () => {
+test("while a volume is being moved, the progress output does not describe a service that is scaled to zero as running", async () => {
   const { backend, client } = await serveMove();
   const { service } = backend.model.state;
   for (const one of service.values()) service.set(one.id, { ...one, asleep: 1 });
@@ -387,7 +390,7 @@ test("the progress of a move does not say that a sleeping service runs", async (
   expect(cli.stderr).toContain("shop_data: copying from n1 to n2\n");
 });
 
-test("volume ls says that a first copy fails", async () => {
+test("`volume ls` shows when the first sync of a volume replica is failing", async () => {
   const { backend, client } = await serveShop();
   const { volume, volumeCopy } = backend.model.state;
   const nodeId = join(backend, "n2");
@@ -397,7 +400,7 @@ test("volume ls says that a first copy fails", async () => {
   expect(cli.stdout).toContain("n2 (first copy failing)");
 });
 
-test("volume promote refuses a copy that was deleted on its node", async () => {
+test("`volume promote` refuses a volume replica whose data was deleted from its node", async () => {
   const { backend, client } = await serveShop();
   const { volume, volumeCopy, volumePin } = backend.model.state;
   const [{ id } = expect.fail("no volume")] = volume.values();

@@ -20,7 +20,7 @@ async function deployWeb(options: HarnessOptions = {}): Promise<Serving & { read
 }
 
 describe("waiting for a change", () => {
-  test("without a terminal, service update prints one line per change, exits on convergence, and says that monitoring continues", async () => {
+  test("without a terminal, `service update` prints one line per change, exits when the service converges, and says that the update is still being monitored", async () => {
     const { backend, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -34,7 +34,7 @@ describe("waiting for a change", () => {
     expect(lines).toEqual([...new Set(lines)]);
   });
 
-  test("--wait-monitor waits until the monitor period is over", async () => {
+  test("with --wait-monitor, the CLI waits until an update's monitor period is over", async () => {
     const { backend, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2", "--wait-monitor");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -86,7 +86,7 @@ describe("waiting for a change", () => {
     [["service", "update", "shop_web", "--image", "web:v3"], "it was changed to version 3"],
     [["service", "scale", "shop_web=0"], "it was scaled to 0"],
     [["stack", "rm", "shop"], "it was removed"],
-  ])("a waiting update exits with 4 if somebody runs %j in the meantime", async (argv, message) => {
+  ])("while `service update` waits for its rollout, it exits with 4 if another user runs %j", async (argv, message) => {
     const { backend, client, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -97,7 +97,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).toContain(`davit: shop_web does not run version 2: ${message} while this command waited`);
   });
 
-  test("a waiting update succeeds if the service is scaled up in the meantime", async () => {
+  test("while `service update` waits for its rollout, scaling the service up does not make the command fail", async () => {
     const { backend, client, cli } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -121,7 +121,7 @@ describe("waiting for a change", () => {
     expect([exitCode, cli.stdout]).toEqual([0, "n1 is empty\n"]);
   });
 
-  test("a waiting node drain exits with 4 if the node is activated in the meantime", async () => {
+  test("while `node drain` waits for a node to empty, it exits with 4 if the node is activated again", async () => {
     const { backend, client, cli } = await deployWeb();
     backend.model.node("n2");
     const done = cli.run("node", "drain", "n1", "--yes");
@@ -162,7 +162,7 @@ describe("waiting for a change", () => {
     expect(cli.stderr).toContain("the change continues in the background");
   });
 
-  test("Ctrl-C stops the wait with exit code 130, and the CLI says that the change continues and how to follow it", async () => {
+  test("when Ctrl-C interrupts a waiting command, the CLI exits with 130 and says that the change continues and how to follow it", async () => {
     const { cli, client } = await deployWeb();
     const done = cli.run("service", "update", "shop_web", "--image", "web:v2");
     await until(() => cli.stderr.includes("shop_web: converging"));
@@ -261,7 +261,7 @@ describe("a coordinator that becomes unreachable during a wait", () => {
     return { code: await cli.run("service", "update", "shop_web", "--force"), cli };
   }
 
-  test("a waiting command reconnects to the coordinator, reports this once, and continues to wait", async () => {
+  test("when a waiting CLI command loses its connection to the coordinator, it reconnects, reports this once, and keeps waiting", async () => {
     const { code, cli } = await updateWith(1);
     expect(code).toBe(0);
     expect(cli.stderr.match(/trying again for 60 s/g)).toHaveLength(1);
@@ -286,7 +286,7 @@ describe("a coordinator that becomes unreachable during a wait", () => {
     return { code: await cli.run("node", "drain", "empty", ...flags), cli };
   }
 
-  test("a polling command retries while the coordinator is unreachable", async () => {
+  test("a CLI command that polls the coordinator keeps retrying while the coordinator is unreachable", async () => {
     const { code, cli } = await drainWith(3);
     expect([code, cli.stdout]).toEqual([0, "empty is empty\n"]);
     expect(cli.stderr).toBe(`${broken.message}; trying again for 60 s\nthe coordinator answers again\n`);

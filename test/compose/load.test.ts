@@ -16,14 +16,14 @@ test("a Compose file with CR-only line endings loads normally", () => {
   expect(services(loaded)["web"]?.template.container.image).toBe("nginx");
 });
 
-test("a Compose file that still has its Markdown code fence gets a single error", () => {
+test("a Compose file that was pasted together with a Markdown code fence gets a single error", () => {
   expect(problems(load("```yaml\nservices:\n  web: {image: nginx}\n```\n"))).toEqual([
     "compose.yaml:1:1 the file starts with a code fence, as in Markdown: remove the first and the last line of the block",
   ]);
 });
 
 describe("Compose services", () => {
-  test("a service with only an image gets the stack name as a prefix, one replica and the documented defaults", () => {
+  test("a service that sets only an image gets a name prefixed with the stack name, one replica and the documented defaults", () => {
     const service = web("");
     expect(service).toMatchObject({ name: "shop_web", stack: "shop", mode: { kind: "replicated", replicas: 1 } });
     expect(service.template).toMatchObject({
@@ -218,7 +218,7 @@ describe("errors in Compose files", () => {
     ["services: {w: {image: a, timeout: 3s}}", "timeout", "known: annotations, attach, "],
     ["services: {w: {image: a}}\nwhat: 3", "what", "known: version, name, services, networks, volumes, "],
   ])(
-    "the error for an unknown Compose key shows where the key belongs if only a few places fit, and otherwise lists the known keys: %s",
+    "the error for an unknown Compose key suggests where it belongs if it is valid in only a few places, and otherwise lists the known keys: %s",
     (text, key, hint) => {
       const [problem] = problems(load(text));
       expect(problem).toContain(`${key}: unknown key`);
@@ -253,7 +253,7 @@ describe("errors in Compose files", () => {
     expect(text).toContain("services.a.depends_on: is circular");
   });
 
-  test("every key of the Compose specification has a declared support level, unless its parent key is rejected or ignored as a whole", () => {
+  test("every key of the Compose specification is classified by how davit supports it, unless its parent key is rejected or ignored as a whole", () => {
     const { paths } = JSON.parse(readFileSync(join(import.meta.dirname, "fixtures/schema-keys.json"), "utf8")) as {
       paths: string[];
     };

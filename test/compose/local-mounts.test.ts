@@ -144,7 +144,7 @@ test.each([
   ["larger", { "data/1": "", "data/2": "", "data/3": "" }, "has more than 2 files, too many to copy to the nodes"],
   ["unreadable", { "data/unreadable": "" }, "cannot be copied to the nodes (unreadable: permission denied)"],
 ])(
-  "a mounted local folder that is %s is rejected with a hint, unless the stack already has a volume for it",
+  "mounting a local folder that is %s is rejected with a hint, unless the stack already has a volume for that folder",
   (_, files, fault) => {
     const refused = `'./data' ${fault}: add it to the image, or copy it into a named volume`;
     for (const options of ["", ":ro"])

@@ -6,7 +6,7 @@ import { load, services, warnings } from "./harness.ts";
 
 const STORAGE = "services:\n  web: {image: minio/minio, command: server /data, restart: always}\n";
 
-test("when a setup service has no restart policy but other services have one, it gets a warning and is still restarted", () => {
+test("when a one-off setup service has no restart policy but other services have one, davit warns that it will still be restarted", () => {
   const loaded = load(
     `${STORAGE}  setup:\n    image: minio/mc\n    entrypoint: sh -c "mc mb --ignore-existing s/files"`,
   );

@@ -118,7 +118,7 @@ describe("equivalent Compose files", () => {
     expect(() => check(isTurned, { numRuns: 300 })).not.toThrow();
   });
 
-  test("a service has the same hashes whichever equivalent Compose syntax it uses: short or long, list or mapping, number or string", () => {
+  test("a service gets the same configuration hashes in every equivalent Compose syntax: short or long, list or mapping, number or string", () => {
     const short =
       'services: {web: {image: x, ports: ["8080:80"], environment: ["A=1"], labels: [a=1], cap_add: [B, A], mem_limit: 1g, volumes: ["d:/d:ro"], stop_grace_period: 90s}}\nvolumes: {d: }';
     const long =
@@ -151,7 +151,7 @@ describe("printing", () => {
     }
   });
 
-  test("a Compose configuration printed with origin comments loads to the same stack as the original files", () => {
+  test("a Compose configuration printed with comments on each value's source loads to the same stack as the original files", () => {
     for (const { name, text } of texts) {
       const first = load(text, OPTIONS);
       if (first.merged === undefined) throw new Error(name);
@@ -179,7 +179,7 @@ describe("printing", () => {
     }
   });
 
-  test("the shop example loads without warnings, and its printed form loads to the same stack", () => {
+  test("the example project `shop` loads without warnings, and its printed configuration loads to the same stack", () => {
     const text = readFileSync(join(import.meta.dirname, "../../examples/shop/compose.yaml"), "utf8");
     const first = load(text, { environment: { STORE_NODE: "n2" } });
     expect([...first.problems, ...first.warnings]).toEqual([]);

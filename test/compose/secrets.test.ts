@@ -78,6 +78,6 @@ test.each([
   ["PASSWORD=ENC[AES256_GCM,data:x,iv:y]\nsops_version=3.9.0\n", "sops"],
   ["age-encryption.org is a site\n", undefined],
   ["sops: a note of mine\n", undefined],
-])("the encryption tool detected for the secret content %j is %s", (text, by) => {
+])("for a secret with the content %j, davit detects the encryption tool as %s", (text, by) => {
   expect(detectDecrypter(new TextEncoder().encode(text))).toBe(by);
 });

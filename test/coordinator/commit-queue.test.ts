@@ -103,7 +103,7 @@ describe("the commit queue", () => {
     await Promise.all(later);
   });
 
-  test("a mutation that throws does not fail the other mutations in its batch", async () => {
+  test("when one change in a batched commit throws, the other changes in the batch still succeed", async () => {
     const store = new GatedStore();
     const { queue } = createQueue(store);
     const refused = queue.commit(() => {
@@ -150,7 +150,7 @@ describe("the commit queue", () => {
     expect(queue.state.volumePin.size).toBe(0);
   });
 
-  test("a stale index fails only that commit and is not fatal", async () => {
+  test("a commit based on an outdated record index fails, but does not stop the commit queue", async () => {
     const store = new GatedStore();
     const { queue, fatal } = createQueue(store);
     const stale = queue.commit(() => ({ changes: [put("a")], result: 0 }));

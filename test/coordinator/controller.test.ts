@@ -117,7 +117,7 @@ test("a job's failure is cleared from the controller's status when the job is no
   expect(controller.status()).toMatchObject({ failures: 0, lastRun: { ok: true } });
 });
 
-test("the runner starts controllers in order, and flushes and stops them in reverse order even if a flush fails", async () => {
+test("controllers are started in order, and are flushed and stopped in reverse order, even if a flush fails", async () => {
   const { context } = setUp();
   const calls: string[] = [];
   class Recording extends Example {

@@ -35,7 +35,7 @@ test("a node's network error and protocol version are cleared when its agent sto
   expect(world.state.nodeStatus.get(asId(id))).not.toHaveProperty("protocol");
 });
 
-test("a Docker outage emits one event at its start and one at its end, and the node's details survive an agent restart in between", async () => {
+test("a Docker outage emits one event when it starts and one when it ends, and an agent restart during the outage keeps the node's details", async () => {
   const world = new WorldModel();
   const id = world.node("n1");
   const clock = new FakeClock();

@@ -123,7 +123,7 @@ async function startWith(dataDir: string, world: AgentWorld): Promise<void> {
 }
 
 describe("davit restore", () => {
-  test("after a backup is restored into a new directory, a node accepts the restored coordinator even if it has seen later epochs", async () => {
+  test("after a backup is restored into a new directory, a node accepts the restored coordinator even if the node has seen later coordinator epochs", async () => {
     const world = await nodeAfter(chainTo(4));
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
@@ -136,7 +136,7 @@ describe("davit restore", () => {
     expect(world.createCalls).toBe(1);
   });
 
-  test("when the coordinator is reverted to a disk snapshot, a restore without a backup makes nodes accept it, even after several starts", async () => {
+  test("when the coordinator's disk is reverted to a snapshot, running a restore without a backup file makes nodes accept the coordinator, even after several starts", async () => {
     const world = await nodeAfter(chainTo(4));
     const dataDir = folder();
     await writeData(dataDir, chainTo(6, "b", chainTo(2)));
@@ -171,7 +171,7 @@ describe("davit restore", () => {
     await startWith(dataDir, world);
   });
 
-  test("a restore replaces newer data only when forced, keeps the replaced files, and recognises a backup that is already restored", async () => {
+  test("a coordinator restore replaces newer data only when forced, keeps the replaced files, and detects when the backup has already been restored", async () => {
     const dataDir = folder();
     await writeData(dataDir, chainTo(3));
     const backup = await backupOf(chainTo(2));
@@ -187,7 +187,7 @@ describe("davit restore", () => {
     });
   });
 
-  test("a discarded restore leaves no data directory behind", async () => {
+  test("a coordinator restore that is discarded before it finishes leaves no data directory behind", async () => {
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
     await (await restorerFor(undefined).prepare({ dataDir, backup, force: false })).discard();
@@ -228,7 +228,7 @@ describe("davit restore", () => {
   });
 });
 
-test("an agent refuses to send its stored documents to a client with a token from another issuer", async () => {
+test("an agent refuses to send its stored state to a client whose token was signed by another issuer", async () => {
   const world = await nodeAfter(chainTo(1));
   const stranger = { ...keys, issuer: (await createKeys()).issuer };
   const side = new CoordinatorSide(stranger, chainTo(1), world.clock);

@@ -13,7 +13,7 @@ import { template, WorldModel } from "../fakes/world-model.ts";
 const hasher = createHasher();
 
 describe("incremental updates of the routes", () => {
-  test("incrementally updated routes equal a full rebuild after deployments, node losses, removals and returns", () => {
+  test("an incrementally updated network configuration equals a full rebuild after deploys and after nodes are lost, removed or return", () => {
     const world = new WorldModel();
     const documents = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
     let before = copyState(world.state);
@@ -43,7 +43,7 @@ describe("incremental updates of the routes", () => {
     expect(Object.keys(documents.sections(world.state).sections).sort()).toEqual(["mesh", "service/web"]);
   });
 
-  test("an irrelevant change keeps the routes version, and a relevant one rebuilds only the affected section", () => {
+  test("the network configuration keeps its version after an unrelated change, and a relevant change rebuilds only the affected section", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());

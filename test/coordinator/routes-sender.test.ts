@@ -9,7 +9,7 @@ function network(name: string): Routes["sections"] {
   return { [`network/${name}`]: { hash: name, content: { kind: "network", name, internal: false } } };
 }
 
-test("when an agent reports newer routes from an earlier connection, the coordinator sends it the full routes again", () => {
+test("when an agent reports a newer network configuration left from an earlier connection, the coordinator resends the full configuration", () => {
   const sent: RoutesFrame[] = [];
   const now = { revision: 5, version: 1, sections: network("old") };
   const sender = new RoutesSender(

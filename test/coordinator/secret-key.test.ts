@@ -20,7 +20,7 @@ function dataDir(...files: readonly string[]): string {
   return folder;
 }
 
-test("a coordinator's first start creates a key with mode 0600, and names it secret.key only after the cluster is stored", () => {
+test("a coordinator's first start creates a key file with mode 0600, and renames it to secret.key only after the new cluster is saved in the database", () => {
   const folder = dataDir();
   checkDataDir(folder);
   const key = loadSecretKey(folder, randomOf(), false);
@@ -31,7 +31,7 @@ test("a coordinator's first start creates a key with mode 0600, and names it sec
   expect(loadSecretKey(folder, randomOf(), true)).toEqual(key);
 });
 
-test("a coordinator's first start can be repeated if it was interrupted before the cluster was stored", () => {
+test("a coordinator's first start can be repeated if it was interrupted before the new cluster was saved in the database", () => {
   const folder = dataDir("davit.db");
   const random = randomOf();
   loadSecretKey(folder, random, false);
@@ -39,7 +39,7 @@ test("a coordinator's first start can be repeated if it was interrupted before t
   expect(loadSecretKey(folder, random, false)).toEqual(new Uint8Array(32).fill(2));
 });
 
-test("when a coordinator's first start is interrupted after the cluster was stored, the next start uses the same secret key", () => {
+test("when a coordinator's first start is interrupted after the new cluster was saved in the database, the next start uses the same secret key", () => {
   const folder = dataDir("davit.db");
   const random = randomOf();
   const key = loadSecretKey(folder, random, false);
@@ -54,7 +54,7 @@ test("a data directory with a secret key but no database is rejected, and no dat
   expect(existsSync(join(folder, "davit.db"))).toBe(false);
 });
 
-test("a secret key next to an empty database is rejected with an error that mentions the write-ahead log", () => {
+test("a data directory with a secret key and an empty database is rejected with an error that mentions the write-ahead log", () => {
   const folder = dataDir("secret.key", "davit.db");
   expect(() => loadSecretKey(folder, randomOf(), false)).toThrow("davit.db-wal");
   expect(new Uint8Array(readFileSync(join(folder, "secret.key")))).toEqual(new Uint8Array(32).fill(9));

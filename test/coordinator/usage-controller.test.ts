@@ -69,7 +69,7 @@ function dataDir(): string {
   return folder;
 }
 
-test("a node's usage is polled once a minute when there are no clients, and concurrent callers share one measurement", async () => {
+test("a node's resource usage is polled once a minute when no client asks for it, and concurrent requests share one measurement", async () => {
   const cluster = new MeteredCluster();
   const meter = await cluster.start();
   await cluster.clock.advance(605_000);
@@ -87,7 +87,7 @@ test.each([
   ["hangs", () => new Promise(() => undefined), "did not answer within 4 s"],
   ["sends nonsense", () => "<html>", "invalid usage statistics"],
 ])(
-  "a node whose agent %s is reported as missing, and the other nodes are still measured",
+  "when a node's agent %s, the node is listed as missing from the usage data, and the other nodes are still measured",
   async (_, answer, reason) => {
     const cluster = new MeteredCluster();
     cluster.answer = answer;
@@ -97,7 +97,7 @@ test.each([
   },
 );
 
-test("a new container's usage counts from zero, a decreased counter gives no rate, and a rebooted host is measured again", async () => {
+test("usage counters start from zero for a new container, give no rate when they decrease, and are read again after a host reboot", async () => {
   const cluster = new MeteredCluster();
   const meter = await cluster.start();
   await cluster.present(meter);
@@ -123,7 +123,7 @@ test("malformed counters from a node never produce non-numeric usage or affect t
   );
 });
 
-test("silent nodes leave a gap in the usage history, and a service without tasks records zeros", async () => {
+test("unresponsive nodes leave a gap in the usage history, and a service without tasks is recorded with zero usage", async () => {
   const cluster = new MeteredCluster();
   cluster.model.deploy("off", { kind: "replicated", replicas: 0 }, template());
   const meter = await cluster.start();

@@ -17,7 +17,7 @@ test("a status report of an earlier attempt, or of an earlier state of the same 
   expect(mergeStatus(status({ limitsOf: 1 }), status({ limitsOf: 2 }))).toMatchObject({ limitsOf: 2 });
 });
 
-test("a failed task stays failed when an agent without its state reports it as shut down", () => {
+test("a failed task stays failed when an agent that lost its state reports the task as shut down", () => {
   const failed = status({ state: "failed", attempt: 3, reason: "exit code 1" });
   const over = { ...failed, exhausted: true };
   expect(mergeStatus(failed, status({ state: "shutdown", attempt: 3 }))).toEqual(over);

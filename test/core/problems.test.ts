@@ -61,12 +61,12 @@ test.each([
   [{ message: "Docker does not answer", engineTrouble: "Docker does not answer" }, ["error node_engine_down"]],
   [{ message: "network: no nft", measured: FULL_DISK }, ["warning node_degraded", "warning node_disk_low"]],
   [{ measured: { ...FULL_DISK, diskFreeBytes: 5 } }, []],
-] as const)("a node with %j has the problems %j", (changes, expected) => {
+] as const)("a node with the status %j is reported with the problems %j", (changes, expected) => {
   const problems = problemsIn({ nodes: [nodeView("n1", changes)] });
   expect(problems.map(({ severity, kind }) => `${severity} ${kind}`)).toEqual(expected);
 });
 
-test("the remedy for a node that refuses the coordinator warns of its old routes", () => {
+test("when a node refuses the coordinator, the reported problem warns that the node's published ports may fail or serve old versions", () => {
   const [problem] = problemsIn({ nodes: [nodeView("n1", { presence: "lost", refusal: "it followed another one" })] });
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");
 });
@@ -93,7 +93,7 @@ test("in a tie, the first problem says that the coordinator changes nothing, and
   expect(problems[0]?.reason).toMatch(/^too few nodes accept it.*run as root on n2: repair$/);
 });
 
-test("the problem reported for a silent node keeps the same ID until the node is confirmed dead", () => {
+test("the problem reported for an unresponsive node keeps the same ID until the node is confirmed dead", () => {
   const ids = (["silent", "lost", "confirmed dead"] as const).map(
     (presence) => problemsIn({ nodes: [nodeView("n1", { presence, message: presence })] })[0]?.id,
   );
@@ -151,7 +151,7 @@ test("expiring and unissued certificates are reported as problems, with errors l
   ]);
 });
 
-test("a controller is reported as a problem after three failures in a row", () => {
+test("one of the coordinator's controllers is reported as a problem after it fails three times in a row", () => {
   const lastRun = { at: day(0), ok: false, error: "the disk is full" };
   const controllers = [2, 3].map((failures) => ({ name: `c${failures}`, state: "idle" as const, lastRun, failures }));
   expect(problemsIn({ controllers })).toMatchObject([
@@ -159,7 +159,7 @@ test("a controller is reported as a problem after three failures in a row", () =
   ]);
 });
 
-test("a failed restore is a problem until the next backup, and its remedy says that the data is unchanged", () => {
+test("a failed volume restore is reported as a problem until the next backup, with a hint that the volume's data is unchanged", () => {
   const problemsOf = (at: number, lastAt: number, message = "no room"): readonly ClusterProblem[] =>
     problemsIn({
       volumes: [{ ...VOLUME, backup: { lastAt: day(lastAt), failures: [{ kind: "restore", at: day(at), message }] } }],
@@ -169,7 +169,7 @@ test("a failed restore is a problem until the next backup, and its remedy says t
   expect(problemsOf(-2, -1, "ciphertext verification failed")[0]?.remedy).toContain("The repository is damaged");
 });
 
-test("the remedy for a backup whose repository is gone says how to start a new one", () => {
+test("when a volume's backup repository no longer exists, the reported problem says how to create a new repository", () => {
   const failures = [{ kind: "backup", at: day(0), message: "Fatal: unable to open config file" }] as const;
   expect(problemsIn({ volumes: [{ ...VOLUME, backup: { failures } }] })[0]?.remedy).toContain("name another path");
 });

@@ -15,7 +15,7 @@ function refusal(actor: string, action: string, subject: string, atMs: number): 
 }
 
 describe("refused requests", () => {
-  test("repeated refused requests become one entry with a count and the first and last time", () => {
+  test("repeated refused requests become one audit log entry with a count and the times of the first and last request", () => {
     const known: Refusals = new Map();
     for (const atMs of [5, 7, 9]) addRefusal(known, refusal("ann", "scale", "shop_web", atMs));
     expect(addRefusal(known, refusal("ann", "scale", "shop_web", 11))).toMatchObject({

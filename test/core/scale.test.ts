@@ -37,18 +37,18 @@ function serviceOf(state: MutableState): Service {
 }
 
 describe("scale-to-zero planning", () => {
-  test("a service sleeps when it has been idle for its configured time, and the next check is scheduled for that moment", () => {
+  test("a scale-to-zero service is scaled down after its configured idle time, and the scheduler sets a timer for that moment", () => {
     const world = worldOf(stateWith());
     expect(planScale(world, () => 1_000, 60_999)).toEqual({ idleServiceIds: [], nextCheckMs: 61_000 });
     expect(planScale(world, () => 1_000, 61_000)).toEqual({ idleServiceIds: [ID], nextCheckMs: undefined });
   });
 
-  test("no service sleeps while a node is disconnected, but a lost node does not prevent it", () => {
+  test("idle services are not scaled to zero while a node is disconnected, unless that node is marked as lost", () => {
     expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).idleServiceIds).toEqual([]);
     expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).idleServiceIds).toEqual([ID]);
   });
 
-  test("a service is not put to sleep if it already sleeps, is at its minimum replicas, or is being updated", () => {
+  test("an idle service is not scaled down if it is already scaled down, is at its minimum replicas, or is being updated", () => {
     expect(canScaleDown(stateWith(), serviceOf(stateWith()))).toBe(true);
     expect(canScaleDown(stateWith(), serviceOf(stateWith({ asleep: 0 })))).toBe(false);
     expect(canScaleDown(stateWith(), serviceOf(stateWith({ mode: { kind: "replicated", replicas: 0 } })))).toBe(false);
@@ -59,7 +59,7 @@ describe("scale-to-zero planning", () => {
 });
 
 describe("sleeping and waking", () => {
-  test("a service runs its minimum replicas while asleep and all replicas once woken, and each transition emits an event", () => {
+  test("a scale-to-zero service runs its minimum replicas while idle and all replicas once woken, and each transition emits an event", () => {
     const state = stateWith();
     const asleep = scaleDownIdle(state, [ID]);
     expect(asleep.events[0]?.message).toBe("service web asleep: no connections; no task until the next one");
@@ -73,7 +73,7 @@ describe("sleeping and waking", () => {
     expect(wakeServices(state, [ID, "gone" as ServiceId], "n1").changes).toEqual([]);
   });
 
-  test("scaling a sleeping service wakes it, even if the number of replicas is unchanged", () => {
+  test("manually scaling a service that was scaled down for being idle wakes it, even if the replica count is unchanged", () => {
     const state = stateWith({ asleep: 0 });
     const { result, events } = scaleService({ ref: "web", replicas: 3 })(state, { nowMs: 5 } as never);
     expect(desiredReplicas(result)).toBe(3);

@@ -16,13 +16,13 @@ import {
 const POOL = parseCidr("10.210.0.0/16");
 
 describe("address pool", () => {
-  test("the address pool has the nodes' mesh addresses in its first subnet and the service addresses in its last eighth", () => {
+  test("the cluster's address pool uses its first subnet for the nodes' mesh addresses and its last eighth for service addresses", () => {
     expect(renderCidr(servicePool(POOL))).toBe("10.210.224.0/19");
     expect(meshAddress(POOL, "10.210.3.0/24")).toBe("10.210.0.3");
     expect(nodeNumber(POOL, "10.210.3.0/24")).toBe(3);
   });
 
-  test("no node gets a subnet in the service range or a node number above 254", () => {
+  test("no node gets a subnet inside the range of service addresses, and no node gets a number above 254", () => {
     for (const text of ["10.210.0.0/16", "10.0.0.0/8", "10.210.0.0/20", "10.210.8.0/21"]) {
       const pool = checkPool(text);
       const taken = new Set<string>();

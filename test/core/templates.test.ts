@@ -29,7 +29,7 @@ describe("placeholders", () => {
     expect(fillTemplate(text, VALUES)).toBe(filled ?? text);
   });
 
-  test("placeholders are expanded in the environment, the host name and bind mount sources, but not in the command", () => {
+  test("template placeholders are expanded in a task's environment, host name and bind mount sources, but not in its command", () => {
     const model = new WorldModel();
     model.node("n1");
     model.deploy("web", { kind: "replicated", replicas: 1 }, template({ image: "web:v1" }));

@@ -9,7 +9,7 @@ import { appendPoint } from "../../src/dashboard/model/series.ts";
 import { deploy, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 
-test("the dashboard keeps showing a task's failure reason during the next attempt, until the task is healthy", async () => {
+test("the dashboard keeps showing a task's failure reason while the task restarts, until it is healthy", async () => {
   const { client, backend } = await serve();
   backend.model.node("n1");
   backend.model.broken.add("web:v1");

@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { Outbox } from "../../src/dashboard/outbox.ts";
 
-test("the dashboard outbox delivers each item in order or counts it as skipped, with at most one bounded batch per request", () => {
+test("the dashboard's send queue delivers each item in order or counts it as skipped, and sends at most one size-limited batch per request", () => {
   const large = "x".repeat(1_500_000);
   const property = fc.property(fc.array(fc.constantFrom("more", "small", large), { minLength: 15 }), (steps) => {
     let [pushed, next, allowed] = [0, 0, 1];

@@ -41,7 +41,7 @@ test("an image has the same digest in every archive format and for any chunk siz
   );
 });
 
-test("the digest of a known image never changes, because stored references contain it", async () => {
+test("the digest computed for a fixed sample image never changes, because stored image references contain such digests", async () => {
   expect(await digestsIn(await tarOf(classicFiles("app:1", LAYERS)))).toMatchInlineSnapshot(`
     [
       "sha256:a8826fd439997260b9eb49aee43b30938754e56727ddd44635cf62d74aa21c75",

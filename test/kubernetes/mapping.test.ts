@@ -228,7 +228,7 @@ describe("networks", () => {
     ]);
   });
 
-  test("with exported network policies, a service on internal networks only can reach just the members of those networks and DNS", () => {
+  test("with exported network policies, a service that is only on internal networks can reach nothing but DNS and the members of those networks", () => {
     const { manifests, notes } = exported(stack, { networkPolicies: true });
     expect(notes).toEqual([]);
     const policies = manifests.filter(({ kind }) => kind === "NetworkPolicy").map(({ metadata }) => metadata.name);
@@ -256,7 +256,7 @@ describe("volumes", () => {
     expect(said).toHaveLength(1);
   });
 
-  test("exported pods that share a volume are kept on one node, and the single writer becomes a StatefulSet", () => {
+  test("in a Kubernetes export, pods that share a volume are kept on one node, and a volume's only writer becomes a StatefulSet", () => {
     const mounts = [{ kind: "volume", volume: "shop_db", target: "/db", readOnly: true }] as const;
     const writer = service("db", { replicas: 1, volume: "shop_db" });
     const reader = service("backup", { replicas: 1 }, { mounts });
@@ -311,7 +311,7 @@ describe("volumes", () => {
 });
 
 describe("placeholders", () => {
-  test("placeholders in environment values are exported as downward API references where Kubernetes has an equivalent, and otherwise get a note", () => {
+  test("template placeholders in environment values are exported as downward API references where Kubernetes has an equivalent, and otherwise produce a note", () => {
     const env = {
       ALONE: "{{.Node.Hostname}}",
       OTHER: "{{ range .Items }} {{.Title}}",
@@ -339,7 +339,7 @@ describe("placeholders", () => {
     expect(said).toEqual(["web: environment: TEXT: {{.Task.Slot}} is not filled in"]);
   });
 
-  test("placeholders in a Secret or a host path are not replaced in the export, and get a note", () => {
+  test("the Kubernetes export leaves template placeholders in a Secret or a host path unchanged, and adds a note about them", () => {
     const mounts = [{ kind: "bind", source: "/data/{{.Node.Hostname}}", target: "/data", readOnly: false }] as const;
     const stack = stackOf("shop", [
       service("web", { env: { TOKEN: "{{.Task.Name}}" } }, { mounts, env: { TOKEN: "{{.Task.Name}}" } }),
@@ -358,7 +358,7 @@ describe("configs", () => {
     return { ...stackOf("shop", [service("web", {}, { mounts })]), configs };
   }
 
-  test("a config that is too large for kubectl apply or for a ConfigMap gets a note with its size", () => {
+  test("the Kubernetes export adds a note with the size of a config that is too large for kubectl apply or for a ConfigMap", () => {
     expect(exported(withConfig(new Uint8Array(300_000))).said).toEqual([
       "configs.big.bin: size: 300000 bytes are too large for a plain kubectl apply",
     ]);

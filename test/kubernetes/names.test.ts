@@ -34,7 +34,7 @@ describe("names", () => {
     expect(new NameAllocator().allocateAll(["my-db", "my_db", "my.db"])).toEqual(names);
   });
 
-  test("shortening a name for Kubernetes removes only the prefix of its own stack, and never gives an empty name", () => {
+  test("shortening a resource name for Kubernetes removes only the prefix of the resource's own stack, and never gives an empty name", () => {
     expect([shortName("shop_web", "shop"), shortName("shop_", "shop"), shortName("other_web", "shop")]).toEqual([
       "web",
       "shop_",
@@ -65,7 +65,7 @@ function expanded(text: string): string {
   return text.replaceAll(/\$(\$|\([^)]*\))/g, (_, next: string) => (next === "$" ? "$" : "a value"));
 }
 
-test("a text with escaped dollar signs equals the original text after the kubelet's variable expansion", () => {
+test("text whose dollar signs were escaped for Kubernetes equals the original again after the kubelet expands variables", () => {
   expect(escapeDollars("$(date) $HOME $$ ${X} $")).toBe("$$(date) $HOME $$$ ${X} $");
   const text = fc.string({ unit: fc.constantFrom("$", "(", ")", "A", " ") });
   fc.assert(fc.property(text, (value) => expanded(escapeDollars(value)) === value));

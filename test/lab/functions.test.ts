@@ -102,7 +102,7 @@ test("when a deployed function cannot start, the deploy reports the failing line
   await davit("service", "rollback", "fn-hello_hello");
 });
 
-test("a 5 MB function reads a secret, reaches a service by name and makes an outgoing HTTPS request", async () => {
+test("a function with a 5 MB bundle reads a secret, reaches a service by name and makes an outgoing HTTPS request", async () => {
   await cluster.coordinator.must(["secret", "create", "function-ca", "-"], { stdin: ca });
   writeFileSync(join(cwd, "large.txt"), randomBytes(3_750_000).toString("base64"));
   const secure = `"https://${lab.ip("n2")}/", { headers: { host: "hello.test" }, tls: { ca: env.CA, serverName: "hello.test" } }`;
@@ -168,7 +168,7 @@ test.each([
   },
 );
 
-test("a function's scheduled handler runs once per scheduled time, even with three replicas that are asleep", async () => {
+test("a function's scheduled handler runs once per scheduled time, even if the function has three replicas and is scaled to zero", async () => {
   const source = `export default {
     fetch() { console.log("called"); return new Response("awake"); },
     scheduled({ scheduledTime, cron }) { console.log("due", scheduledTime, cron); },

@@ -94,7 +94,7 @@ test("deploy --build runs an image on all nodes, an update sends only the change
   expect(await versions()).toEqual(["one", "one", "one"]);
 });
 
-test("while the coordinator is down, nodes fetch an image from each other, even across different image stores", async () => {
+test("while the coordinator is down, nodes fetch an image from each other, even if their Docker engines use different image stores", async () => {
   await cluster.coordinator.kill();
   try {
     for (const nodes of [["n1", "n2"], ["n3"]]) {

@@ -62,7 +62,7 @@ function scheduledTimeOf(run: RunView | undefined): number {
 }
 
 describe("job schedules", () => {
-  test("after the coordinator is killed and restarted, a scheduled job makes up for all missed runs with one run, and repeats none", async () => {
+  test("after the coordinator is killed and restarted, a scheduled job catches up on all missed runs with a single run, and repeats none", async () => {
     const everyMs = 4_000;
     await use("cron").mustDeploy({
       tick: script("echo began; sleep 2; echo ended", { schedule: "*/4 * * * * *", job: { history: 30 } }),

@@ -80,7 +80,7 @@ test("a task listening only on loopback becomes ready after a minute with a warn
   await stack.remove();
 });
 
-test("adding a port to expose replaces no task, and new tasks wait until they listen on it", async () => {
+test("adding a port under `expose` replaces no task, and later tasks become ready only when they listen on that port", async () => {
   const stack = new LabStack(cluster, "exposed");
   const web = { image: stack.image("v1"), stop_grace_period: "0s" };
   await stack.mustDeploy({ web });

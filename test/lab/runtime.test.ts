@@ -92,7 +92,7 @@ describe("Compose keys inside the container", () => {
     expect([(mask >> 12) & 1, (mask >> 13) & 1]).toEqual([1, 0]);
   });
 
-  test("host mode shares the node's network, IPC and UTS namespaces, and network_mode none leaves only loopback", async () => {
+  test("a container in host mode shares the node's network, IPC and UTS namespaces, and one with network_mode none has only loopback", async () => {
     const { node = "" } = await taskOf("host");
     expect(await inside("host", "hostname")).toBe((await lab.on(node, "hostname")).trim());
     expect(await inside("host", "ip addr")).toContain(lab.ip(node));
@@ -189,7 +189,7 @@ describe("configs and bind mounts", () => {
     expect(await lab.on(node, "stat -c %F /srv/davit-made")).toContain("directory");
   });
 
-  test("a changed config replaces only the tasks that mount it, on all nodes, and removing the stack deletes its content from the nodes", async () => {
+  test("changing a config replaces only the tasks that mount it, on all nodes, and removing the stack deletes the config's content from the nodes", async () => {
     const shop = new LabStack(cluster, "conf");
     const text = (contents: string): string =>
       JSON.stringify({

@@ -254,7 +254,7 @@ describe("service failures", () => {
     await untilNoContainer("stubborn");
   });
 
-  test("a deploy that publishes a port in use on every host, such as 22, fails with the reason in both ingress and host mode", async () => {
+  test("a deploy that publishes a port already in use on every host, such as 22, fails with the reason, in both ingress and host mode", async () => {
     const shop = stack("port");
     const result = await shop.deploy({ web: { image: shop.image("v1"), ports: ["22:8080"] } }, ["--timeout", "30s"]);
     expect(result.exitCode).toBe(4);
@@ -290,7 +290,7 @@ describe("service failures", () => {
     await shop.remove();
   });
 
-  test("an unschedulable service reports how many nodes lack its label, and runs once a node has it", async () => {
+  test("an unschedulable service reports how many nodes lack the label that it requires, and runs once a node has that label", async () => {
     const shop = stack("nowhere");
     const web = { image: shop.image("v1"), deploy: { placement: { constraints: ["node.labels.disk==ssd"] } } };
     const result = await shop.deploy({ web }, ["--timeout", "30s"]);
@@ -302,7 +302,7 @@ describe("service failures", () => {
     await cluster.coordinator.must(["node", "label", "n3", "disk-"]);
   });
 
-  test("two concurrent deploys of a stack end with all tasks on one of the two versions", async () => {
+  test("after two versions of a stack are deployed concurrently, all tasks end up on the same version", async () => {
     const shop = stack("twice");
     const results = await Promise.all(
       ["v1", "v2"].map((tag) =>

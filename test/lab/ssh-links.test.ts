@@ -47,7 +47,7 @@ async function shellOn(node: NodeTarget, keepAlive: KeepAlive): Promise<SshHostS
   return new SshHostShell(connection, { rootAccess: "is-root" });
 }
 
-test("four concurrent uploads on a slow link leave the control connection responsive", async () => {
+test("four concurrent uploads to a node over a slow link do not block the coordinator's control connection to that node", async () => {
   const node = nodeAt(0);
   await lab.shape(node.name, 40, 5, 1);
   const bulk = await shellOn(node, BULK_KEEP_ALIVE);

@@ -77,7 +77,7 @@ test("davit top shows the CPU and memory that tasks really use, and sums them pe
   }
 });
 
-test("downloads through the ingress count as traffic of the task and the node, and as requests of the service", async () => {
+test("downloads through the ingress count towards the network traffic of the task and its node, and towards the service's request count", async () => {
   await waitUntil("the route works", 60_000, async () => (await download("/large").catch(() => 0)) === MIB);
   const sentMib = async (start: string): Promise<number> => {
     const lines = (await cluster.coordinator.text("/v1/metrics")).split("\n");

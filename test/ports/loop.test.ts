@@ -18,7 +18,7 @@ function loopOf(run: (count: number) => Promise<number | undefined>) {
   return { clock, ranAtMs, errors, loop };
 }
 
-test("a loop runs immediately when it is woken, and again after the delay that the last run returned", async () => {
+test("a background loop runs immediately when it is triggered, and again after the delay that its last run returned", async () => {
   const { clock, ranAtMs, loop } = loopOf(async (count) => (count < 3 ? 50 : undefined));
   loop.wake();
   loop.wake();
@@ -29,7 +29,7 @@ test("a loop runs immediately when it is woken, and again after the delay that t
   expect(ranAtMs.at(-1)).toBe(1_070);
 });
 
-test("when a loop is woken several times during a run, it runs once more right away instead of waiting for the returned delay", async () => {
+test("when a background loop is triggered several times during a run, it runs exactly once more, without delay", async () => {
   const first = Promise.withResolvers<number>();
   const { clock, ranAtMs, loop } = loopOf((count) => (count === 1 ? first.promise : Promise.resolve(undefined)));
   loop.wake();

@@ -52,7 +52,7 @@ test("every release in the changelog has recorded data for the compatibility tes
 });
 
 describe.each(RELEASES)("release %s", (release) => {
-  test("data from an earlier release loads completely, and every API response still contains the values recorded for that release", async () => {
+  test("data from an earlier release loads completely, and every API response still contains the values that this release returned", async () => {
     const { socketPath, state } = await openRecorded(release);
     const empty = Object.entries(state).filter(([kind, records]) => records.size === 0 && hasKind(release, kind));
     expect(empty.map(([kind]) => kind)).toEqual([]);
@@ -76,7 +76,7 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(steps.filter((step) => step.kind !== "unchanged")).toEqual([]);
   });
 
-  test("all commands and flags of a release still exist", async () => {
+  test("all CLI commands and flags of an earlier release still exist", async () => {
     const commands = recordedJson(release, "commands.json") as Readonly<Record<string, readonly string[]>>;
     expect(Object.keys(commands).length).toBeGreaterThan(50);
     const lost: string[] = [];
@@ -90,14 +90,14 @@ describe.each(RELEASES)("release %s", (release) => {
     expect(lost).toEqual([]);
   });
 
-  test("all API operations and fields of a release still exist", async () => {
+  test("all API operations and fields of an earlier release still exist", async () => {
     const { socketPath } = await openRecorded(release);
     const answer = await fetch("http://davit/v1/openapi.json", { unix: socketPath });
     const document = (await answer.json()) as Document;
     expect(lostFields(recordedJson(release, "openapi.json") as Document, document)).toEqual([]);
   });
 
-  test("all metrics of a release still exist with the same types", async () => {
+  test("all metrics of an earlier release still exist with the same types", async () => {
     const { socketPath } = await openRecorded(release);
     const metrics = await (await fetch("http://davit/v1/metrics", { unix: socketPath })).text();
     const lost = (recordedJson(release, "metrics.json") as readonly string[]).filter(
@@ -120,7 +120,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     });
   });
 
-  test("volumes created by an earlier release keep their replicas, backups and unfinished move", async () => {
+  test("volumes created by an earlier release keep their replicas and backups, and an unfinished volume move is preserved", async () => {
     const { client } = await openRecorded(release);
     const volumes = Object.fromEntries((await client("GET /v1/volumes")).map((volume) => [volume.name, volume]));
     const copy = { node: expect.any(String), at: expect.any(String) };
@@ -132,7 +132,7 @@ describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release
     });
   });
 
-  test("images pushed with an earlier release keep their layers and their services", async () => {
+  test("images pushed with an earlier release are still listed, with complete layers and with the services that use them", async () => {
     const { client } = await openRecorded(release);
     expect(await client("GET /v1/images")).toMatchObject([
       { name: "app:1", isCurrent: true, services: ["shop_pushed"] },

@@ -81,8 +81,8 @@ function isServed(cluster: Cluster): boolean {
   return containers(cluster).some((container) => routingTo(cluster, container).length > 0);
 }
 
-describe.each(Object.entries(OUTAGES))("an engine that %s while its containers keep running", (_, fail) => {
-  test("a node reports an engine outage within 10 s and gets no new tasks, and its working container keeps running", () => {
+describe.each(Object.entries(OUTAGES))("a Docker engine that %s while its containers keep running", (_, fail) => {
+  test("a node reports a Docker outage within 10 s and gets no new tasks, while its existing container keeps running", () => {
     const { cluster, home, container: box } = running(web({ template: HTTP_CHECK }));
     fail(home);
     cluster.run(REPORTED_MS);
@@ -114,7 +114,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
     expect(tasks(cluster)).toMatchObject([{ healthy: true, reason: "" }]);
   });
 
-  test("during an engine outage, a task whose HTTP check fails leaves load balancing and is replaced on another node", () => {
+  test("during a Docker outage, a task whose HTTP health check fails leaves load balancing and is replaced on another node", () => {
     const { cluster, home, container: box } = running(web({ template: HTTP_CHECK }));
     fail(home);
     cluster.run(REPORTED_MS);
@@ -130,7 +130,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
     expect(containers(cluster)).toHaveLength(1);
   });
 
-  test("tasks that were assigned to a node before it reported its engine outage start on other nodes", () => {
+  test("tasks that were assigned to a node just before it reported a Docker outage start on other nodes", () => {
     const { cluster, home } = running(web());
     fail(home);
     deploy(cluster, web({ replicas: 6 }));
@@ -143,7 +143,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
     expect(containers(cluster)).toHaveLength(6);
   });
 
-  test("a drain during an engine outage moves the working task, and its old container stops when the engine is back", () => {
+  test("draining a node during a Docker outage moves its running task, and the old container stops when Docker is back", () => {
     const { cluster, home, container: box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
@@ -156,7 +156,7 @@ describe.each(Object.entries(OUTAGES))("an engine that %s while its containers k
     expect(home.engine.running).toEqual([]);
   });
 
-  test("when an agent restarts during a Docker outage, it still reports the outage, keeps the working task, and notices when that task exits", () => {
+  test("when an agent restarts during a Docker outage, it still reports the outage, keeps a running task, and notices when that task exits", () => {
     const { cluster, home, container: box } = running(web());
     fail(home);
     cluster.run(REPORTED_MS);
@@ -180,7 +180,7 @@ describe("an engine that stops together with its containers", () => {
     expect(tasks(cluster)).toMatchObject([{ node: home.name, healthy: true }]);
   });
 
-  test("a task with local data waits with a reason while its engine is stopped, and then restarts on the same node", () => {
+  test("a task with local data waits with a reason while Docker is stopped on its node, and then restarts on the same node", () => {
     const { cluster, home } = running(web({ volume: "shop_data" }));
     home.engine.daemonDown(false);
     cluster.run(300_000);
@@ -200,7 +200,7 @@ describe("an engine that stops together with its containers", () => {
     expect(healthyElsewhere(cluster, home)).toBe(1);
   });
 
-  test("draining a node whose engine has stopped does not wait for replace_after", () => {
+  test("draining a node where Docker has stopped replaces its tasks without waiting for their replace_after delay", () => {
     const { cluster, home } = running({ ...web(), replaceAfterMs: 120_000 });
     home.engine.daemonDown(false);
     cluster.run(REPORTED_MS);
@@ -209,7 +209,7 @@ describe("an engine that stops together with its containers", () => {
     expect(tasks(cluster)).toMatchObject([{ healthy: true }]);
   });
 
-  test("a task is replaced on another node if its host reboots without a working engine", () => {
+  test("a task is replaced on another node if Docker does not work after its host reboots", () => {
     const { cluster, home } = running(web());
     home.powerOff();
     home.powerOn();

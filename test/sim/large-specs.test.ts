@@ -74,27 +74,27 @@ test.each(TOO_LARGE)("a service with 3 MiB of %s is refused", async (_, spec, me
   await expect(run(started().cluster, deployStack(stackOf("ci", [spec])))).rejects.toThrow(message);
 });
 
-test("the options of a mounted volume count towards the size of a service", async () => {
+test("the options of a mounted volume count towards the size limit of a service's specification", async () => {
   const stack = stackOf("ci", [serviceOf("ci", "big", { replicas: 1, volume: "ci_data" })]);
   const volumes = [{ ...volumeOf("ci", "ci_data"), driverOpts: values(3 * MIB, 4_096) }];
   await expect(run(started().cluster, deployStack({ ...stack, volumes }))).rejects.toThrow("the limit is 2 MiB");
 });
 
-test("an update that makes a service too large is refused", async () => {
+test("an update that makes a service's specification too large is refused", async () => {
   const { cluster } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(0)])));
   const update = updateService({ ref: "ci_big", patch: { env: values(3 * MIB, 64 * 1024) } });
   await expect(run(cluster, update)).rejects.toThrow("the limit is 2 MiB");
 });
 
-test("when a node's assignments exceed the maximum frame size, all its tasks still start without a reconnect", async () => {
+test("when a node's task assignments exceed the maximum message size, all its tasks still start without a reconnect", async () => {
   const { cluster, host } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(MIB / 2, 20)])));
   expect(running(host, "ci_big")).toHaveLength(20);
   expect(cluster.running?.coordinator.connectionStatusOf(host.id).sessionCount).toBe(1);
 });
 
-test("an agent that lost its files keeps all containers while it receives its assignments in several parts", async () => {
+test("an agent that lost its state files keeps all containers while it receives its task assignments in several parts", async () => {
   const { cluster, host } = started();
   await run(cluster, deployStack(stackOf("ci", [withEnvironment(MIB / 2, 20)])));
   const before = running(host, "ci_big");

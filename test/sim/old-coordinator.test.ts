@@ -75,7 +75,7 @@ test("when two coordinators compete, the one accepted by two of three nodes keep
   expect(deployEverywhere(cluster)).toEqual(["n2", "n3"]);
 });
 
-test("when a node rejects the coordinator, the node's status message and a single event both show the repair command", () => {
+test("when a node rejects the coordinator, the command that repairs the node appears in the node's status message and in a single event", () => {
   const { cluster, first } = split(3);
   const refusal = cluster.running?.coordinator.refusalOf(first.id);
   expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
@@ -84,7 +84,7 @@ test("when a node rejects the coordinator, the node's status message and a singl
   expect(events.map(({ message }) => message)).toEqual([`n1 ${refusal}`]);
 });
 
-test("a repaired node accepts new tasks even though the old coordinator had a higher epoch", () => {
+test("a node that was repaired after rejecting its coordinator accepts new tasks, even though its previous coordinator had a higher epoch", () => {
   const { cluster, first } = split(3, (apart) => {
     void apart.oldMachines[0]?.command(deployStack(stackOf("stale", [serviceOf("stale", "web")])));
     apart.run(10_000);
@@ -124,13 +124,13 @@ test("when two nodes each accept a different coordinator, both coordinators wait
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2"]);
 });
 
-test("a tie between two coordinators ends when the node that accepts the other coordinator is confirmed dead", () => {
+test("when two coordinators are each accepted by one node, confirming one of those nodes dead ends the tie", () => {
   const { cluster } = split(2);
   void cluster.machine.command(confirmDead({ ref: "n1", isConnected: false }));
   expect(deployEverywhere(cluster)).toEqual(["n2"]);
 });
 
-test("an old coordinator changes nothing while the node with the deciding vote is off, and exits when that node rejects it", () => {
+test("an old coordinator changes nothing while the node that would decide its majority is off, and exits when that node rejects it", () => {
   const { cluster, old } = split(3, ({ nodes }) => nodes[2]?.powerOff());
   expect(old.refused).toBeUndefined();
   expect(deployEverywhere(cluster, old)).toEqual([]);

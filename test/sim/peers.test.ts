@@ -41,13 +41,13 @@ function addressOn(host: Host): string {
 }
 
 describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
-  test("without a coordinator, healthy tasks stay in the routes of all nodes", () => {
+  test("without a coordinator, all nodes keep routing traffic to healthy tasks", () => {
     const { cluster } = clusterWithoutCoordinator(seed);
     cluster.run(120_000);
     for (const host of cluster.nodes) expect(routedAddresses(host)).toHaveLength(4);
   });
 
-  test("without a coordinator, a dead container leaves all routes within a second, and returns to them once it is ready again", () => {
+  test("without a coordinator, all nodes stop routing to a dead container within a second, and resume once it is ready again", () => {
     const { cluster, victim } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
     const container = victim.engine.running.find(({ request }) => request !== undefined);
@@ -75,7 +75,7 @@ describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
     for (const host of cluster.nodes) expect(routedAddresses(host)).toContain(address);
   });
 
-  test("without a coordinator, nodes keep routing to a node whose agent died, and stop when its container dies too", () => {
+  test("without a coordinator, nodes keep routing to a container whose agent died, and stop when the container dies too", () => {
     const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
     victim.isSupervised = false;

@@ -47,7 +47,7 @@ test("when a binary upload is killed at any step, the installed binary stays int
   }
 });
 
-test("an agent upload reports progress and speed, and is skipped without compressing when the host already has the binary", async () => {
+test("uploading the agent binary reports progress and speed, and neither compression nor upload happens when the host already has the binary", async () => {
   const notes: string[] = [];
   let atMs = 0;
   let packs = 0;
@@ -80,7 +80,7 @@ test("an agent upload reports progress and speed, and is skipped without compres
 test.each([
   ["with another content", { ...binary, sha256: "0".repeat(64) }, "the hash differs"],
   ["cut in the middle", { ...binary, gz: binary.gz.subarray(0, 20) }, "unexpected end of file"],
-])("a binary upload %s fails and changes nothing", async (_, broken, reason) => {
+])("uploading the agent binary %s fails and changes nothing on the host", async (_, broken, reason) => {
   const { host, path, names, read } = hostWithOld();
   await expect(uploadBinary(host.shell, path, broken)).rejects.toThrow(reason);
   expect([read("davit"), names()]).toEqual([OLD, ["davit"]]);

@@ -41,7 +41,7 @@ describe("SSH targets", () => {
 });
 
 describe("~/.ssh/config", () => {
-  test("the first matching value in the SSH config wins, and values in the typed target override it", () => {
+  test("the first matching value in the SSH config wins, and values in the user@host:port argument override it", () => {
     put("config", "Host web-*\n  HostName 10.0.0.1\n  User first\n  Port 2201\nHost *\n  User second\n  Port=2202\n");
     expect(resolveTarget("web-1", options())).toMatchObject({ host: "10.0.0.1", user: "first", port: 2201 });
     expect(resolveTarget("typed@web-1:22", options())).toMatchObject({ host: "10.0.0.1", user: "typed", port: 22 });
@@ -54,7 +54,7 @@ describe("~/.ssh/config", () => {
     expect(resolveTarget("bad.lan", options()).user).toBe("other");
   });
 
-  test("%h in HostName expands to the host name as typed", () => {
+  test("%h in the SSH config's HostName expands to the host name that the user typed", () => {
     put("config", "Host web\n  HostName %h.example.org\n");
     expect(resolveTarget("web", options()).host).toBe("web.example.org");
   });
@@ -72,7 +72,7 @@ describe("~/.ssh/config", () => {
     ]);
   });
 
-  test("an identity file from the command line is the only key offered", () => {
+  test("when an SSH identity file is given on the command line, no other key is offered", () => {
     put("config", "Host *\n  IdentityFile ~/.ssh/one\n");
     put("one", "one");
     put("mine", "mine");
@@ -110,7 +110,7 @@ describe("~/.ssh/config", () => {
     expect(resolveTarget("db", options()).user).toBe("other");
   });
 
-  test("Match host is supported, and an unsupported criterion is rejected with file and line", () => {
+  test("`Match host` in an SSH config is supported, and an unsupported Match criterion is rejected with file and line", () => {
     put("config", "Host short\n  HostName real.lan\nMatch host *.lan\n  User lan\n");
     expect(resolveTarget("short", options()).user).toBe("lan");
     put("config", "\nMatch exec true\n  User x\n");
@@ -139,7 +139,7 @@ describe("~/.ssh/config", () => {
     expect(() => resolveTarget("db", options())).toThrow("Match exec is not supported");
   });
 
-  test("the first of ProxyCommand and ProxyJump wins, even if its value is none", () => {
+  test("when an SSH config sets both ProxyCommand and ProxyJump, the first one wins, even if its value is none", () => {
     put("config", "Host web\n  ProxyCommand none\nHost db\n  ProxyJump none\nHost *\n  ProxyJump edge\n");
     expect(resolveTarget("web", options()).jump).toEqual([]);
     expect(resolveTarget("db", options()).jump).toEqual([]);
@@ -177,7 +177,7 @@ describe("~/.ssh/config", () => {
     ]);
   });
 
-  test("with HostKeyAlias, only the known host key of the alias is used", () => {
+  test("when an SSH config sets HostKeyAlias, the host key is looked up only under that alias", () => {
     put("config", "Host web\n  HostName 192.0.2.1\n  Port 2222\n  HostKeyAlias shop\n");
     put("known_hosts", "shop ssh-ed25519 AAAAshop\n[192.0.2.1]:2222 ssh-ed25519 AAAAold\n");
     const { knownHosts } = resolveTarget("web", options());
@@ -225,7 +225,7 @@ describe("~/.ssh/config", () => {
 describe("known hosts", () => {
   const address = { host: "web", port: 22 };
 
-  test("a host key is 'known' if it matches, 'changed' if the host has a different key, and 'unknown' if the host has none", () => {
+  test("an SSH host key is 'known' if known_hosts lists it, 'changed' if it lists a different key for the host, and 'unknown' if it lists none", () => {
     const entries = parseKnownHosts("# comment\nweb,10.0.0.1 ssh-ed25519 AAAAone comment\n");
     expect(verifyHostKey(entries, address, "AAAAone")).toEqual({ kind: "known" });
     expect(verifyHostKey(entries, { host: "10.0.0.1", port: 22 }, "AAAAone")).toEqual({ kind: "known" });

@@ -32,7 +32,7 @@ test("frames are written in order, each after the previous write has completed",
   expect(wire.written.map((text) => JSON.parse(text) as unknown)).toEqual([bye(1), bye(2)]);
 });
 
-test("a frame that is being written may exceed the queue limit, because only queued frames count", () => {
+test("a frame that is already being written may be larger than the send queue's limit, because only waiting frames count towards it", () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   const reasons: string[] = [];
@@ -42,7 +42,7 @@ test("a frame that is being written may exceed the queue limit, because only que
   expect(reasons).toEqual([]);
 });
 
-test("one oversized frame may be queued along with small ones, but a second one closes the stream", () => {
+test("a stream's send queue accepts one oversized frame along with small ones, but a second oversized frame closes the stream", () => {
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, never, () => undefined);
   const reasons: string[] = [];

@@ -65,7 +65,7 @@ test("the first SSH reconnect is immediate, the next eight wait at most one seco
   expect(nextReconnectMs(40, 0)).toBe(7_500);
 });
 
-test("jitter spreads reconnect attempts over the second half of the delay", () => {
+test("with jitter, each SSH reconnect waits between half and all of its backoff delay", () => {
   expect(nextReconnectMs(5, 0)).toBe(500);
   expect(nextReconnectMs(5, 0.5)).toBe(750);
 });

@@ -22,7 +22,7 @@ describe("network preflight checks", () => {
     },
   );
 
-  test("a host address or route that overlaps the cluster's pool is reported with its interface, unless it is davit's own", () => {
+  test("a host address or route that overlaps the cluster's address pool is reported with its interface, unless davit created it", () => {
     const addresses =
       "lo 127.0.0.1/8\neth0 192.0.2.11/24\nvpn0 10.210.77.1/24\ndavit0 10.210.1.1/24\ndavit-wg 10.210.0.1/32";
     const [finding] = checkPreflight(
@@ -34,7 +34,7 @@ describe("network preflight checks", () => {
     );
   });
 
-  test("preflight accepts a loopback route to service addresses on an existing node, but reports it as a conflict on any other host", () => {
+  test("the checks before a join accept a loopback route to service addresses on an existing node, but report it as a conflict on any other host", () => {
     const routes = "lo 10.210.224.0/19";
     const isInTheWay = (node?: string): boolean =>
       checkPreflight(factsOf({ routes, ...(node === undefined ? {} : { node }) }), context).some(
@@ -43,7 +43,7 @@ describe("network preflight checks", () => {
     expect([isInTheWay(), isInTheWay("n1")]).toEqual([true, false]);
   });
 
-  test("a listener on the mesh port is a conflict, unless it is the mesh itself or encryption is off", () => {
+  test("a process listening on the mesh's UDP port conflicts with a join, unless it is the mesh itself or encryption is off", () => {
     const listening = "udp 00000000:CA6C";
     expect(checkPreflight(factsOf({ listening }), context)[0]?.message).toContain("uses UDP port 51820");
     expect(checkPreflight(factsOf({ listening, addresses: "davit-wg 10.210.0.1/32" }), context)).toEqual([]);
@@ -52,7 +52,7 @@ describe("network preflight checks", () => {
     );
   });
 
-  test("when a process listens on a service's published port, the host cannot join and the service is named, unless the host is already a node", () => {
+  test("a host cannot join while a process there listens on a service's published port, unless it is already a node; the error names the service", () => {
     const published = new Map([
       ["tcp/8100", "shop_web"],
       ["udp/9000", "log_in"],
@@ -71,7 +71,7 @@ describe("network preflight checks", () => {
     expect(checkPreflight(member, { ...context, published }).filter(({ where }) => where === "ports")).toEqual([]);
   });
 
-  test("preflight reports a problem when a host is added by its IPv6 address, because nodes connect over IPv4", () => {
+  test("the checks before a join report a problem when a host is added by its IPv6 address, because nodes connect over IPv4", () => {
     expect(checkPreflight(factsOf(), { ...context, host: "2001:db8::11" })[0]).toMatchObject({
       where: "mesh",
       message: "2001:db8::11 is an IPv6 address, but nodes connect to each other with IPv4",
@@ -104,7 +104,7 @@ describe("network tools", () => {
       });
   });
 
-  test("preflight reports a problem when WireGuard cannot be installed, or when both the network tools and a package manager are missing", () => {
+  test("the checks before a join report a problem when WireGuard cannot be installed, or when both the network tools and a package manager are missing", () => {
     const dnf = { packager: "/usr/bin/dnf", features: `${FEATURES} no`, candidates: "moby-engine" };
     expect(checkPreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
     const none = { packager: "", docker: "/usr/bin/dockerd\nserver 26.1.0 1.45" };

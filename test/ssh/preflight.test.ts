@@ -20,7 +20,7 @@ function os(id: string, version: string, name: string): string {
 const dnfHost = { packager: "/usr/bin/dnf", candidates: "docker-cli\nmoby-engine" };
 
 describe("parsing host facts", () => {
-  test("a host's listening ports exclude those bound to loopback", () => {
+  test("the list of a joining host's listening ports omits those bound to loopback", () => {
     expect(factsOf().listeningPorts).toEqual(["tcp/22", "udp/68"]);
   });
 
@@ -108,7 +108,7 @@ describe("preflight checks", () => {
     ).toEqual([]);
   });
 
-  test("preflight rejects a host that is already a node of this or another cluster, but accepts a partially joined host", () => {
+  test("preflight checks reject a host that is already a node of this or another cluster, but accept a partially joined host", () => {
     const node = (clusterId: string, nodeId: string): string => JSON.stringify({ clusterId, nodeId, nodeName: "old" });
     expect(checkPreflight(factsOf({ node: node("d".repeat(25), "x") }), context)[0]?.message).toContain(
       "of another davit cluster",
@@ -138,7 +138,7 @@ describe("preflight checks", () => {
     expect(hasLeftovers(driven, { ...context, takesOver: true })).toBe(false);
   });
 
-  test("the leftovers of a removed node are cleaned up, and an interrupted join is continued", () => {
+  test("joining a host cleans up files left from when it was a removed node, and continues an interrupted join", () => {
     const file = (more: object): string =>
       JSON.stringify({ clusterId: CLUSTER, nodeId: "x", nodeName: "old", ...more });
     const removed = { ...context, removed: new Set(["x"]) };
@@ -158,7 +158,7 @@ describe("preflight checks", () => {
     expect(checkPreflight(factsOf({ docker: "/usr/bin/dockerd\nserver 27.1.1 1.46\nactive" }), context)).toEqual([]);
   });
 
-  test("an interrupted dpkg run and a held dpkg lock are reported but do not block the join", () => {
+  test("an interrupted dpkg run and a locked dpkg database are reported but do not prevent a host from joining", () => {
     const findings = checkPreflight(
       factsOf({ "dpkg-audit": "half configured: tini", "dpkg-lock": "812 apt-get upgrade" }),
       context,
@@ -169,7 +169,7 @@ describe("preflight checks", () => {
     ]);
   });
 
-  test("when sshd forbids forwarding, preflight reports the resulting limits but does not block the join", () => {
+  test("when sshd forbids forwarding, the preflight checks report the resulting limitations but still let the host join", () => {
     const findings = checkPreflight(factsOf({ sshd: "disableforwarding yes" }), context);
     expect(findings.map((finding) => finding.isBlocking)).toEqual([false, false]);
     expect(findings[0]?.message).toContain("only 8 logs and commands");
@@ -206,14 +206,14 @@ describe("planning the engine installation", () => {
     });
   });
 
-  test("the package lists are updated first on a host that has none", () => {
+  test("before installing packages, davit updates the package lists on a host that has none", () => {
     const plan = planEngine(factsOf({ candidates: "" }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(plan.refresh).toBe(true);
     expect(refreshArgv(plan)?.join(" ")).toBe("apt-get -q -o Acquire::Retries=3 update");
   });
 
-  test("on Fedora, Moby is installed with dnf", () => {
+  test("on Fedora, Docker is installed from the Moby packages with dnf", () => {
     const plan = planEngine(factsOf({ os: os("fedora", "41", "Fedora Linux 41"), ...dnfHost }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(installArgv(plan).join(" ")).toBe("dnf -y --setopt=install_weak_deps=False install moby-engine docker-cli");

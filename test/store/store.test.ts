@@ -58,7 +58,7 @@ describe("the SQLite store", () => {
     await store.close();
   });
 
-  test("refused requests have their own limit in the audit trail and never evict entries for changes", async () => {
+  test("refused requests have their own size limit in the audit log, so they never evict entries that record changes", async () => {
     const store = await open(newDir());
     await store.beginEpoch({ epoch: 1, nonce: "a" });
     const entry = { actor: "ann", action: "scale", subject: "web", message: "" } as const;
@@ -140,7 +140,7 @@ describe("the SQLite store", () => {
     });
   });
 
-  test("only the owner can read the database, its log and pre-migration databases, even in a world-readable directory", async () => {
+  test("only the file owner can read the database, its write-ahead log and the copies saved before migrations, even in a world-readable directory", async () => {
     const dir = newDir();
     chmodSync(dir, 0o755);
     const modes = (): string[] =>
@@ -201,7 +201,7 @@ describe("a database without its write-ahead log", () => {
       });
   });
 
-  test("a database without its write-ahead log opens when the data loss is accepted, and opens normally afterwards", async () => {
+  test("a database without its write-ahead log opens when the user accepts losing recent changes, and opens normally afterwards", async () => {
     const dataDir = await copiedAlone();
     const { store } = await openStore({ dataDir, clock: { nowMs: () => 1 }, acceptsLoss: true });
     expect((await store.load()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
@@ -210,7 +210,7 @@ describe("a database without its write-ahead log", () => {
     await (await open(dataDir)).close();
   });
 
-  test("a database opens without its write-ahead log if an older davit, which ignores the in-use mark, has since been started on it", async () => {
+  test("a database opens without its write-ahead log if it was last used by an older davit, which does not maintain the database's in-use flag", async () => {
     const snapshot = await copiedAlone();
     const other = new Database(join(snapshot, "davit.db"));
     other.exec("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (2, 'b', 1)");
@@ -220,7 +220,7 @@ describe("a database without its write-ahead log", () => {
     await store.close();
   });
 
-  test("a pre-migration database opens without a write-ahead log, even if it was saved after a crash", async () => {
+  test("a database copy saved before a migration opens without a write-ahead log, even if it was saved after a crash", async () => {
     const dir = newDir();
     const path = join(dir, "davit.db");
     const old = new Database(path);
@@ -267,7 +267,7 @@ describe("migrations", () => {
     }
   });
 
-  test("migrating an up-to-date database changes nothing and saves no pre-migration database", () => {
+  test("migrating an up-to-date database changes nothing and saves no copy of the database", () => {
     const database = new Database(":memory:");
     migrate(database, MIGRATIONS, () => undefined);
     let copies = 0;
@@ -324,7 +324,7 @@ describe("migrations", () => {
     expect(undo).toThrow("cannot convert the database to schema");
   });
 
-  test("the database copy saved before a migration replaces leftovers of a killed start, and records later epochs so that nodes accept it after a restore", async () => {
+  test("the database copy saved before a migration overwrites a partial earlier copy, and records later coordinator epochs so that nodes accept it after a restore", async () => {
     const dir = newDir();
     const path = join(dir, "davit.db");
     const store = await open(dir);

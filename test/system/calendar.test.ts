@@ -33,7 +33,7 @@ describe("the start of daylight saving time", () => {
     expect(found).toEqual(["2027-03-28T00:30Z", "2027-03-28T01:00Z", "2027-03-28T01:30Z", "2027-03-28T02:00Z"]);
   });
 
-  test("a run inside Lord Howe Island's half-hour daylight saving gap fires at the end of the gap", () => {
+  test("a run scheduled in the half hour that daylight saving skips on Lord Howe Island fires at the end of that gap", () => {
     // Lord Howe Island: 02:00 becomes 02:30
     expect(runTimes("15 2 * * *", "Australia/Lord_Howe", "2026-10-03T00:00:00Z", 2)).toEqual([
       "2026-10-03T15:30Z",
@@ -61,7 +61,7 @@ describe("the end of daylight saving time", () => {
     },
   );
 
-  test("a run inside Lord Howe Island's repeated half hour fires only once", () => {
+  test("a run scheduled in the half hour that repeats when daylight saving ends on Lord Howe Island fires only once", () => {
     // Lord Howe Island: 02:00 becomes 01:30
     const found = runTimes("15,45 1 * * *", "Australia/Lord_Howe", "2027-04-03T12:00:00Z", 3);
     expect(found).toEqual(["2027-04-03T14:15Z", "2027-04-03T14:45Z", "2027-04-04T14:45Z"]);
@@ -72,7 +72,7 @@ test.each([
   ["0 0 29 2 *", "UTC", "2028-02-29T00:00Z"],
   ["*/10 * * * * *", "UTC", "2026-11-24T00:00:10.000Z"],
   ["0 9 * * MON", "America/New_York", "2026-11-30T14:00Z"],
-])("the schedule %s in %s fires next at %s", (cron, timezone, at) => {
+])("the cron schedule %s in the time zone %s fires next at %s", (cron, timezone, at) => {
   expect(runTimes(cron, timezone, "2026-11-24T00:00:00Z", 1)).toEqual([at]);
 });
 
@@ -86,6 +86,6 @@ test.each([
   ["0 0 * * *", "Mars/Olympus", "Mars/Olympus"],
   ["", "UTC", "'' is not a schedule"],
   ["0 0 0 0 0 0 0 0", "UTC", "schedule"],
-])("the invalid schedule '%s' in %s is rejected with a clear message", (cron, timezone, words) => {
+])("the invalid cron schedule '%s' in the time zone %s is rejected with a clear message", (cron, timezone, words) => {
   expect(() => nextRunTime({ cron, timezone }, 0)).toThrow(words);
 });

@@ -1,5 +1,6 @@
 // Implements the core of the agent: its stored state, its sessions with the coordinator, and its reconcile loop. It
-// depends only on ports, so that a simulator can run all of it. main.ts adds sockets, systemd and metrics.
+// depends only on injected interfaces (ports), so that a simulator can run all of it. main.ts adds sockets, systemd and
+// metrics.
 
 import { reasonOf } from "../../src/core/model/errors.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
@@ -138,7 +139,7 @@ export class AgentCore implements SessionShared {
       log: log.with({ part: "network" }),
       input: () => this.#networkInput(),
       onChange: () => this.#onNetworkChanged(),
-      // Peers depend only on the mesh, so a node still reports task readiness if its firewall rules are rejected.
+      // Peer connections need only the mesh, so task readiness is still reported if the firewall rules fail to apply.
       onControllerApplied: ({ name }, { mesh }) => (name === "mesh" ? this.#peers?.update(mesh) : undefined),
     });
   }
@@ -202,7 +203,8 @@ export class AgentCore implements SessionShared {
 
   /**
    * Runs until `signal` aborts: connects to Docker, reconciles tasks, follows Docker's events, and reconnects when
-   * needed. Traffic to services that scale to zero is reported in "called" frames.
+   * needed. A "called" frame reports to the coordinator which scale-to-zero services have waiting requests or recent
+   * traffic.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#ports.activity?.start(
@@ -275,9 +277,12 @@ export class AgentCore implements SessionShared {
     return this.#session !== undefined;
   }
 
-  /** Starts a session for a new connection. The coordinator must authenticate first. */
+  /**
+   * Starts a session for a new connection. The coordinator must authenticate first. The stream's listeners keep the
+   * session object alive, and it calls `onSessionOpened` after the handshake.
+   */
   accept(stream: AgentStream): void {
-    // oxlint-disable-next-line no-new -- the session lives by its stream and reports itself when open
+    // oxlint-disable-next-line no-new -- the listeners of the stream keep the session alive
     new AgentSession(stream, this);
   }
 
@@ -333,8 +338,8 @@ export class AgentCore implements SessionShared {
     this.#network.wake();
     this.sendProgress();
     this.#reconciler.wake();
-    // The node's own section arrives last. Until then the task list may be incomplete, so no configs or secrets may be
-    // deleted.
+    // The assignments arrive in sections, and the `node` section is last. Until then the task list may be incomplete,
+    // so no configs or secrets may be deleted.
     if (this.assignments.node === undefined) return;
     for (const store of [this.#configs, this.#secrets])
       store

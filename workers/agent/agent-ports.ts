@@ -36,7 +36,7 @@ export type AgentPorts = {
   /** Fetches an image that is stored in the cluster into Docker. If absent, Docker pulls it like any other image. */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   readonly nodeFacts: () => Promise<Welcome["node"]>;
-  /** The components that apply the routes on this node. The mesh comes first. */
+  /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];
   /** Counts open connections in the kernel. If absent, connections are not drained. */
   readonly connections?: ConnectionCounter;

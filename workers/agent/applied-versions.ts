@@ -1,5 +1,6 @@
-// Tracks which versions of the assignments and routes this node has received and applied, and reports them. The
-// coordinator relies on this, for example to stop a task only after all nodes have removed it from their routes.
+// Tracks which versions of the task assignments and routes (network configuration) this node has received and applied,
+// and reports them. The coordinator relies on this, for example to stop a task only after all nodes have removed it
+// from their routes. A store's `position` is the version that it has received.
 
 import type { TaskId } from "../../src/core/model/ids.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/assignments.ts";
@@ -21,7 +22,7 @@ type AppliedVersionsInput = {
 
 export class AppliedVersions {
   readonly #input: AppliedVersionsInput;
-  /** The keys of the changed sections that are not applied yet. */
+  /** The keys ("task/ID") of the assignment sections that have changed but are not applied yet. */
   readonly #pendingSections: Set<string>;
   #appliedVersion: DocumentVersion | undefined;
 

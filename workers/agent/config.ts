@@ -1,5 +1,6 @@
-// Defines the agent's paths and reads the files that the join wrote: node.json and issuers.json. Tests can override the
-// paths with environment variables.
+// Defines the agent's paths and reads the files that `davit node add` wrote: node.json (the node's identity) and
+// issuers.json (the public keys that verify the coordinator's tokens). Tests can override the paths with environment
+// variables.
 
 import { readFileSync } from "node:fs";
 import { DavitError } from "../../src/core/model/errors.ts";

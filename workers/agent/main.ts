@@ -198,7 +198,10 @@ function verifierOf(publicJwk: string): Verifier {
   return createVerifier(() => [publicJwk]);
 }
 
-/** Creates the tracker of requests to services on this node. It reads them from conntrack and from the ingress. */
+/**
+ * Creates the tracker of requests to scale-to-zero services on this node. It reads the traffic from conntrack and from
+ * the ingress.
+ */
 function createServiceActivity(conntrack: Conntrack, ingress: IngressController, clock: Clock): ServiceActivity {
   const log = createLog("activator");
   return new ServiceActivity({
@@ -210,8 +213,8 @@ function createServiceActivity(conntrack: Conntrack, ingress: IngressController,
 }
 
 /**
- * Creates the controllers that apply the routes on the host, in order. The mesh comes first, because the others depend
- * on it.
+ * Creates the controllers that apply the network configuration on the host, in order. The WireGuard mesh comes first,
+ * because the others depend on it.
  */
 function createNetworkControllers(
   paths: AgentPaths,

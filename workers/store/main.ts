@@ -28,8 +28,8 @@ function handleRequest(request: StoreRequest): StoreReply {
 }
 
 /**
- * Runs one request. "downgrade" downgrades the schema, "refused" records denied requests, and "copy" takes a snapshot of
- * the database.
+ * Runs one request. "recordRefusals" writes denied API requests to the audit log. `acceptsLoss` allows opening a
+ * database whose write-ahead log is missing.
  */
 function run(request: StoreRequest): unknown {
   if (request.call === "open") {

@@ -1,6 +1,6 @@
-// Replaces the database and key in a data directory during a restore, and keeps the old ones. All files are renamed
-// within one file system. After an interruption, no coordinator starts in the directory, and a second call completes
-// the replacement.
+// Replaces the database and its encryption key (secret.key) in a data directory during a restore, and keeps the old
+// ones. All files are renamed within one file system. After an interruption, no coordinator starts in the directory,
+// and a second call completes the replacement.
 
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 // Implements all operations on the SQLite database: opening and checking it, loading records, committing changes and
 // reading history. It is synchronous and runs in its own worker thread, so the coordinator's heartbeats never wait for
-// the disk.
+// the disk. Each start of the coordinator is an epoch, and only the newest epoch may commit.
 
 import { Database, type Statement } from "bun:sqlite";
 import { existsSync } from "node:fs";
@@ -99,7 +99,8 @@ export class StoreDatabase {
       this.#statement("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)").run(next.epoch, next.nonce, atMs);
       markInUse(this.#database, next.epoch);
     })();
-    // Write the in-use mark to the main file. The mark then shows that the file is incomplete without its log.
+    // Checkpoint, so that the in-use mark reaches the main file. There it reveals a copy made without the write-ahead
+    // log.
     this.#database.exec("PRAGMA wal_checkpoint(PASSIVE)");
     addEpochToPreMigrationDatabases(this.#path, next, atMs);
   }
@@ -300,7 +301,7 @@ function openDatabase(path: string, acceptsLoss: boolean): Database {
       );
   }
   if (!hasLog && !acceptsLoss) throwIfLogIsNeeded(database, path);
-  markClosed(database); // Clear the mark, because pre-migration databases need no log.
+  markClosed(database); // Clear the in-use mark, so that pre-migration databases lack it.
   return database;
 }
 

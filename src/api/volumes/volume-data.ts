@@ -69,7 +69,10 @@ function withTransfersAsResult(command: Command<unknown>): Command<readonly Volu
   };
 }
 
-/** Returns a function that combines the current world with the state that a command sees. */
+/**
+ * Returns a function that combines the nodes' current connection states and metrics with the stored records that a
+ * command sees.
+ */
 function worldOf(backend: Backend): (state: State) => World {
   return (state) => ({ ...backend.world(), state });
 }

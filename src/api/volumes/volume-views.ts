@@ -16,8 +16,9 @@ import { iso, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
 /**
- * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes, `copy` is the volume's replica on
- * another node, and `oldOn` lists the nodes with stale data.
+ * Builds the view of a volume. `replicas` and `replica` refer to per-replica volumes (one volume for each replica of a
+ * service). `copy` is the standby copy of the data on another node, and `oldOn` lists the nodes with stale data.
+ * `replacedIn` is set if this volume holds the data that an import or restore replaced; it names the original volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, replacedIn } = volume;
@@ -74,7 +75,8 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
 }
 
 /**
- * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
+ * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted. A
+ * volume's `volumePin` record lists the nodes with its current data and with stale data (`old`).
  */
 export async function volumeSizes(
   { backend }: ApiDependencies,

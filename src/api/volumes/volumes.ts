@@ -81,8 +81,9 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
 }
 
 /**
- * Throws `conflict` if the replica's node no longer has its data. No container uses a replica, so `docker volume prune`
- * deletes it. The promotion itself reports all other obstacles.
+ * Throws `conflict` if the node of a volume replica (the standby copy) no longer has its data. This can happen because
+ * no container mounts a replica, so `docker volume prune` deletes it. The promote command checks everything else.
+ * `atMs` is the time of the replica's snapshot; `arrivedAtMs` is set while a newer snapshot is replacing it.
  */
 async function checkReplicaExists(
   { backend }: ApiDependencies,
@@ -96,7 +97,7 @@ async function checkReplicaExists(
   if (primaryNodeId !== undefined && presence.get(primaryNodeId) === "ready") return;
   const names = replica.volumeIds.flatMap((volumeId) => state.volume.get(volumeId)?.name ?? []);
   const missing = await backend.missingVolumes(replica.nodeId, names);
-  // The replicas of 0.2.0 lack the volumes that are empty.
+  // Replicas made by davit 0.2.0 omit empty volumes, so some of their volumes may be missing.
   if (missing.length === 0 || (replica.hasEmptyVolumes !== true && missing.length < names.length)) return;
   const reason = `${nodeName(state, replica.nodeId)} no longer has ${missing.join(", ")}`;
   throw new DavitError("conflict", `cannot promote the copy of ${name}: ${reason}`, {

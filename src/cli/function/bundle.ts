@@ -1,5 +1,5 @@
-// Bundles a function's source file and all its imports, using the bundler built into the davit binary. Bundling never
-// runs the function's code on this machine.
+// Bundles the source file of a davit function (a TypeScript file that runs as a service) and all its imports, using the
+// bundler built into the davit binary. Bundling never runs the function's code on this machine.
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";

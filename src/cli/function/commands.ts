@@ -1,5 +1,5 @@
-// Defines the `davit function` commands: deploy, dev, ls, logs and rm. Functions are services, so `davit service` and
-// `davit rollout` cover everything else.
+// Defines the `davit function` commands: deploy, dev, ls, logs and rm. A function is a TypeScript file that runs as a
+// service, so `davit service` and `davit rollout` cover everything else.
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
@@ -116,6 +116,7 @@ function parsePort(text: string): number {
   throw new DavitError("invalid_input", `'${text}' is not a port from 0 to 65535`);
 }
 
+/** davit function ls. `asleep` means that the function is scaled down because it is idle. */
 const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
   docs: { brief: "list the functions" },
   parameters: { flags: { json: JSON_FLAG } },

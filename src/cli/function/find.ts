@@ -1,4 +1,5 @@
-// Finds the services that are functions, each with its scheduled job and its URLs.
+// Finds the services that are functions (TypeScript files that davit runs as services), each with its scheduled job and
+// its URLs.
 
 import type { DavitClient } from "../../client/types.ts";
 import type { ServiceView } from "../../contract/services.ts";
@@ -38,8 +39,8 @@ export async function listFunctions(client: DavitClient): Promise<readonly Funct
 }
 
 /**
- * Throws if the stack has functions and the coordinator is too old for them. It would treat a function as an image, and
- * the nodes would try to pull it from a registry.
+ * Throws if the stack has functions and the coordinator is too old for them. An old coordinator would treat a function
+ * as an image, and the nodes would try to pull it from a registry.
  */
 export async function requireFunctionSupport(client: DavitClient, { name, services }: StackSpec): Promise<void> {
   if (!services.some(({ template }) => isFunction(template.container))) return;

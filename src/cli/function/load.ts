@@ -1,4 +1,5 @@
-// Builds the stack of one function from its source file and flags, or throws one error that lists all problems.
+// Builds the stack of one function (a TypeScript file that runs as a service) from its source file and flags, or throws
+// one error that lists all problems.
 
 import { relative } from "node:path";
 import type { LoadResult } from "../../compose/load.ts";
@@ -35,8 +36,8 @@ export async function loadFunction(
   const { stack, merged, problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
-  // Drop the entries, so that the coordinator's errors do not point to lines of the generated Compose file, which the
-  // user has never seen.
+  // Empty the parsed Compose tree (`merged`), so that the coordinator's errors do not point to lines of the generated
+  // Compose file, which the user has never seen.
   if (stack !== undefined && merged !== undefined) return { stack, merged: { ...merged, entries: new Map() } };
   throw new DavitError(
     "invalid_input",

@@ -8,8 +8,8 @@ import type { CliContext } from "../context.ts";
 type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
 /**
- * Returns the volumes in use whose data is only on this node, each with the services that use it there. Sleeping
- * services and scheduled jobs count, although they have no task now.
+ * Returns the volumes in use whose data is only on this node, each with the services that use it there. This includes
+ * idle services that are scaled to zero (`asleep`) and scheduled jobs, although they have no task now.
  */
 export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
   const client = await context.client();

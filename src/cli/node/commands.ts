@@ -127,6 +127,10 @@ function describeVersionMismatch(
   return `agent ${agentLabel}, coordinator ${coordinatorLabel}: run davit upgrade`;
 }
 
+/**
+ * Formats the STATE column. `presence` is the node's connection state, and `unseenSince` is when a lost node was last
+ * seen.
+ */
 function stateOf(node: NodeView, nowMs: number): string {
   if (node.engineTrouble !== undefined) return "engine down";
   return node.presence + (node.unseenSince === undefined ? "" : ` (${formatAge(node.unseenSince, nowMs)})`);
@@ -287,7 +291,7 @@ async function parseAddress(text: string): Promise<{ host: string; port: number 
 
 /**
  * davit node confirm-dead: the user confirms that the host is off. Its tasks are replaced immediately, and it no longer
- * counts as a silent node.
+ * counts as an unresponsive node that may return.
  */
 const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "confirm that an unreachable node is off, so that its tasks start on other nodes now" },

@@ -151,7 +151,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
   );
 }
 
-/** Throws `conflict` if somebody has ended the drain. */
+/** Throws `conflict` if another command has cancelled the drain. */
 async function requireDraining(context: CliContext, { id, name }: NodeView): Promise<void> {
   const client = await context.client();
   const { availability } = await client("GET /v1/nodes/{ref}", { ref: id });
@@ -194,7 +194,10 @@ function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[])
   return `${name}: ${remainingTasks.length} ${remainingTasks.length === 1 ? "task" : "tasks"} left: ${names.join(", ")}${ellipsis}`;
 }
 
-/** Ended tasks stay in the node's task list as history, and completed tasks never move. Neither block the drain. */
+/**
+ * Whether the task still blocks the drain. Ended tasks do not: they stay in the node's task list only as history.
+ * Completed tasks do not either, because they never move.
+ */
 function isActiveTask(task: TaskView): boolean {
   if (task.state === "complete") return false;
   return task.desired === "running" || ["accepted", "preparing", "ready", "starting", "running"].includes(task.state);

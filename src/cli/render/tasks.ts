@@ -34,8 +34,8 @@ function formatPort({ hostIp, published, target, protocol }: TaskView["hostPorts
 }
 
 /**
- * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "running?" while its node is
- * disconnected.
+ * Formats a task's state, such as "running (healthy)", "failed, attempt 3", or "running?" while its node is lost
+ * (`unseenSince` is set).
  */
 export function formatTaskState(task: TaskView): string {
   const health =

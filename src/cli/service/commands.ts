@@ -57,7 +57,7 @@ const serviceLs = buildCommand<LsFlags, [], CliContext>({
   },
 });
 
-/** Renders the table of services. `asleep` means that the service is scaled to zero. */
+/** Renders the table of services. `asleep` means that the service is scaled down because it is idle. */
 export function renderServices(services: readonly ServiceView[]): string {
   const rows = services.map((service) => [
     shortId(service.id),

@@ -99,8 +99,8 @@ export async function deployStack(
 }
 
 /**
- * Handles a stack without active services, where "nothing to change" would look like a success. Throws if no service is
- * deployed; otherwise warns that the deployed services are removed.
+ * Handles a stack in which no service is enabled by the selected Compose profiles. The usual "nothing to change" would
+ * look like a success. Throws if no service is deployed; otherwise warns that the deployed services are removed.
  */
 async function reportNoActiveServices(
   context: CliContext,

@@ -44,8 +44,8 @@ async function readSecretValue(context: CliContext, source: SecretSource): Promi
 }
 
 /**
- * Returns the command that decrypts a file. age has no default key location, so the SOPS key file is used. Without
- * keys, age prompts for a passphrase.
+ * Returns the command that decrypts a file with SOPS or age. The age tool has no default key location, so the SOPS key
+ * file is used. If that file does not exist, age prompts for a passphrase.
  */
 function decryptCommand({ env }: CliContext, { by: tool, file }: Extract<SecretSource["from"], { kind: "encrypted" }>) {
   if (tool === "sops") return ["sops", "--decrypt", file];

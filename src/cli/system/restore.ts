@@ -94,7 +94,7 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
   const request = { dataDir, force: flags.force, ...(backup === undefined ? {} : { backup }) };
   if (service === undefined) {
-    // Without a terminal, such as in a container, `davit up` continues unconfirmed. This is safe because it does not
+    // Without a terminal, such as in a container, `davit up` restores without asking. This is safe because it does not
     // replace newer data.
     const skipConfirmation = flags.yes || (flags.isForUp && !this.canPrompt);
     const isRestored = await restoreData(this, request, skipConfirmation).catch(
@@ -143,8 +143,8 @@ async function restoreData(
 }
 
 /**
- * Returns an error handler that treats the given codes as success. An earlier run may have been interrupted just before
- * it started the service.
+ * Returns an error handler that treats the given codes as success. An earlier restore may have been interrupted after
+ * it wrote the data, but before it started the service.
  */
 function ignoreErrors(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
   return (error) => {
@@ -265,4 +265,5 @@ function printStartCommand(context: CliContext, dataDir: string, backup: Unpacke
   printResult(context, `start the coordinator: davit up${dataDirFlag}${options === "" ? "" : ` ${options}`}`);
 }
 
+/** Pretends that every address and file exists, so that no option of the backup is skipped. */
 const PERMISSIVE_MACHINE = { hasAddress: () => true, hasFile: () => true };

@@ -38,8 +38,8 @@ const COORDINATOR_TIMEOUT_MS = 15_000;
 /** How long to wait for nodes to reconnect after a restart of the coordinator. They normally connect within seconds. */
 const NODE_RECONNECT_TIMEOUT_MS = 60_000;
 /**
- * How long to wait for silent nodes to become ready or lost. If it takes longer, several nodes are probably
- * disconnected at once.
+ * How long to wait for "silent" (unresponsive) nodes to become ready or to be declared lost. If it takes longer,
+ * several nodes are probably disconnected at once.
  */
 const SILENT_NODE_TIMEOUT_MS = 15_000;
 const RESUME_HINT = "then run the same command again to continue. davit upgrade --back returns to the previous version";
@@ -131,7 +131,7 @@ async function upgradeCluster(
   await uploadOtherArchitectures(host, facts, targets, coordinatorArch);
   await upgradeCoordinator(context, host, facts, step, target);
   if (step !== "none") await waitForReconnect(context, nodes);
-  // Plan again, because the previous coordinator could not report on some agents.
+  // Plan again, because the previous coordinator may have had no information about some agents.
   await upgradeNodes(context, upgrader, planNodes(await waitForSettledNodes(context)), false);
 }
 

@@ -166,7 +166,7 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "AGE"], tableRows));
 }
 
-/** Prints the event that names the snapshot which a restore has used. */
+/** Prints which snapshot a restore has used, by reading the volume's last restore event. */
 async function printRestoredSnapshot(context: CliContext, volumeId: string): Promise<void> {
   const client = await context.client();
   let message: string | undefined;

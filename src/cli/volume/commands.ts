@@ -165,7 +165,10 @@ type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly 
 
 type PruneSelection = Readonly<Record<"unused" | "withStaleData" | "kept", readonly VolumeView[]>>;
 
-/** `kept` are the volumes whose old copies and replaced data stay, because their current data is out of reach. */
+/**
+ * Selects the data to prune. `kept` are the volumes whose stale data (`oldOn`) and replaced data must not be deleted,
+ * because their current data is on unreachable nodes.
+ */
 function selectForPrune(volumes: readonly VolumeView[], all: boolean, downNodes: readonly string[]): PruneSelection {
   const candidates = volumes.filter(
     ({ services = [], external, replaced }) => (all || replaced !== undefined) && services.length === 0 && !external,
@@ -275,7 +278,10 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
   },
 });
 
-/** Only a warning, because the node may have data that a user has put there. */
+/**
+ * Warns if davit has no record of the volume's data on the target node. This is not an error, because a user may have
+ * copied the data there.
+ */
 function warnIfNoKnownData(
   context: CliContext,
   { name, nodes, oldOn = [], copy }: VolumeView,
@@ -295,7 +301,10 @@ function warnIfNoKnownData(
   );
 }
 
-/** Returns one line for each node that still has data waiting for deletion. */
+/**
+ * Returns one line for each node that still has data waiting for deletion. `isKept` means that the volume still exists
+ * and only its stale data is deleted.
+ */
 function renderDeletions(deletions: readonly VolumeDeletionView[]): readonly string[] {
   return deletions.flatMap(({ volume, isKept, nodes }) =>
     nodes.map(({ node, message }) => {

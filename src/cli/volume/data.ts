@@ -152,13 +152,16 @@ export const volumeMove = buildCommand<TransferWaitFlags, [string, string?], Cli
   },
 });
 
-/** The retries up to this many failures take 15 s, so a short network fault does not end the command. */
+/**
+ * The command fails after this many failures with the same reason. These retries take 15 s, so a short network fault
+ * does not end the command.
+ */
 const MAX_EQUAL_FAILURES = 5;
 
 /**
  * Waits for a volume transfer and prints its progress, then waits for the volume's services. Returns false with
  * --detach or after Ctrl-C, which stops only the waiting. Throws if the timeout expires or the transfer keeps failing;
- * the transfer continues then, too.
+ * the transfer still continues in the background. `asleep` marks an idle service that is scaled down.
  */
 export async function waitForTransfer(
   context: CliContext,
@@ -200,8 +203,8 @@ export async function waitForTransfer(
 type TransferView = NonNullable<VolumeView["transfer"]>;
 
 /**
- * Returns a function that counts the failed tries by reason, and tells whether the last reason has reached the limit.
- * Tries before its first call do not count, because the user may have removed their cause.
+ * Returns a function that counts failed attempts by reason, and returns true once the latest reason has reached the
+ * limit. Attempts before its first call do not count, because the user may have fixed their cause.
  */
 function createFailureCounter(): (transfer: TransferView) => boolean {
   const countByReason = new Map<string, number>();
@@ -229,6 +232,10 @@ function unfinishedTransferError(
   return new DavitError("timeout", `${subject} has not finished after ${formatDuration(timeoutMs)}${reason}`, { hint });
 }
 
+/**
+ * Returns the progress line of a transfer. `isHeld` means that the volume is locked, and its services are stopped,
+ * until the data is in place.
+ */
 function describeTransfer({ name, services = [], transfer }: VolumeView, sleeping: readonly string[]): string {
   const serviceList = services.filter((service) => !sleeping.includes(service)).join(", ");
   const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;

@@ -6,6 +6,10 @@ const davit = keyRow("davit");
 const DEPLOY = "services.*.deploy";
 const UPDATE_POLICY_KEYS = "parallelism delay order failure_action monitor max_failure_ratio";
 
+/**
+ * One row per key: the support level, a note for users, and the rule for merging several files. The level "davit" means
+ * that davit implements the key; "engine" means that it is passed to Docker.
+ */
 export const DEPLOY_KEYS: KeyTable = {
   [`${DEPLOY}.endpoint_mode`]: keyRow(
     "davit",

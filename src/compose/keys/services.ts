@@ -47,6 +47,10 @@ const staticAddress = keyRow(
 );
 const SERVICE = "services.*";
 
+/**
+ * The keys directly under a service. The support level "davit" means that davit implements the key; "engine" means that
+ * it is passed to Docker; "ignored" gives a warning; "refused" and "not yet" reject the file.
+ */
 const DIRECT_KEYS = {
   annotations: keyRow("engine", "Docker 24 or newer on the nodes", { merge: "named", runtime: ["annotations", mapOf] }),
   attach: keyRow("ignored", "davit runs services in the background: use davit service logs -f"),

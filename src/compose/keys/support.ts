@@ -27,8 +27,8 @@ export type Rows<Row> = Readonly<Record<string, Row>>;
 const MAX_LEVELS = 4;
 
 /**
- * An index over the key table. The readers receive it from load.ts and do not import it. That allows the rows to refer
- * to reader functions without an import cycle.
+ * An index over the key table. The functions that read Compose values receive it as an argument from load.ts and do not
+ * import it. That allows the rows to refer to these functions without an import cycle.
  */
 export class KnownKeys<Row extends KeySupport = KeySupport> {
   readonly #rows: Rows<Row>;

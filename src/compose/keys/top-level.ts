@@ -8,6 +8,10 @@ const davit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });
 const legacyExternal = keyRow("davit", "the older form of external with name");
 
+/**
+ * One row per key: the support level, a note for users, and the rule for merging several files. The level "davit" means
+ * that davit implements the key; "ignored" gives a warning; "refused" and "not yet" reject the file.
+ */
 export const TOP_LEVEL_KEYS: KeyTable = {
   version: keyRow("davit", "files of any version are read by the current specification"),
   name: keyRow("davit", "the stack's name, unless --name is given"),

@@ -47,7 +47,7 @@ export function sortedTexts(reader: Reader, node: ComposeNode, path: string): re
   return [...new Set(reader.texts(node, path))].sort();
 }
 
-/** Sorts but keeps duplicates, because spec hashes depend on them. */
+/** Sorts but keeps duplicates, because removing them would change the hash of existing specs. */
 export function sortedWithDuplicates(reader: Reader, node: ComposeNode, path: string): readonly string[] {
   return reader.texts(node, path).toSorted();
 }

@@ -136,8 +136,8 @@ export class LocalMounts {
   }
 
   /**
-   * Returns the entries to send to the nodes. If the folder is too large or unreadable, reports a problem and returns
-   * undefined.
+   * Returns the entries to send to the nodes ("small" means that the folder is within the size limits). If the folder
+   * is too large or unreadable, reports a problem and returns undefined.
    */
   #entriesOf(
     mount: LocalFolder,

@@ -36,6 +36,9 @@ export class Reader {
     this.#knownKeys = known;
   }
 
+  /**
+   * Records a problem. Returns undefined, so that a caller can write `return reader.problem(…)` for an invalid value.
+   */
   problem(at: SourceLocation, path: string, message: string): undefined {
     this.problems.push({ at, path, message });
     return undefined;
@@ -138,6 +141,7 @@ export class Reader {
     );
   }
 
+  /** Reads a list of strings. A single string counts as a list of one. */
   texts(node: ComposeNode | undefined, path: string): readonly string[] {
     const items = node?.kind === "scalar" && node.value !== null ? [node] : this.list(node, path);
     return items.flatMap((item, index) => this.text(item, `${path}[${index}]`) ?? []);

@@ -1,5 +1,5 @@
-// Reads the options that are passed to the container engine. Each maps to one key and is read through its row in the
-// key table. Only device requests come from two keys. Pure.
+// Reads the options that are passed to the container engine. Each option comes from one Compose key, whose row in the
+// key table (keys/services.ts) says how to read it. Only device requests come from two Compose keys. Pure.
 
 import type { RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow } from "../keys/row.ts";
@@ -8,7 +8,7 @@ import { readDeviceRequests } from "./device-requests.ts";
 import { readFields } from "./fields.ts";
 import type { Reader } from "./reader.ts";
 
-/** `rows` holds the key table rows of the service keys. */
+/** Reads the engine options of one service. `rows` are the table rows for the keys of a service. */
 export function readRuntime(
   reader: Reader,
   rows: ReadonlyMap<string, KeyRow>,

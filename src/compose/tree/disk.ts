@@ -15,8 +15,9 @@ export type FileContent =
 
 export type FolderContents =
   /**
-   * `entries` includes the folder itself, unless it is empty. `leftOut` lists skipped paths, such as .git and sockets.
-   * `from` is the link target if the folder is a symbolic link.
+   * The folder is within the size limits and was read. `entries` includes the folder itself, unless it is empty.
+   * `leftOut` lists skipped paths, such as .git and sockets. `from` is the link target if the folder is a symbolic
+   * link.
    */
   | {
       readonly kind: "small";
@@ -24,7 +25,7 @@ export type FolderContents =
       readonly leftOut: readonly string[];
       readonly from?: string;
     }
-  /** `reason` names the exceeded limit: "more than 200 files". */
+  /** The folder is too large. `reason` names the exceeded limit: "more than 200 files". */
   | { readonly kind: "large"; readonly reason: string }
   /** `path` is the unreadable entry. It is empty if the folder itself is unreadable. */
   | { readonly kind: "failed"; readonly path: string; readonly reason: string };

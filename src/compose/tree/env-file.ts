@@ -12,8 +12,8 @@ export type EnvFile = {
 };
 
 /**
- * Matches a name and its separator. A name without a separator inherits its value. Slashes are allowed because label
- * names use them.
+ * Matches a name and its separator. A name without a separator takes its value from the variables that are already set.
+ * Slashes are allowed because label names use them.
  */
 const NAME = /(?:export[^\S\n]+)?([\p{L}\p{N}_.\-[\]][\p{L}\p{N}_.\-[\]/]*)[^\S\n]*(?:[=:][^\S\n]*|(?=\n|$)())/uy;
 /**

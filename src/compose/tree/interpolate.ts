@@ -111,8 +111,8 @@ function valueOf(environment: Environment, name: string): string | undefined {
 }
 
 /**
- * Records likely causes of problems: the names of unset variables by location, the interpolation errors, and Unicode
- * spaces.
+ * Records likely causes of problems, to explain them later: the names of unset variables by location, the interpolation
+ * errors, and Unicode spaces that YAML does not treat as whitespace.
  */
 export type VariableTrail = {
   readonly unsetVariables: Map<string, readonly string[]>;

@@ -1,6 +1,6 @@
 // Merges Compose files (chapter 13 of the specification), and merges a service with the base service that it extends
-// (chapter 5). Mappings are merged, lists are appended, commands are replaced, and some lists are merged by key. The
-// key table assigns a rule to each key. Pure.
+// (chapter 5). Mappings are merged, lists are appended, commands are replaced, and in some lists an item overrides a
+// matching earlier item. The key table, which describes all Compose keys, assigns each of them a merge rule. Pure.
 
 import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, canonicalForm, textNode } from "./node.ts";
 import { parsePortText } from "./port-text.ts";
@@ -12,7 +12,7 @@ type Rule =
   | { readonly kind: "named"; readonly separator: RegExp }
   /** A string or a list of strings. Duplicates are removed. */
   | { readonly kind: "texts" }
-  /** A list in which an item overrides an earlier item with the same key. */
+  /** A list in which an item overrides an earlier item with the same identity (`keyOf`), such as a mount's target. */
   | { readonly kind: "keyed"; readonly keyOf: (item: ComposeNode) => string | undefined }
   /** A list from which structurally equal items are removed. */
   | { readonly kind: "unique" }

@@ -37,7 +37,10 @@ export type Problem = {
   readonly at: SourceLocation;
   readonly path: string;
   readonly message: string;
-  /** If set, the problem applies only while the stack has no volume for this folder. */
+  /**
+   * The path of a local folder. If set, the problem applies only while the stack has no volume that replaces this
+   * folder.
+   */
   readonly folder?: string;
 };
 

@@ -19,7 +19,7 @@ export type ParsedFile = {
   readonly problems: readonly Problem[];
   /** The number of values in the tree. An aliased value counts once per use. */
   readonly nodeCount: number;
-  /** Messages about Unicode spaces, by line. */
+  /** Messages about Unicode spaces that YAML does not treat as whitespace, by line number. */
   readonly unicodeSpaces: ReadonlyMap<number, string>;
 };
 

@@ -1,5 +1,5 @@
-// Applies default Compose keys to a function (a service with `x-davit.function`), and rejects the keys that a function
-// cannot have. Pure.
+// Applies default Compose keys to a function, and rejects the keys that a function cannot have. A function is a service
+// with `x-davit.function`, which runs a source file instead of an image. Pure.
 
 import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { Reader } from "../spec/reader.ts";
@@ -44,7 +44,7 @@ export function withFunctionDefaults(reader: Reader, key: string, map: MapNode):
   }
   const mode = nodeAt(map, "deploy.mode");
   if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return COMMON_DEFAULTS.reduce(withDefault, map);
-  // These keys apply to the function's separate job, not to the service.
+  // Remove the keys that belong to the separate job for the function's scheduled runs.
   const serviceExtension = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
   return [...COMMON_DEFAULTS, ...SERVER_DEFAULTS].reduce(withDefault, withEntry(map, "x-davit", serviceExtension));
 }

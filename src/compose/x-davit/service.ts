@@ -1,6 +1,6 @@
-// Defines the key table rows for `x-davit` in a service, and reads the simple keys. `health`, `ingress`, `job`,
-// `policy` and `update` have their own files. Absent keys and default values are omitted from the spec, so that they do
-// not change its hash.
+// Lists the `x-davit` keys of a service with their documentation, and reads the simple ones. `health`, `ingress`,
+// `job`, `policy` and `update` have their own files. Absent keys and default values are omitted from the spec, so that
+// they do not change its hash.
 
 import { MIN_IDLE_MS } from "../../core/model/scale.ts";
 import {
@@ -217,8 +217,8 @@ const SCALE_PATTERN = "services.*.x-davit.scale";
 const DEFAULT_IDLE_MS = 300_000;
 
 /**
- * Reads `{min: 0, idle: 5m}`. Returns undefined if the key is absent. `ports` holds the TCP ports that clients connect
- * to.
+ * Reads the scale-to-zero settings, such as `{min: 0, idle: 5m}`. Returns undefined if the key is absent. `ports` holds
+ * the TCP ports that clients connect to.
  */
 export function readScale(
   reader: Reader,
@@ -246,8 +246,9 @@ export function readScale(
 }
 
 /**
- * Reads `on_lease_lost`, which says what happens to a task on a lost node. `lease` is only validated: it has no meaning
- * with `keep`, and `stop` needs fencing, which is not implemented yet.
+ * Reads `on_lease_lost`: whether a node that is cut off from the coordinator keeps a task running (`keep`) or stops it
+ * (`stop`). `stop` is rejected, because it needs a watchdog on the node that is not implemented yet. `lease` is only
+ * validated, because it has no meaning with `keep`.
  */
 export function readOnLeaseLost(
   reader: Reader,

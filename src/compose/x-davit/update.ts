@@ -45,7 +45,10 @@ export const UPDATE_KEYS: KeyTable = {
   [`${PATTERN}.rollback.progress_deadline`]: keyRow("davit", "as for updates"),
 };
 export const UPDATE_STRATEGIES = ["rolling", "canary", "blue-green"] as const;
-/** The value of `hold` for manual promotion. */
+/**
+ * `hold` is how long the new tasks must be healthy before an update continues. With this value, the update waits until
+ * a user promotes it.
+ */
 const UNTIL_PROMOTED = "until-promoted";
 const DEFAULT_CANARIES = { tasks: 1 } as const;
 const DEFAULT_WEIGHT = 100;

@@ -36,8 +36,8 @@ const RETRY_MS = 30_000;
 const MAX_SLEEP_MS = 3_600_000;
 
 /**
- * Delay before asking again if the ACME server gave no renewal advice. `MIN_ADVICE_INTERVAL_MS` is the shortest
- * interval in any case.
+ * Renewal advice is the time window in which the ACME server suggests renewing a certificate. This is the delay before
+ * the next request if the server gave none. Requests are always at least `MIN_ADVICE_INTERVAL_MS` apart.
  */
 const ADVICE_RETRY_MS = 6 * 3_600_000;
 const MIN_ADVICE_INTERVAL_MS = 600_000;
@@ -54,6 +54,7 @@ export type CertificateControllerInput = {
   readonly issuer: CertificateIssuer;
   readonly factory: CertificateFactory;
   readonly dnsHook?: DnsHook | undefined;
+  /** Encrypts a value for storage. `unseal` decrypts it. */
   readonly seal: (text: string) => string;
   readonly unseal: (sealed: string) => string;
   /** Maps a name to a stable number from 0 to 1. */
@@ -237,7 +238,7 @@ export class CertificateController extends Controller {
   }
 }
 
-/** True if the change may make a certificate due. The class "asked" means that a user requested a certificate. */
+/** True if the change may require a certificate to be issued, renewed or deleted. */
 function affectsCertificates(change: Change): boolean {
   if (change.kind === "certificate")
     return change.op === "delete" || classifyCertificate(change.record) === "renewalRequested";

@@ -19,7 +19,7 @@ export type ControllerContext = {
   readonly queue: Pick<CommitQueue, "state" | "revision" | "commit" | "onCommit">;
   readonly clock: Clock;
   readonly log: Log;
-  /** Combines a state with runtime data that is not stored, such as node presence. */
+  /** Combines a state with runtime data that is not stored, such as node presence (whether each node is reachable). */
   readonly worldOf: (state: State) => World;
   /** Calls the listener after each commit and each change of node presence. Returns a function that unsubscribes. */
   readonly onChange: (listener: () => void) => () => void;

@@ -29,7 +29,9 @@ export class ControllerRunner {
     }
   }
 
-  /** Stops all controllers. The nodes receive `reason`, so that they do not treat the coordinator as lost. */
+  /**
+   * Stops all controllers. `reason` is sent to the nodes, so that they can tell a deliberate shutdown from a failure.
+   */
   stop(reason: string): void {
     for (const controller of this.#controllers.toReversed()) controller.stop(reason);
   }

@@ -49,8 +49,8 @@ export class WorkQueue {
   }
 
   /**
-   * Starts the job, unless a job with this key is running or in backoff. Successive jobs for one key pass a `step`
-   * name, and each step has its own failure count.
+   * Starts the job, unless a job with this key is running or in backoff. If the work for one key has several steps,
+   * pass the name of the `step`: each step has its own failure count.
    */
   run(key: string, job: Job, step = ""): void {
     const entry: Entry = this.#entries.get(key) ?? { state: "idle", failures: new Map() };

@@ -1,5 +1,5 @@
-// Builds a node's assignments as hashed sections from the committed state. Task sections are cached per record: records
-// are immutable, so an unchanged record yields an unchanged section.
+// Builds a node's assignments (the tasks that it must run) from the committed state, as sections with a hash each. Task
+// sections are cached per record: records are immutable, so an unchanged record yields an unchanged section.
 
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
@@ -75,6 +75,7 @@ export class AssignmentDocuments {
   }
 }
 
+/** Returns the volume's pin: the record of which nodes hold its data. */
 function pinOf(state: State, volumeName: string): VolumePin | undefined {
   for (const volume of state.volume.values()) if (volume.name === volumeName) return state.volumePin.get(volume.id);
   return undefined;

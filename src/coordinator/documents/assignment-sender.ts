@@ -1,6 +1,7 @@
-// Sends a node's assignments over one session, as deltas against the agent's version. Small changes are sent
-// immediately. A large change is sent in parts, and each part waits until the agent has stored the previous part.
-// Assignments travel in frames of type "work".
+// Sends a node's assignments (the tasks that it must run) over one session, as deltas against the agent's version.
+// Small changes are sent immediately. A large change is split into parts, and the next part is sent only after the
+// agent has stored the previous one. The frames have the type "work". In the agent's welcome frame, `held` is the
+// version that it has stored, and `heldHashes` are the hashes of its sections.
 
 import type { TaskId } from "../../core/model/ids.ts";
 import type { TaskStatus } from "../../core/model/records.ts";
@@ -93,9 +94,9 @@ export class AssignmentSender {
   }
 
   /**
-   * Records the version that the agent has stored. All parts share one version, so the agent may be confirming an
-   * earlier part. `sendChanges` therefore also checks whether the stream is full. In that case, sending resumes when
-   * the agent confirms the buffered frame.
+   * Records the version that the agent has stored, and continues sending. All parts of a change share one version, so
+   * this may confirm only an earlier part. `sendChanges` therefore also checks whether the stream's buffer is full. If
+   * it is, sending resumes with the next confirmation.
    */
   confirm(received: DocumentVersion): void {
     this.#receivedVersion = received;

@@ -1,5 +1,5 @@
-// Rotates the signing key every month, without a restart. An old key is kept while its tokens may still be in use. Pure
-// functions decide what to do, and the controller calls them periodically.
+// Rotates the key that signs tokens (the issuer key) every month, without a restart. An old key is kept while its
+// tokens may still be in use. Pure functions decide what to do, and the controller calls them periodically.
 
 import type { IssuerKey, UserToken } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";

@@ -1,5 +1,5 @@
-// Loads the recovery key, or creates it if the cluster has none yet. The key is stored encrypted with the rest of the
-// state.
+// Loads the recovery key, which encrypts the coordinator's backups on the nodes, or creates it if the cluster has none
+// yet. It is stored in the database, encrypted ("sealed") with `secretKey`.
 
 import { newRecoveryKey } from "../../auth/recovery-key.ts";
 import { seal, unseal } from "../../auth/seal.ts";

@@ -1,5 +1,5 @@
-// Handles the start of a coordinator: appends its epoch to the chain, and at the first start creates the cluster
-// record, the signing key and the SSH key.
+// Handles the start of a coordinator. Each start gets a new number (epoch), which is appended to the list of all starts
+// (the epoch chain). The first start also creates the cluster record, the signing key and the SSH key.
 
 import { createIssuerKey } from "../../auth/keys.ts";
 import { seal } from "../../auth/seal.ts";

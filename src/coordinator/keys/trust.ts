@@ -20,7 +20,8 @@ export type TrustInput = {
   readonly epoch: Epoch;
   readonly clock: Clock;
   /**
-   * Returns a signer for the newest of the given keys. If none of them still exists, it uses the cluster's newest key.
+   * Returns a signer for the newest of the keys with these IDs. If none of them still exists, it uses the cluster's
+   * newest key.
    */
   readonly signerFor: (keyIds: readonly string[] | undefined) => Signer;
   /** Returns a verifier for one public key (JWK text). */

@@ -20,8 +20,8 @@ export type AgentBinaries = (architecture: Architecture, usePreviousVersion?: bo
 
 const OWN_ARCHITECTURE: Architecture = process.arch === "arm64" ? "arm64" : "x64";
 /**
- * How long an unused memory mapping is kept. It counts towards this process's memory, so the time only covers the gap
- * between consecutive joins.
+ * How long an unused memory mapping is kept. The mapping counts towards this process's memory, so it is kept only long
+ * enough for consecutive joins to share it.
  */
 const MAPPING_TTL_MS = 60_000;
 

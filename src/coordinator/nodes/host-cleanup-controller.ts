@@ -164,6 +164,7 @@ function retryDelayMs({ removedAtMs }: RemovedNode, nowMs: number): number {
   return Math.min(MAX_RETRY_DELAY_MS, Math.max(MIN_RETRY_DELAY_MS, (nowMs - removedAtMs) * RETRY_DELAY_FRACTION));
 }
 
+/** True if the host still needs cleaning. `givenUp` is set to the last error once davit has stopped retrying. */
 function isPending({ cleanup }: RemovedNode): boolean {
   return cleanup !== undefined && cleanup.givenUp === undefined;
 }

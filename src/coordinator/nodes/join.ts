@@ -274,7 +274,10 @@ export class NodeJoiner {
 
 const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] };
 
-/** Describes the volume data that a rejoining host still has or has lost. Empty if no volume was waiting for it. */
+/**
+ * Describes which volume data a rejoining host still has, and which it has lost. Empty if no volume needs data from
+ * this host.
+ */
 function describeRecoveredData({ found, missing }: RecoveredData): string {
   const missingMessages = missing.map(
     (name) => `it no longer has volume ${name} ('davit volume forget ${name}' starts empty)`,

@@ -13,8 +13,8 @@ import { STATE_DIR } from "../../ssh/paths.ts";
 import type { SshConnections } from "../host-operations.ts";
 
 /**
- * "work.json" holds the node's assignments. In the result, `isDriven` means that a coordinator is connected, and
- * `copies` lists the state backups.
+ * The file "work.json" holds the node's assignments (the tasks that it must run). In the result, `isDriven` means that
+ * a coordinator is connected, and `copies` lists the coordinator's state backups on the node.
  */
 export async function readLegacyAgentState(
   { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,

@@ -1,4 +1,5 @@
-// Builds the preview of a restore that the user confirms. Pure.
+// Builds the preview that the user confirms before the coordinator is restored from a backup. An `Adoption` holds the
+// changes that make the restored state match the tasks that run on the nodes. Pure.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { type StateBackupVersion, parseStateBackupName } from "../../core/model/state-backup.ts";

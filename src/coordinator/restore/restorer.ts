@@ -31,8 +31,8 @@ const STAGING_DIR = "restoring";
 /** The setting that records which backup was restored, so that a repeated command can be detected. */
 const RESTORED_FROM_SETTING = "restored-from";
 /**
- * How long to wait for the nodes' leases to expire. After the coordinator's machine loses power, a node reports itself
- * as connected until then.
+ * How long to wait for the nodes' leases to expire. After the old coordinator's machine loses power, a node still
+ * reports it as connected until the lease expires.
  */
 const LEASE_WAIT_MS = 8_000;
 const QUERY_RETRY_MS = 1_000;
@@ -227,6 +227,7 @@ async function queryAllNodes(
   }
 }
 
+/** Computes the changes that make the restored state match the tasks that run on the nodes. */
 function adoptionOf(
   { clock, random, hasher }: RestorerInput,
   state: State,
@@ -240,8 +241,8 @@ function adoptionOf(
 }
 
 /**
- * Saves the adopted state and the nodes' epochs. A node accepts a coordinator only if its chain contains the last epoch
- * that the node accepted.
+ * Saves the updated state and the nodes' epochs (the numbers of the coordinator starts that they have accepted). A node
+ * accepts a coordinator only if the coordinator knows the node's latest epoch.
  */
 async function save(
   { clock }: RestorerInput,

@@ -1,5 +1,5 @@
-// Checks the nodes' function runtime revisions at start-up and after each change to a node, and commits the resulting
-// updates to functions.
+// Restarts functions (services that run a source file instead of an image) once an upgrade has installed a new function
+// runtime on the nodes. Checks at start-up and after each change to a node.
 
 import { syncFunctionRuntime } from "../../core/commands/function-runtime.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

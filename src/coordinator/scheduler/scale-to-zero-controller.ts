@@ -1,5 +1,5 @@
-// Scales idle services to zero, and wakes them when they receive traffic. The time of each service's last activity is
-// kept only in memory, so a coordinator restart resets all idle timers.
+// Scales idle services to zero, and scales them up again ("wakes" them) when they receive traffic. The time of each
+// service's last activity is kept only in memory, so a coordinator restart resets all idle timers.
 
 import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../core/commands/idle-scaling.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -22,8 +22,8 @@ export class ScaleToZeroController extends Controller {
   }
 
   /**
-   * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` lists those with waiting
-   * connections. Wakes the waiting services that are scaled to zero (`asleep`).
+   * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` those for which
+   * connections are queued. If one of the latter is scaled to zero (`asleep`), it is scaled up.
    */
   recordActivity(nodeId: NodeId, { waiting, active }: Pick<ActivityFrame, "waiting" | "active">): void {
     const { queue, clock, log } = this.context;
@@ -45,7 +45,7 @@ export class ScaleToZeroController extends Controller {
       if (service === undefined || !canScaleDown(queue.state, service)) this.#lastActivityMs.delete(id);
     }
     const lastActivityMs = (id: ServiceId): number => {
-      // A service that has just been woken, deployed or changed counts as active now.
+      // A service that has just been scaled up, deployed or changed counts as active now.
       const atMs = this.#lastActivityMs.get(id) ?? nowMs;
       this.#lastActivityMs.set(id, atMs);
       return atMs;

@@ -74,13 +74,16 @@ export class SchedulerController extends Controller {
     return !this.isReconciling && (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) > this.context.clock.nowMs();
   }
 
-  /** Call it when nodes have applied newer routes. */
+  /**
+   * Plans the services again that depend on cluster-wide data. Call it when nodes have applied a newer network
+   * configuration.
+   */
   recheckClusterWide(): void {
     this.#upToDate.recheckClusterWide();
     this.wake();
   }
 
-  /** Call it for each commit, in order. */
+  /** Invalidates the cache of up-to-date services. Call it for each commit, in order. */
   trackChanges(changes: readonly Change[]): void {
     this.#upToDate.trackChanges(changes);
   }

@@ -1,6 +1,7 @@
 // Records which nodes accept or refuse this coordinator, and acts on the majority decision (see
-// core/lease/acceptance.ts). A refused coordinator exits. While the result is undecided, it keeps no session open. No
-// node is then ready, so nothing is sent, replaced or deleted based on possibly stale data.
+// core/lease/acceptance.ts). A node refuses if it has already accepted another coordinator. If most nodes refuse, this
+// coordinator exits. While the vote is undecided, it keeps no session open, so nothing is sent, replaced or deleted
+// based on possibly stale data.
 
 import {
   type Acceptance,

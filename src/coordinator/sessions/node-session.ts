@@ -41,7 +41,7 @@ export interface SessionEvents {
   /** Called when the node's host starts or stops shutting down. */
   onLeaving(id: NodeId, isLeaving: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
-  /** Called when the agent refuses this coordinator because it follows a different epoch chain. */
+  /** Called when the agent refuses this coordinator because it has accepted another one. */
   onRefused(id: NodeId, message: string): void;
 }
 
@@ -182,8 +182,9 @@ export class NodeSession {
   }
 
   /**
-   * Dispatches a frame from the agent. "beat" is a heartbeat, "observe" has task statuses, "measured" has metrics, and
-   * "called" reports traffic to services. `workApplied` is the applied revision of the assignments.
+   * Dispatches a frame from the agent. Frame type "beat" is a heartbeat, "observe" has task statuses, "measured" has
+   * metrics, "called" reports traffic to services, and "leaving" announces a host shutdown. `workApplied` is the
+   * applied revision of the assignments.
    */
   #receive(frame: AgentFrame): void {
     const { events } = this.#context;

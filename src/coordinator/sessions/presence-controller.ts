@@ -1,5 +1,5 @@
-// Monitors the nodes' leases. Starts indirect probes of silent nodes, and saves when a node is lost or returns.
-// core/lease decides each node's presence (such as ready or lost).
+// Monitors the nodes' leases, which their heartbeats renew. Probes silent (unresponsive) nodes through other nodes, and
+// records when a node is lost or returns. core/lease decides each node's presence: ready, silent or lost.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -80,8 +80,8 @@ export class PresenceController extends Controller {
   }
 
   /**
-   * A function that returns how long a node has been silent. It measures up to now instead of the last tick, because
-   * timers depend on the result.
+   * A function that returns how long a node has sent no heartbeat. It measures up to now instead of up to the last
+   * tick, because timers depend on the result.
    */
   get silentMs(): (id: NodeId) => number {
     const table = this.#leases;
@@ -94,9 +94,9 @@ export class PresenceController extends Controller {
   }
 
   /**
-   * Refreshes presence if a tick is overdue. Call it before planning. After this process was paused, other work may run
-   * before the next tick. That work would see stale data: nodes would seem silent only because of the pause, or seem
-   * connected although they are not.
+   * Refreshes presence if a tick is overdue. Call it before planning. After this process was paused, the planner could
+   * otherwise run before the next tick and use stale presence: nodes would seem silent only because of the pause, or
+   * seem connected although they are not.
    */
   refreshIfStale(): void {
     if (this.context.clock.bootMs() - this.#leases.lastTickMs > TICK_MS) this.#evaluate();

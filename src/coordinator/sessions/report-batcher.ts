@@ -25,6 +25,7 @@ const DISK_FULL_RETRY_MS = 1_000;
 /** Maximum length of a text in a report. A longer text indicates a faulty agent. */
 const MAX_TEXT_BYTES = 4_096;
 
+/** An agent's report about its node, such as the platform, resources and current problems. */
 type Facts = Welcome["node"];
 
 export class ReportBatcher {
@@ -124,7 +125,8 @@ export class ReportBatcher {
 }
 
 /**
- * True if the report unblocks the planner: the task is prepared for its start, has a health result, or has terminated.
+ * True if the planner may be waiting for this report: the task's container is created and awaits the order to start
+ * (`onlyPrepare`), or the task has a health result or has terminated.
  */
 function isUrgentReport({ state, healthy }: TaskStatus, task: Task | undefined): boolean {
   if (state === "ready") return task?.onlyPrepare === true;

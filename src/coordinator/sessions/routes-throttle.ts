@@ -1,6 +1,6 @@
-// Throttles the sending of routes to nodes. Normally they are sent immediately. With many nodes and large changes, it
-// sends in short time slices and then pauses for as long as the sending took, so that heartbeats and API requests are
-// not delayed. Commits made meanwhile are merged into one update.
+// Throttles the sending of routes (the network configuration) to nodes. Normally they are sent immediately. With many
+// nodes and large changes, they are sent in short time slices, followed by a pause as long as the sending took, so that
+// heartbeats and API requests are not delayed. Commits made meanwhile are merged into one update.
 
 import type { Clock } from "../../ports/clock.ts";
 import type { NodeSession } from "./node-session.ts";

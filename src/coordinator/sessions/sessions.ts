@@ -1,5 +1,6 @@
-// Maintains one session with each node. Reconnects with backoff, tries to reach a node through other nodes when its
-// lease is about to expire, and sends assignments and routes after commits that change them.
+// Maintains one session with each node. Reconnects with backoff, and tries to reach a node through other nodes when its
+// lease is about to expire. After commits, sends the changed assignments (the tasks to run) and routes (the network
+// configuration).
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -18,7 +19,7 @@ import { RoutesThrottle } from "./routes-throttle.ts";
  */
 export type ReconnectPolicy = (attempt: number, fraction: number) => number;
 
-/** The number of other nodes through which a silent node is probed at the same time. */
+/** The number of other nodes through which an unresponsive node is probed at the same time. */
 const MAX_INDIRECT_PROBES = 2;
 
 type NodeConnection = {
@@ -166,7 +167,7 @@ export class Sessions {
     return this.#connections.get(id)?.session?.routesBehindMs ?? 0;
   }
 
-  /** Tries to reach a silent node through connected ones. Resolves with true if it has a session afterwards. */
+  /** Tries to reach an unresponsive node through connected ones. Resolves with true if it has a session afterwards. */
   async probeThrough(id: NodeId): Promise<boolean> {
     const connection = this.#connections.get(id);
     if (connection === undefined) return false;

@@ -1,5 +1,5 @@
-// Sets up recovery from a lost coordinator: state backups that are stored on the nodes and encrypted with the recovery
-// key.
+// Sets up disaster recovery for the coordinator: backups of its state are encrypted with the recovery key and stored on
+// the nodes. In the API view, `copies` lists the latest backup on each node.
 
 import type { RecoveryView } from "../../contract/system.ts";
 import { encryptStateBackup } from "../../auth/recovery-key.ts";

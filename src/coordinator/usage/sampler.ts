@@ -14,7 +14,8 @@ import type { Clock } from "../../ports/clock.ts";
 /** Time between the two readings for a first rate. The kernel counts a host's CPU time in steps of 10 ms. */
 const FIRST_SAMPLE_INTERVAL_MS = 1_000;
 /**
- * Timeout for reading a node, including the time to connect. It is shorter than the 5 s between two events of a watch.
+ * Timeout for reading a node, including the time to connect. It is shorter than the 5 s interval at which the watch
+ * endpoint sends usage.
  */
 const RESPONSE_TIMEOUT_MS = 4_000;
 

@@ -12,8 +12,8 @@ import type { SshKeyPair } from "../../ssh/key-pair.ts";
 import { discardOutput, waitForDrain, type HostStream } from "../agent-client/host-stream.ts";
 
 /**
- * How long two nodes relay through the coordinator after a direct connection has failed. The retry then works even on a
- * route that drops only large packets.
+ * How long the data between two nodes is relayed through the coordinator after their direct connection has failed. A
+ * retry then succeeds even if the direct path connects but drops large packets.
  */
 export const AVOID_DIRECT_MS = 15 * 60_000;
 

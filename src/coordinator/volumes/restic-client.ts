@@ -62,7 +62,7 @@ export type BackupOutcome = {
   readonly addedBytes: number;
   /** The reason why old backups could not be removed. Empty if there was no error. */
   readonly note: string;
-  /** The IDs of incomplete snapshots that still lack their mark. */
+  /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly unmarked?: readonly string[];
 };
 
@@ -164,7 +164,10 @@ async function backUp(runner: Runner, target: BackupTarget, options: BackupReque
   return { snapshot, ...sizes, ...(await removeOldBackups(runner, target, snapshot, options.keep)) };
 }
 
-/** First marks the snapshots of earlier failed backups, because they would otherwise displace complete ones. */
+/**
+ * Applies the retention policy. First tags the snapshots of earlier failed backups as incomplete, so that they are not
+ * retained in place of complete ones.
+ */
 async function removeOldBackups(
   runner: Runner,
   target: BackupTarget,
@@ -354,7 +357,7 @@ type Summary = {
 
 type ListedSnapshot = { readonly short_id: string; readonly time: string; readonly tags?: readonly string[] };
 
-/** Lists the snapshots, oldest first. Those of failed backups are incomplete even if they lack their mark. */
+/** Lists the snapshots, oldest first. Those of failed backups count as incomplete even if they are not tagged yet. */
 async function listSnapshots(runner: Runner, target: BackupTarget): Promise<readonly Snapshot[]> {
   const stored = await readSnapshots(runner, target);
   const failedIds = failedSnapshotIds(stored, target.failedBackups ?? { unmarked: [] });

@@ -155,7 +155,10 @@ export class VolumeBackupController extends Controller {
     }
   }
 
-  /** If the backups may be in two repositories, returns the first one that has any. */
+  /**
+   * Returns the repository to read from. After a configuration change there may be two candidates; the first one that
+   * has backups is used.
+   */
   async #readTargetOf(stage: Extract<BackupStage, { kind: "proceed" }>): Promise<BackupTarget> {
     const { queue, worldOf } = this.context;
     const volume = queue.state.volume.get(stage.volume.id) ?? stage.volume;

@@ -35,9 +35,12 @@ export type VolumeReplicaControllerInput = {
 
 export class VolumeReplicaController extends Controller {
   readonly #input: VolumeReplicaControllerInput;
-  /** The source nodes of running syncs. Each node serves one sync at a time. */
+  /** The source nodes of running syncs. A node is the source of only one sync at a time. */
   readonly #busySourceNodes = new Set<string>();
-  /** The replicas whose node may have staged data. A promotion or a move can end a replica in the middle of a sync. */
+  /**
+   * The replicas whose node may have staged data. They are remembered because a promotion or a move can delete a
+   * replica's record in the middle of a sync.
+   */
   readonly #knownReplicas = new Map<string, VolumeReplica>();
 
   constructor(context: ControllerContext, input: VolumeReplicaControllerInput) {
@@ -80,7 +83,7 @@ export class VolumeReplicaController extends Controller {
     await queue.commit((state) => ({ changes: planVolumeReplicas(worldOf(state), clock.nowMs()), result: undefined }));
   }
 
-  /** Deletes the staged data of replicas that have ended or changed their node. */
+  /** Deletes the staged data of replicas that were removed or moved to another node. */
   #discardObsoleteStaging({ state, presence }: World): void {
     for (const replica of state.volumeCopy.values())
       this.#knownReplicas.set(`${replica.id} ${replica.nodeId}`, replica);
@@ -89,7 +92,7 @@ export class VolumeReplicaController extends Controller {
       if (node === undefined) this.#knownReplicas.delete(key);
       if (node === undefined || presence.get(nodeId) !== "ready" || state.volumeCopy.get(id)?.nodeId === nodeId)
         continue;
-      // The job has the replica's key, so that it never runs together with a sync.
+      // Use the replica's ID as the job key, so that this job never runs together with a sync.
       this.jobs.run(id, async () => {
         for (const volumeId of volumeIds)
           if (volumeReplicaOf(this.context.queue.state, volumeId)?.nodeId !== nodeId)
@@ -102,7 +105,7 @@ export class VolumeReplicaController extends Controller {
 
   /**
    * Runs a stage: "copy" syncs the data and then activates it, while "place" activates data that is already staged. A
-   * pin's `old` field lists the nodes with stale data.
+   * volume's pin records which nodes hold its data; its `old` field lists those with stale data.
    */
   async #runStage(state: State, replica: VolumeReplica, stage: ReplicaStage): Promise<Retry | undefined> {
     const { queue, log, clock } = this.context;

@@ -1,5 +1,6 @@
-// Transfers volume data to its target node in stages. Each stage is derived from the state and can safely be
-// interrupted and repeated, so a transfer continues after a coordinator restart.
+// Transfers volume data to its target node in stages: "copy" runs while the services do, and "place" swaps the data in
+// once they have stopped. "release" restarts them on the old node, and "end" cancels the transfer. Each stage is
+// derived from the state and can safely be repeated, so a transfer continues after a coordinator restart.
 
 import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
 import {

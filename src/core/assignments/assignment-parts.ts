@@ -1,5 +1,5 @@
-// Selects the sections for the next assignments frame to a node. A change that is too large for one frame is sent as
-// several ordinary changes, so agents of all versions understand it. Pure.
+// Selects the sections for the next frame of a node's assignments (the tasks that it must run). A change that is too
+// large for one frame is sent as several ordinary changes, so agents of all versions understand it. Pure.
 
 import type { TaskId } from "../model/ids.ts";
 import type { TaskStatus } from "../model/records.ts";
@@ -53,8 +53,8 @@ export function nextAssignmentsPart(
 
 /** Lower ranks are sent first. */
 function rankOf(content: AssignmentSection, status: TaskStatus | undefined): number {
-  // Send this last. An agent touches no container until it has this section, so it cannot remove the containers of
-  // later parts.
+  // Send the node section last. An agent touches no container until it has this section, so it cannot remove containers
+  // whose tasks arrive in a later part.
   if (content.kind === "node") return 3;
   // Send logins first, because a task may need one to pull its image.
   if (content.kind === "logins") return 0;

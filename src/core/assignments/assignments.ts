@@ -42,7 +42,10 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
   };
 }
 
-/** Builds a task's section, with everything that the agent needs to run it without the coordinator. */
+/**
+ * Builds a task's section, with everything that the agent needs to run it without the coordinator. `awaits` lists the
+ * ports on which the task must listen to be ready. With `onlyPrepare`, the container is created but not started yet.
+ */
 export function taskAssignment(state: State, task: Task): TaskAssignment {
   const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   invariant(version !== undefined, `task ${task.id} has no spec version ${task.specVersion}`);
@@ -84,7 +87,10 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
   };
 }
 
-/** For a function that is a job, sets the variables that make the runtime call `scheduled` with the due time. */
+/**
+ * For a scheduled run of a function (a service that runs a source file), sets the variables that make the runtime call
+ * its `scheduled` handler with the due time.
+ */
 function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
   if (job === undefined || !isFunction(container)) return container;
   const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.tickAtMs ?? task.createdAtMs;

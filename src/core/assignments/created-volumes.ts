@@ -6,8 +6,9 @@ import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * Adds a node to a volume pin's `madeOn` (the nodes where the volume was created) once a task has started there with
- * the volume. `isRenewed` means that the volume was reset to start empty, so only tasks that should be running count.
+ * Adds a node to `madeOn` (the nodes where a volume was created) once a task has started there with the volume. That
+ * list is part of the volume's pin, the record of which nodes hold its data. If the pin has `isRenewed`, earlier data
+ * was abandoned or moved, so only tasks that should still be running count.
  */
 export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.

@@ -1,4 +1,5 @@
-// Merges the facts that an agent reports about its node into the node's stored status. Pure.
+// Merges an agent's report about its node (the "facts") into the node's stored status. The coordinator's own fields are
+// kept: `lostAtMs` (when the node was lost before) and `unseenSinceMs` (since when it is lost now). Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
@@ -30,7 +31,10 @@ function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resource
   return { engineVersion, engineLabels, platform, kernel, resources };
 }
 
-/** A condition keeps its start time for as long as it lasts, even across agent restarts. */
+/**
+ * Merges the node's current problems (conditions). Each keeps its start time, even across agent restarts. A condition
+ * that the agent has not checked yet stays as it is.
+ */
 function mergeConditions(stored: NodeConditions, reported: Facts, nowMs: number): NodeConditions {
   const unchecked = Object.entries(stored).filter(([name]) =>
     reported.uncheckedConditions?.some((uncheckedName) => uncheckedName === name),

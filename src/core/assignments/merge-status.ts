@@ -26,13 +26,15 @@ export function mergeStatus(stored: TaskStatus | undefined, reported: TaskStatus
   return hasSameDetails(stored, reported) ? undefined : reported;
 }
 
+/** True if the task will not run again. `exhausted` means that its restart policy allows no further attempt. */
 function isFinal({ state, exhausted }: TaskStatus): boolean {
   return state === "shutdown" || exhausted;
 }
 
 /**
  * Compares the fields that can change within one state. `limitsOf` is the spec version whose resource limits the
- * container has. `unresizedTo` is the version whose limits could not be applied.
+ * container has, and `unresizedTo` is the version whose limits could not be applied. `outage` is a failure that was
+ * detected while the engine was down.
  */
 function hasSameDetails(a: TaskStatus, b: TaskStatus): boolean {
   return (

@@ -18,7 +18,10 @@ const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
 export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "sealedPem">;
 
-/** Stores or replaces a user's certificate. If its name is a host name, it replaces that host's automatic certificate. */
+/**
+ * Stores or replaces a certificate that the user supplies (source "own"). If its name is a host name, it replaces that
+ * host's automatic certificate.
+ */
 export function putCertificate(name: string, certificate: SealedCertificate): Command<Certificate> {
   return (state) => {
     if (!CERTIFICATE_NAME_PATTERN.test(name) && hostProblem(name) !== undefined)
@@ -70,8 +73,8 @@ export function removeCertificate(name: string): Command<Certificate> {
 }
 
 /**
- * Requests an immediate renewal by setting `isAsked`, even after failures. Throws `conflict` for a certificate that the
- * user added.
+ * Requests an immediate renewal (stored as `isAsked`), even if earlier attempts failed. Throws `conflict` for a
+ * certificate that the user added.
  */
 export function renewCertificate(name: string): Command<Certificate> {
   return (state) => {

@@ -1,6 +1,7 @@
-// Restarts functions after an upgrade has installed a new function runtime. A task uses its node's runtime when it
-// starts, so the restart waits until all nodes have the same one. The cluster record is updated in the same commit, so
-// the restart happens exactly once, even if the coordinator is killed. Pure.
+// Restarts functions (services that run a source file instead of an image) after an upgrade has installed a new
+// function runtime. A task uses its node's runtime when it starts, so the restart waits until all nodes have the same
+// one. The cluster record is updated in the same commit, so the restart happens exactly once, even if the coordinator
+// is killed. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -14,6 +15,7 @@ import { ChangeSet } from "./change-set.ts";
 import { serviceEvent, withoutLastChange } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
+/** Ignores lost nodes (`unseenSinceMs` is set). Restarts a service by incrementing its `force` counter. */
 export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
   const liveNodes = [...state.nodeStatus.values()].filter(
     ({ id, unseenSinceMs }) => state.node.has(id) && unseenSinceMs === undefined,

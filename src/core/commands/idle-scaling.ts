@@ -1,6 +1,6 @@
-// Implements scale to zero: decides which services are idle and when to check again, scales them down, and wakes them
-// on a connection. A service is skipped if it has changed since it was selected. While a service is scaled down, its
-// `asleep` field holds the reduced number of replicas. Pure.
+// Implements scale to zero: decides which services are idle and when to check again, scales them down, and scales them
+// up again ("wakes" them) on a connection. A service is skipped if it has changed since it was selected. While a
+// service is scaled down, its `asleep` field holds the reduced number of replicas. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -13,8 +13,7 @@ import { serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
 /**
- * True if scaling to zero applies to the service and would stop tasks. A service stays active while a rollout is in
- * progress.
+ * True if scaling to zero applies to the service and would stop tasks. A service is never scaled down during a rollout.
  */
 export function canScaleDown(state: State, service: Service): boolean {
   const { scale } = currentVersion(state, service).spec;

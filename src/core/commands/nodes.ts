@@ -113,8 +113,8 @@ export function removeNode(
 }
 
 /**
- * Stops trying to clean the host of a removed node, because its owner cleans it or it no longer exists. Pending
- * deletions of volume data on it are dropped. Other volumes still wait for their data.
+ * Stops trying to clean the host of a removed node, because the host's owner will clean it or it no longer exists.
+ * Pending deletions of volume data on the host are dropped. Volumes whose data is on the host stay bound to it.
  */
 export function abandonRemovedNode(ref: string): Command<RemovedNode> {
   return (state) => {

@@ -1,7 +1,7 @@
-// Assigns the published ports of a stack's services. A port must be unique in the cluster, because every node serves it
-// and takes precedence over local programs. A single port is used as given. From a range, the service gets the first
-// free port, and keeps that port as long as the range includes it. If another service or a program on any host uses a
-// port, the error names that owner. Pure.
+// Assigns the published ports of a stack's services. A port must be unique in the cluster, because every node forwards
+// it to the service, even if a local program listens on it. A single port is used as given. From a range, the service
+// gets the first free port, and keeps that port as long as the range includes it. If another service or a program on
+// any host uses a port, the error names that owner. Pure.
 
 import { firstFreePort, type HostPortBinding } from "../facts/ports.ts";
 import { DavitError } from "../model/errors.ts";

@@ -42,8 +42,9 @@ export function rebalance(input: {
 }
 
 /**
- * Spreads out one service whose tasks all run on one node. `reason` appears in the event, and `alone` marks the moves
- * as automatic. The result is false if nothing moves, for example because the tasks have already moved.
+ * Spreads out one service whose tasks all run on one node. `reason` appears in the event. The moves get the flag
+ * `alone`, so each waits until no other task of the service is changing. The result is false if nothing moves, for
+ * example because the tasks have already moved.
  */
 export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: string): CommandOutcome<boolean> {
   const { state } = world;

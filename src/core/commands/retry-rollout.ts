@@ -9,8 +9,8 @@ import type { ChangeSet } from "./change-set.ts";
 
 /**
  * Resumes a failed rollout to the service's current version. Returns the updated service and the failure message, or
- * undefined if there is nothing to retry. `service.asked` counts the user's requests, and `rollout.answered` counts
- * those already handled.
+ * undefined if there is nothing to retry. `service.asked` counts the user's requests, `rollout.answered` those already
+ * handled, and `force` the forced restarts.
  */
 export function retryFailedRollout(
   state: State,

@@ -50,8 +50,8 @@ export function resumeRollout(input: ServiceRef): Command<Service> {
 }
 
 /**
- * Aborts a rollout, so that the service returns to the previous version. Throws `conflict` if there is nothing to
- * abort.
+ * Aborts a rollout, so that the service returns to the previous version. This is also possible while the finished
+ * rollout is monitored for failures (state "watching"). Throws `conflict` if there is nothing to abort.
  */
 export function abortRollout(input: ServiceRef): Command<Service> {
   return (state, context) => {
@@ -76,8 +76,8 @@ export function abortRollout(input: ServiceRef): Command<Service> {
 }
 
 /**
- * Promotes a canary or blue-green update, or removes the old tasks after the switch. Throws `conflict` if the rollout
- * is not waiting for a promotion.
+ * Promotes a canary or blue-green update whose new tasks run beside the old ones (phase "trial"). Once the traffic has
+ * moved to the new tasks (phase "switched"), removes the old tasks instead. Throws `conflict` in any other phase.
  */
 export function promoteRollout(input: ServiceRef): Command<Service> {
   return (state, { nowMs }) => {
@@ -115,6 +115,7 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
   };
 }
 
+/** Returns the service and the rollout of its current version and its latest forced restart (the `force` counter). */
 function findRollout(state: State, verb: string, { ref, ifMatch }: ServiceRef): { service: Service; rollout: Rollout } {
   const service = resolveService(state, ref);
   checkIndex(`${service.name} (${verb} its rollout)`, service, ifMatch);

@@ -24,8 +24,8 @@ import { addVersion, currentVersion, specOf, versionsOf } from "./versions.ts";
 export type ServiceRef = { readonly ref: string; readonly ifMatch?: IfMatch | undefined };
 
 /**
- * Sets the number of replicas, and wakes a service that was scaled down while idle (`asleep`). Throws `conflict` for a
- * service that is not replicated.
+ * Sets the number of replicas. A service that was scaled to zero while idle (`asleep`) is scaled up again. Throws
+ * `conflict` for a service that is not replicated.
  */
 export function scaleService(input: ServiceRef & { readonly replicas: number }): Command<Service> {
   return (state, { nowMs }) => {
@@ -103,7 +103,10 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
   };
 }
 
-/** Replaces every task with a new one of the same version, following the update policy. Throws `conflict` for a job. */
+/**
+ * Replaces every task with a new one of the same version, following the update policy. Incrementing the service's
+ * `force` counter triggers this. Throws `conflict` for a job.
+ */
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {
     const { nowMs } = context;
@@ -185,7 +188,7 @@ export function revertToVersion(
 
 /**
  * Returns the service without the fields that apply only to its last change, such as the user's rollout requests
- * (`asked`).
+ * (`asked`). Also ends a scale-down to zero.
  */
 export function withoutLastChange({
   asked: _rolloutRequests,

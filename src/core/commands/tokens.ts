@@ -1,5 +1,5 @@
-// Defines the commands for user tokens. Only a record is stored, which is looked up by `jti` each time the token is
-// used. The token itself is signed after the commit and never stored. Pure.
+// Defines the commands for user tokens. Only a record is stored, which is looked up by the token's ID (the JWT claim
+// `jti`) each time the token is used. The token itself is signed after the commit and never stored. Pure.
 
 import type { TokenRequest } from "../../contract/access.ts";
 import { DavitError } from "../model/errors.ts";

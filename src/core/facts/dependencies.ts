@@ -13,7 +13,9 @@ import { hasFailed, isCurrent, isCompleted, isHealthy } from "./tasks.ts";
 /** A dependency that blocks a service, and the reason. */
 export type UnmetDependency = { readonly blocker: Service; readonly reason: string };
 
-/** Rollouts in these states make no more changes. */
+/**
+ * Rollouts in these states make no more changes. In "watching", the new tasks are only being monitored for failures.
+ */
 const SETTLED_STATES: ReadonlySet<Rollout["state"]> = new Set(["watching", "completed", "rolled_back", "superseded"]);
 
 /**
@@ -41,8 +43,9 @@ export function unmetDependency(
 }
 
 /**
- * Whether a task was already placed or a job run created. If so, the service does not wait again, even if the task's
- * node is gone. A job's `made` field is the key of the last deployment that started a run.
+ * Whether a task of this version was already placed, or a job run created. If so, the service does not wait again, even
+ * if the task's node is gone. A job's `made` field identifies the last deployment that started a run, and `force`
+ * counts a service's forced restarts.
  */
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode)) return world.state.job.get(service.id)?.made === deploymentKey(service, version);

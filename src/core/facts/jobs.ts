@@ -11,7 +11,10 @@ export function runsOf(world: World, service: Pick<Service, "id">): readonly Job
   return runs.sort((a, b) => a.number - b.number);
 }
 
-/** Identifies a deployment. A changed template or a forced update changes the key; a changed label does not. */
+/**
+ * Returns a key that identifies a deployment. It changes with the task template and with each forced update (which
+ * `force` counts), but not with the service's labels.
+ */
 export function deploymentKey(service: Service, version: ServiceVersion): string {
   return `${service.force}/${version.templateHash}`;
 }

@@ -1,5 +1,5 @@
-// Determines which nodes are lost and which still use old routes. The planner waits for nodes with old routes before it
-// stops a task or reuses an address. Pure.
+// Determines which nodes are lost and which still use old routes (the network configuration). The planner stops a task
+// or reuses an address only after the nodes have applied the new routes. Pure.
 
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
@@ -8,9 +8,9 @@ import type { Cluster, Node } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
- * Whether a node was removed, was confirmed dead, or has been silent since its lease expired. After a coordinator
- * restart, or while failover is suspended, the presence of a lost node is "silent" again. This function still treats it
- * as lost until it responds.
+ * Whether a node was removed, was confirmed dead, or has not responded since its lease expired. After a coordinator
+ * restart, or while failover is suspended, such a node's presence is only "silent" (not responding). Its stored
+ * `unseenSinceMs` then shows that it is still lost.
  */
 export function isLost(world: World, nodeId: NodeId): boolean {
   const node = world.state.node.get(nodeId);
@@ -27,7 +27,7 @@ export function engineCondition(state: State, nodeId: NodeId | undefined): NodeC
   return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;
 }
 
-/** Whether any node is silent but not yet lost. An unplaced task may fit on such a node soon. */
+/** Whether any node is not responding but does not count as lost yet. An unplaced task may fit on such a node soon. */
 export function isAnyNodeSilent(world: World): boolean {
   for (const { id } of world.state.node.values()) {
     if (world.presence.get(id) !== "ready" && !isLost(world, id)) return true;

@@ -1,6 +1,6 @@
 // Names and creates per-replica volumes (`x-davit.per_replica`), such as `shop_data.1` and `shop_data.2`. The declared
-// volume, `shop_data`, has no data and serves as their template. Each per-replica volume belongs to a slot, so every
-// task of that slot gets the same data. Pure.
+// volume, `shop_data`, has no data and is only their template. Each per-replica volume belongs to a slot (a replica
+// number), so every task of that slot gets the same data. Pure.
 
 import type { VolumeMount } from "../model/mounts.ts";
 import type { Volume } from "../model/records.ts";

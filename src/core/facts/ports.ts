@@ -17,7 +17,10 @@ export function parsePort(text: string): HostPortBinding {
   return { published: Number(published), protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
-/** Returns the first claim that conflicts with a port, or undefined if the port is free. */
+/**
+ * Returns the first of the used ports (`claims`) that conflicts with the requested one, or undefined if that port is
+ * free.
+ */
 export function portOwner<Claim extends HostPortBinding>(
   requested: HostPortBinding,
   claims: Iterable<Claim>,

@@ -1,6 +1,6 @@
-// Computes the restart backoff. The delay doubles, so a broken image costs little. It is capped at one minute, so a
-// repaired dependency is noticed soon. Also defines the hint for a task that keeps exiting successfully and was
-// probably meant to run once. Pure.
+// Computes the restart backoff. The delay doubles, so that a container that keeps crashing causes little load. It is
+// capped at one minute, so that the task recovers soon after the cause is fixed. Also defines the hint for a task that
+// keeps exiting successfully and was probably meant to run once. Pure.
 
 /** The maximum delay between two attempts. */
 export const BACKOFF_MAX_MS = 60_000;
@@ -15,5 +15,5 @@ export function backoffMs(firstMs: number, failures: number): number {
 export const CLEAN_EXIT_MESSAGE = "it ended by itself with exit code 0";
 export const CLEAN_EXIT_RESTART_HINT = `${CLEAN_EXIT_MESSAGE}, and its restart policy starts it again: if it is to run once, write restart: on-failure, or make it a job`;
 
-/** The agent's reason for a container that someone else stopped starts with this text. */
+/** The prefix of the reason that the agent reports for a container that was stopped outside davit. */
 export const EXTERNAL_STOP_MESSAGE = "it was stopped outside davit";

@@ -60,7 +60,7 @@ export function policyOf(spec: ServiceSpec, rollout: Rollout): UpdatePolicy {
   return phaseOf(rollout) === "rolling_back" ? spec.rollback : spec.update;
 }
 
-/** Returns the policy with its parallelism resolved to a number of slots (0 means all). */
+/** Returns the policy with its parallelism resolved to a number of slots (replicas). 0 means all. */
 export function resolvedPolicyOf(spec: ServiceSpec, rollout: Rollout, slotCount: number): UpdatePolicy {
   const policy = policyOf(spec, rollout);
   return { ...policy, parallelism: parallelismOf(policy, slotCount) };
@@ -100,8 +100,9 @@ export function formatSpan(ms: number): string {
 type VersionLookup = (version: number) => ServiceVersion | undefined;
 
 /**
- * Returns the target of an automatic rollback: the newest earlier stable version, or else the previous version. Returns
- * undefined for a first deployment and for a forced restart of the same version.
+ * Returns the target of an automatic rollback: the newest earlier version that was rolled out without a failure
+ * (`stable`), or else the previous version. Returns undefined for a first deployment and for a forced restart of the
+ * same version.
  */
 export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;

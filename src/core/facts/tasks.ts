@@ -1,7 +1,8 @@
 // Derives facts about one task: its name, and whether it is healthy, has failed, has terminated or still uses
-// resources. The planner, the API and sessions share these functions, so they agree. Tasks with `x-davit.on_lease_lost:
-// stop` must never run twice, so they have a task lease. Their replacement delay allows for bounded clock drift (Gray
-// and Cheriton, 1989). Pure.
+// resources. The planner, the API and sessions share these functions, so they agree. A task with
+// `x-davit.on_lease_lost: stop` must never run twice, so it has a task lease: a time limit for running without contact
+// to the coordinator. Its replacement is delayed until that lease has expired, allowing for clock drift (Gray and
+// Cheriton, 1989). Pure.
 
 import { DEFAULT_TASK_LEASE_MS } from "../model/lease.ts";
 import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../model/records.ts";
@@ -21,8 +22,8 @@ export function hasTaskLease({ state }: World, task: Task): boolean {
 }
 
 /**
- * Returns how long the task's node must be silent before the task has certainly stopped. Returns 0 if the task has no
- * task lease.
+ * Returns how long the task's node must be unresponsive before the task has certainly stopped. Returns 0 if the task
+ * has no task lease.
  */
 export function taskReplacementDelayMs({ state }: World, task: Task): number {
   const template = templateOf(state, task);
@@ -30,8 +31,8 @@ export function taskReplacementDelayMs({ state }: World, task: Task): number {
 }
 
 /**
- * Whether the task's container waits for the coordinator to start it. A task with `startsAfter` does not count, because
- * its agent may start it at any time.
+ * Whether the task's container is created but may start only when the coordinator says so. A task with `startsAfter`
+ * does not count, because its agent starts it as soon as those other tasks have ended.
  */
 export function isOnlyPrepared({ onlyPrepare, startsAfter }: Task): boolean {
   return onlyPrepare === true && startsAfter === undefined;
@@ -47,7 +48,8 @@ export function isOnLostNode(world: World, task: Task): boolean {
 
 /**
  * Whether the task is down and cannot be restarted because its node's container engine is not responding, although the
- * node is connected. A task with a task lease is never stranded, because it must wait for the engine.
+ * node is connected. `outage` is a failure that was detected while the engine was down. A task with a task lease is
+ * never stranded, because it may be replaced only after the engine has responded.
  */
 export function isStranded(world: World, task: Task): boolean {
   const { nodeId } = task;
@@ -102,7 +104,10 @@ export function isImageFailure(reason: string): boolean {
   return reason.startsWith("image ");
 }
 
-/** Whether the task exited successfully and its restart policy does not restart it. */
+/**
+ * Whether the task exited successfully and its restart policy does not restart it. `exhausted` means that no further
+ * attempt follows.
+ */
 export function isCompleted(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   if (status?.exhausted !== true) return false;
@@ -174,7 +179,7 @@ export function hasTerminated(status: TaskStatus | undefined): boolean {
   }
 }
 
-/** Whether the task has released its resources. A task on a silent node still counts as using them. */
+/** Whether the task has released its resources. A task on an unresponsive node still counts as using them. */
 export function hasReleasedResources(state: State, task: Task): boolean {
   return task.desired !== "running" && hasTerminated(state.taskStatus.get(task.id));
 }
@@ -226,8 +231,8 @@ export function taskLeaseMs({ onLeaseLost, leaseMs }: TaskTemplate): number | un
 }
 
 /**
- * Returns how long a node must be silent before its tasks of this template have certainly stopped. Returns undefined if
- * the template has no task lease.
+ * Returns how long a node must be unresponsive before its tasks of this template have certainly stopped. Returns
+ * undefined if the template has no task lease.
  */
 export function safeReplacementDelayMs(template: TaskTemplate): number | undefined {
   const leaseMs = taskLeaseMs(template);

@@ -3,9 +3,12 @@
 
 import type { FailedBackups, TimeSpan, VolumeBackup } from "../model/volume-backup.ts";
 
-/** Snapshots have the time of their node, and failures the time of the coordinator. */
+/** Tolerance for comparing timestamps: snapshots use their node's clock, while failures use the coordinator's clock. */
 const CLOCK_TOLERANCE_MS = 60_000;
-/** After this time, a user who has not repeated a failed restore has decided to continue with the present data. */
+/**
+ * How long a failed restore is reported. If the user has not retried by then, davit assumes that the current data is to
+ * be kept.
+ */
 const FAILED_RESTORE_RETENTION_MS = 86_400_000;
 
 /** restic's errors for stored data that fails its checksum. */
@@ -18,15 +21,16 @@ export function isRepositoryDamage(message: string): boolean {
   return DAMAGE_PATTERN.test(message);
 }
 
-/** Returns when backups have failed since the last good one. 0.2.0 recorded only the end of that time. */
+/** Returns the period in which backups have failed since the last successful one. Version 0.2.0 stored only its end. */
 export function failedSpanOf({ failedSpan, failed, last }: VolumeBackup, createdAtMs: number): TimeSpan | undefined {
   if (failedSpan !== undefined || failed?.backup === undefined) return failedSpan;
   return { fromMs: last?.atMs ?? createdAtMs, untilMs: failed.backup.atMs };
 }
 
 /**
- * Returns the IDs of the snapshots that failed backups have left. `snapshots` are sorted, oldest first. Being newer than
- * the last good snapshot is not enough, because a restored coordinator does not know the latest good backups.
+ * Returns the IDs of the incomplete snapshots of failed backups: those in `unmarked` (known, but not yet tagged as
+ * incomplete), and those made during the period of failures (`span`). `snapshots` are sorted, oldest first. Being newer
+ * than the last good snapshot is not enough, because a restored coordinator has no record of the latest good backups.
  */
 export function failedSnapshotIds(
   snapshots: readonly { readonly id: string; readonly atMs: number }[],
@@ -44,8 +48,8 @@ type Failure = { readonly kind: string; readonly at: string; readonly message: s
 type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
 
 /**
- * Whether a failure still needs attention. A failed restore changes no data, so it ends with the next backup. If it has
- * shown damage, it lasts until a trial restore succeeds.
+ * Whether a failure still needs attention. A failed restore changes no data, so it is reported only until the next
+ * backup. If it revealed a damaged repository, it is reported until a test restore succeeds.
  */
 export function isCurrentFailure(
   { kind, at, message }: Failure,
@@ -54,7 +58,10 @@ export function isCurrentFailure(
   return kind !== "restore" || (isRepositoryDamage(message) ? verifiedAt : lastAt) <= at;
 }
 
-/** Returns the record without a failed restore that has expired. Returns the same record if there is none. */
+/**
+ * Removes a failed restore from the record once it is older than the retention time, unless it revealed damage.
+ * Otherwise returns the same record.
+ */
 export function withoutExpiredFailure(record: VolumeBackup, nowMs: number): VolumeBackup {
   const { failed: { restore, ...others } = {}, ...rest } = record;
   if (restore === undefined || isRepositoryDamage(restore.message)) return record;

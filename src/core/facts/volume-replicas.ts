@@ -13,8 +13,8 @@ export function volumeReplicaOf({ volumeCopy: replicaRecords }: State, id: Volum
 }
 
 /**
- * Returns the nodes that hold stale data of a volume (the pin's `old` list). The node with the volume replica is
- * excluded.
+ * Returns the nodes that hold stale data of a volume, except the node with the volume replica. They are listed in `old`
+ * of the volume's pin, the record of where its data is.
  */
 export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): readonly NodeId[] {
   const { old: staleNodeIds = [] } = state.volumePin.get(id) ?? {};
@@ -28,8 +28,8 @@ export function primaryNodeOf({ volumePin }: State, { volumeIds }: VolumeReplica
 }
 
 /**
- * Returns how far a volume replica lags behind, measured up to the time when the primary node was last seen. Returns
- * undefined if no sync has completed.
+ * Returns how far a volume replica lags behind: from its snapshot time (`atMs`) until now or, if the primary node is
+ * lost, until it was lost (`unseenSinceMs`). Returns undefined if no sync has completed.
  */
 export function replicationLagMs(state: State, replica: VolumeReplica, nowMs: number): number | undefined {
   if (replica.atMs === undefined) return undefined;

@@ -23,7 +23,7 @@ export function certificateIssued(
   issuedCertificate: SealedCertificate,
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
-  // A user may have added their own certificate in the meantime.
+  // Keep a certificate that a user has supplied in the meantime (source "own").
   if (existingRecord?.source === "own") return { changes: [], events: [], result: undefined };
   const record: Certificate = { ...emptyRecord(existingRecord, request), ...issuedCertificate };
   const message = `certificate ${request.name} ${existingRecord?.sealedPem === undefined ? "issued" : "renewed"} by ${issuedCertificate.issuer ?? "its authority"}`;
@@ -111,8 +111,8 @@ function emptyRecord(existingRecord: Certificate | undefined, { name, source }: 
 }
 
 /**
- * Returns the next record, keeping the certificate in use and its source. A certificate from another source is better
- * than none.
+ * Returns the next record without the fields of earlier attempts. The current certificate and its source are kept, even
+ * if another source is now requested, because any certificate is better than none.
  */
 function recordKeepingCertificate(existingRecord: Certificate | undefined, request: RequiredCertificate): Certificate {
   if (existingRecord?.sealedPem === undefined) return emptyRecord(existingRecord, request);

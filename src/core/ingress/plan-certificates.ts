@@ -1,5 +1,5 @@
 // Decides which certificates the cluster needs, and which to obtain, renew or delete now. The host names come from the
-// ingress routes of services. Certificates supplied by users are never changed. Pure.
+// ingress routes of services. Certificates supplied by users (source "own") are never changed. Pure.
 
 import { type Certificate } from "../model/certificate.ts";
 import { isPublicName } from "../model/ingress.ts";

@@ -1,6 +1,7 @@
-// Decides whether a coordinator may run the cluster when some nodes refuse it. A node refuses a coordinator that does
-// not know an epoch that the node has accepted. Then either the coordinator's data is outdated, or the node was
-// connected to an outdated coordinator. The majority of the nodes decides. Pure.
+// Decides whether a coordinator may run the cluster when some nodes refuse it. Each coordinator start has a number
+// (epoch), and a node refuses a coordinator whose history lacks an epoch that the node has accepted. Then either the
+// coordinator's data is outdated, or the node was connected to an outdated coordinator. The majority of the nodes
+// decides. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";

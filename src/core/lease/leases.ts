@@ -1,9 +1,9 @@
-// Tracks node leases in the coordinator and decides which nodes are ready, silent or lost. While more than half of the
-// nodes are silent, failover is suspended and no node counts as lost. A lease starts here when a heartbeat is received,
-// but on the agent when it was sent, so the agent's lease expires first (Gray and Cheriton, 1989). After the
-// coordinator starts, resumes or stalls, every node gets a full lease again. All times are milliseconds on the
-// coordinator's boot clock. The functions are pure, except that they update single rows of the caller's table in place,
-// because a thousand nodes send 500 heartbeats per second.
+// Tracks node leases in the coordinator and decides which nodes are ready, silent (not responding, but not lost yet) or
+// lost. While more than half of the nodes are silent, failover is suspended and no node counts as lost. The coordinator
+// measures a lease from when it received the heartbeat, and the agent from when it sent it, so the agent's lease
+// expires first (Gray and Cheriton, 1989). After the coordinator starts, resumes or stalls, every node gets a full
+// lease again. All times are milliseconds on the coordinator's boot clock. The functions are pure, except that they
+// update single rows of the caller's table in place, because a thousand nodes send 500 heartbeats per second.
 
 import type { NodeId } from "../model/ids.ts";
 import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "../model/lease.ts";

@@ -42,8 +42,8 @@ export type TaskAssignment = {
    */
   readonly awaits?: ReadinessPorts;
   /**
-   * The task lease: the task may run for this long after the last heartbeat that was confirmed for these assignments.
-   * If absent, there is no limit.
+   * The task lease: the task may run for this long after the last heartbeat that the coordinator acknowledged for these
+   * assignments. If absent, there is no limit.
    */
   readonly leaseMs?: number;
   /**
@@ -59,9 +59,9 @@ export type TaskAssignment = {
 
 /** TCP ports inside the container, in ascending order. Either list may be empty. */
 export type ReadinessPorts = {
-  /** Ports that are published or are the target of ingress routes. */
+  /** Ports that davit routes connections to: published ports and the targets of ingress routes. */
   readonly called: readonly number[];
-  /** Ports that are only declared. The container might never listen on them. */
+  /** Ports that are only declared, for example with `expose`. The container might never listen on them. */
   readonly declared: readonly number[];
 };
 

@@ -16,7 +16,10 @@ export type BackupManifest = {
   /** ISO 8601. */
   readonly createdAt: string;
   readonly clusterId: string;
-  /** The coordinator's epoch at the time of the backup, and the last revision that the backup contains. */
+  /**
+   * The number of the coordinator start (epoch) during which the backup was made, and the last revision that it
+   * contains.
+   */
   readonly epoch: number;
   readonly revision: number;
   readonly files: Readonly<Record<string, BackedUpFile>>;
@@ -61,7 +64,7 @@ function parseManifest(text: string): BackupManifest {
     const value = JSON.parse(text) as Partial<BackupManifest> | null;
     if (typeof value?.format === "number" && typeof value.files === "object") return value as BackupManifest;
   } catch {
-    // invalid JSON gets the same error as any other invalid manifest, below
+    // Invalid JSON gets the same error below as any other invalid manifest.
   }
   throw invalidBackupError(`${MANIFEST_NAME} does not come from davit`);
 }

@@ -2,8 +2,8 @@
 // ("sealed"). Times are wall-clock milliseconds since 1970. Pure.
 
 /**
- * A TLS certificate for ingress hosts. Key: the host name, or the name that the user chose. API commands write
- * certificates with the source `own`; the certificate loop writes the others.
+ * A TLS certificate for ingress hosts. Its ID is the host name, or the name that the user chose. The source `own` means
+ * that a user supplied it through the API. The certificate controller writes all others.
  */
 export type Certificate = {
   readonly id: string;
@@ -11,7 +11,7 @@ export type Certificate = {
   readonly source: "acme" | "internal" | "own";
   /** The host names that the certificate is valid for. */
   readonly hosts: readonly string[];
-  /** Encrypted PEM of the certificate, its chain and its key. Absent until the certificate is issued. */
+  /** The certificate, its chain and its private key as encrypted PEM. Absent until the certificate is issued. */
   readonly sealedPem?: string;
   readonly issuer?: string;
   readonly notBeforeMs?: number;
@@ -31,12 +31,14 @@ export type Certificate = {
   readonly isAsked?: true;
 };
 
-/** An account with an ACME server. Key: the URL of its directory. Written by the certificate loop. */
+/**
+ * An account with an ACME server. Its ID is the URL of the server's directory. Written by the certificate controller.
+ */
 export type AcmeAccount = { readonly id: string; readonly url: string; readonly sealedKey: string };
 
 /**
- * The cluster's own certificate authority (CA). There is one record, with the key "internal". Written by the
- * certificate loop.
+ * The cluster's own certificate authority (CA). There is one record, with the ID "internal". Written by the certificate
+ * controller.
  */
 export type Authority = {
   readonly id: string;

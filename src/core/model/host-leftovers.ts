@@ -28,7 +28,7 @@ export type RemovedNode = {
     /** The reason why davit stopped retrying. Absent while it still retries. */
     readonly givenUp?: string;
   };
-  /** The host joined again, but no longer had the data of its volumes. */
+  /** Set if the host joined again but no longer had the data of its volumes. */
   readonly isWithoutData?: true;
 };
 

@@ -68,6 +68,7 @@ export function normalizeImageName(image: string): string {
   return name.lastIndexOf(":") > name.lastIndexOf("/") ? name : `${name}:latest`;
 }
 
+/** Builds the reference of a stored image from its name and manifest digest: "davit.invalid/<path>:<tag>-<digest>". */
 export function referenceOf(name: string, digest: string): string {
   const colon = name.lastIndexOf(":");
   const path = name.slice(0, colon).split("/").map(toPathComponent).join("/");

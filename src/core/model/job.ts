@@ -23,7 +23,7 @@ export type RunId = Id<"run">;
 
 export type RunState = "running" | "succeeded" | "failed" | "cancelled" | "skipped";
 
-/** The reason why a run was created. */
+/** The reason why a run was created. "after" means that the jobs in this job's `after` list have succeeded. */
 export type RunCause = "deployed" | "scheduled" | "requested" | "after";
 
 /** One execution of a job. Written by the control loop only. Key: `<serviceId>/<number>`. */
@@ -38,7 +38,8 @@ export type JobRun = {
   readonly createdAtMs: number;
   readonly endedAtMs?: number;
   /**
-   * The scheduled time of the run. `missed` is the number of earlier runs that it replaces, at most MAX_MISSED_COUNT.
+   * `tickAtMs` is the scheduled time of the run. `missed` counts the earlier scheduled times that passed without a run,
+   * up to MAX_MISSED_COUNT.
    */
   readonly tickAtMs?: number;
   readonly missed?: number;

@@ -193,7 +193,7 @@ export type Task = {
   readonly withdrawal?: { readonly startedAtMs: WallMs; readonly routesGeneration: number };
   /** Only for tasks with a task lease: the first generation of assignments that orders the task to stop. */
   readonly endsFrom?: number;
-  /** The task has stopped and released its address, which another task may now have. */
+  /** Set once the task has stopped and released its address, which another task may now have. */
   readonly released?: true;
   /**
    * Set if the running container was updated in place to `specVersion`: the previous version, the time, and the number

@@ -1,6 +1,6 @@
 // Combines refused requests for the audit trail. Refusals with the same caller, action and subject become one entry
-// with a count, and each caller has a limited number of entries. So a caller cannot flood the trail and push out other
-// entries. Pure.
+// with a count, and each caller has a limited number of entries. This stops a caller from flooding the trail and
+// evicting other entries. Pure.
 
 import type { AuditDraft, AuditEntry } from "./records.ts";
 

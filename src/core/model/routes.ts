@@ -101,7 +101,9 @@ export type ServiceRoutes = {
   readonly ports: readonly PublishedPort[];
   /** Named ports, for SRV records such as `_http._tcp.web`. */
   readonly namedPorts: readonly { readonly name: string; readonly port: number; readonly protocol: PortProtocol }[];
-  /** The TCP ports on which a connection wakes the service. Absent if it never sleeps. */
+  /**
+   * The TCP ports on which a connection scales the idle service up again. Absent if it is never scaled down when idle.
+   */
   readonly waking?: readonly number[];
   /** Restricts which services may call which ports. If absent, every member of its networks may call every port. */
   readonly policy?: readonly PolicyRule[];

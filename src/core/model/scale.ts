@@ -14,7 +14,7 @@ export function desiredReplicas({ mode, asleep: idleReplicas }: Pick<Service, "m
   return mode.kind === "replicated" ? Math.min(idleReplicas ?? mode.replicas, mode.replicas) : undefined;
 }
 
-/** Returns the service without its `asleep` field. */
+/** Returns the service without its `asleep` field, so that it has its configured number of replicas again. */
 export function withoutSleep<Kind extends Pick<Service, "asleep">>({
   asleep: _asleep,
   ...rest

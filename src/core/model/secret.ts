@@ -24,8 +24,8 @@ export type Secret = {
 /** An encrypted, immutable value of a secret. */
 export type SecretValue = {
   /**
-   * A digest keyed with the cluster's key. The same name and value give the same id, but a guessed value cannot be
-   * checked without the key.
+   * A digest that depends on the cluster's key. The same name and value give the same id, but without that key the id
+   * cannot be used to check a guessed value.
    */
   readonly id: string;
   /** The base64 form of the value, encrypted. */

@@ -31,11 +31,14 @@ export type NextScheduledRun = { readonly schedule: string; readonly atMs?: numb
 
 export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
 
-/** What davit knows about snapshots of failed backups that may lack their mark in the repository. */
+/**
+ * Identifies the incomplete snapshots of failed backups. They may not be marked as incomplete in the backup repository
+ * yet.
+ */
 export type FailedBackups = {
   /** The ID of the last complete snapshot. */
   readonly lastGood?: string | undefined;
-  /** When backups have failed since then. */
+  /** The period in which backups have failed since that snapshot. */
   readonly span?: TimeSpan | undefined;
   /** The IDs of earlier incomplete snapshots. */
   readonly unmarked: readonly string[];
@@ -54,9 +57,15 @@ export type VolumeBackup = {
   readonly run?: BackupRun;
   /** The last successful backup. */
   readonly last?: { readonly atMs: number; readonly snapshot: string; readonly bytes: number };
-  /** From the start of the first to the end of the last backup try that has failed since `last`. */
+  /**
+   * The period in which backups have failed since `last`: from the start of the first failed attempt to the end of the
+   * last.
+   */
   readonly failedSpan?: TimeSpan;
-  /** The IDs of incomplete snapshots before `last` that could not be marked, for example because of a lock. */
+  /**
+   * The IDs of snapshots before `last` that could not be marked as incomplete in the repository, for example because it
+   * was locked.
+   */
   readonly unmarked?: readonly string[];
   /** The last successful test restore. */
   readonly verified?: { readonly atMs: number; readonly files: number; readonly bytes: number };

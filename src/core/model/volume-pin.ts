@@ -19,8 +19,8 @@ export type VolumePin = {
   /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
   readonly old?: readonly NodeId[];
   /**
-   * Set after earlier data of the volume was abandoned or moved. From then on, tasks that have ended are not evidence
-   * that the current data exists.
+   * Set if the volume's earlier data was abandoned or moved. Normally an ended task shows that the volume was created
+   * on its node. With this flag it does not, because the task may have used the earlier data.
    */
   readonly isRenewed?: true;
 };

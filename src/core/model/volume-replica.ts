@@ -21,7 +21,10 @@ export type VolumeReplica = {
   readonly arrivedAtMs?: WallMs;
   /** When the last sync ended. */
   readonly doneAtMs?: WallMs;
-  /** The replica includes empty volumes. Version 0.2.0 left them out, so a replica without this flag is synced at once. */
+  /**
+   * Set if the replica includes empty volumes. Version 0.2.0 omitted them, so a replica without this flag is synced
+   * immediately.
+   */
   readonly hasEmptyVolumes?: true;
   /** The error of the last attempt. */
   readonly failure?: string;

@@ -21,7 +21,7 @@ export type VolumeTransfer = {
   readonly isHeld?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
-  /** How many tries have failed. Absent: none. */
+  /** The number of failed attempts. Absent means 0. */
   readonly failedTries?: number;
   /** The number of cutovers that failed after the services had been stopped. Absent means 0. */
   readonly failedStops?: number;

@@ -53,11 +53,11 @@ export type World = {
   /** Nodes whose agents last reported that the host is shutting down. Absent if there are none. */
   readonly leaving?: ReadonlySet<NodeId>;
   /**
-   * Returns how long a node has been silent, in milliseconds of boot time, or 0 for an unknown node. The count restarts
-   * when the coordinator starts or stalls, and when failover resumes.
+   * Returns how long a node has not responded, in milliseconds of boot time, or 0 for an unknown node. The count
+   * restarts when the coordinator starts or stalls, and when failover resumes.
    */
   readonly silentMs: (id: NodeId) => number;
-  /** True while more than half of the nodes are silent. No task is replaced then. */
+  /** True while more than half of the nodes are not responding. No task is replaced then. */
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */
   readonly routesGeneration: number;

@@ -170,7 +170,10 @@ export class ClusterUsage {
     this.#terminating.add(task.id);
   }
 
-  /** Whether a task is being stopped, by this plan or an earlier one. */
+  /**
+   * Whether a task is being stopped, by this plan or an earlier one. `withdrawal` is set once an earlier plan has
+   * removed the task from the routes.
+   */
   isTerminating({ id, withdrawal }: Task): boolean {
     return withdrawal !== undefined || this.#terminating.has(id);
   }
@@ -302,7 +305,7 @@ export class ClusterUsage {
     return names.flatMap((name) => this.#pins.get(name) ?? []);
   }
 
-  /** Returns the pending deletions of stale data for these volumes. */
+  /** Returns the pending deletions of data that removed volumes with these names left on nodes. */
   deletionsOf(names: readonly string[]): readonly VolumeDeletion[] {
     const { volumeDeletion } = this.#state;
     return volumeDeletion.size === 0 ? [] : names.flatMap((name) => volumeDeletion.get(name) ?? []);

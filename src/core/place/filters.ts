@@ -42,7 +42,10 @@ export function filterFailure(context: SchedulingContext, usage: NodeUsage): Fil
   return firstFailure(FILTERS, context, usage);
 }
 
-/** Whether a node will be eligible once it has connected. */
+/**
+ * Whether a node that is still connecting will be eligible once it has connected. A node recorded as lost
+ * (`unseenSinceMs`) does not count.
+ */
 export function isFeasibleOnceConnected(context: SchedulingContext, usage: NodeUsage): boolean {
   const { world } = context;
   if (world.connecting?.has(usage.node.id) !== true || usage.status?.unseenSinceMs !== undefined) return false;

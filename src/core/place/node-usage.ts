@@ -9,11 +9,15 @@ import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
 import { parseCidr, renderAddress } from "../model/subnets.ts";
 import type { State, World } from "../model/world.ts";
 
+/**
+ * `holders` counts the tasks and quarantine records that reserve an address. `sinceMs` is when its newest task was
+ * created.
+ */
 type AddressUsage = { readonly holders: number; readonly sinceMs: number };
 
 /**
  * Identifies the tasks of one service that have the same template and the same number of forced restarts. A rollout
- * replaces all tasks with another key.
+ * replaces every task whose TemplateKey differs from the service's current one.
  */
 export type TemplateKey = string;
 

@@ -129,8 +129,8 @@ export function findBetterNode(
 
 /**
  * Returns the node for a task that replaces a task on node `from`. The caller must exclude the old task from the
- * cluster usage. The new task stays on `from` unless another node is clearly better, because on a single node the agent
- * can switch tasks without the coordinator.
+ * cluster usage. The new task stays on `from` unless another node is clearly better. If both tasks are on one node, its
+ * agent can stop one and start the other without waiting for the coordinator.
  */
 export function placeReplacement(
   world: World,
@@ -272,6 +272,10 @@ function describeDataOnRemovedNodes({ state }: World, volume: string, ids: reado
     : `its data is on ${names}, which was removed; 'davit node add' brings the host back, ${command}`;
 }
 
+/**
+ * Describes why a node is unavailable, or returns undefined. "silent" means that it does not respond but is not lost
+ * yet.
+ */
 function unavailabilityOf(world: World, node: Node): string | undefined {
   if (node.confirmedDeadAtMs !== undefined) return "confirmed dead";
   const presence = world.presence.get(node.id);

@@ -82,8 +82,8 @@ function isTerminating({ world, cluster }: SchedulingContext, task: Task): boole
 }
 
 /**
- * Whether a task may be preempted. Job tasks and tasks that write to a volume may not, because their work would be
- * lost.
+ * Whether a task may be preempted. Job tasks and tasks that write to a volume are never preempted, because their work
+ * would be lost.
  */
 function isPreemptible({ world, request }: SchedulingContext, task: Task): boolean {
   const template = templateOf(world, task);

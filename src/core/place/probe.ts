@@ -1,5 +1,6 @@
-// Checks whether a service that has no task now could get one: a sleeping service, or a global service. No waiting task
-// gives the reason in these cases. Nothing is reserved. Pure.
+// Checks whether a task could be placed for a service that currently has none: a service that is scaled to zero, or a
+// global service. Such a service has no pending task that would report a placement failure. The check reserves nothing.
+// Pure.
 
 import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
@@ -10,7 +11,10 @@ import { place } from "./place.ts";
 import { placementRequest, volumeNames } from "./placement-request.ts";
 import { schedulingContext } from "./scheduling-context.ts";
 
-/** Returns why no node could take the service's first task. Obstacles that end by themselves do not count. */
+/**
+ * Returns why no node is eligible for the service's first task, or undefined if one is. Temporary obstacles, such as a
+ * locked volume or nodes that are still connecting (`isSoon`), are ignored.
+ */
 export function firstTaskObstacle(
   world: World,
   cluster: ClusterUsage,
@@ -20,7 +24,8 @@ export function firstTaskObstacle(
   const { template } = version.spec;
   const volumes = volumeNames(template, 1);
   if (lockedVolumes(world.state).some(({ volume }) => volumes.includes(volume))) return undefined;
-  // The services that it must run beside may sleep too, and wake with it.
+  // Ignore co-location (`with`) and affinity: the other services may also be scaled to zero, and scale up with this
+  // one.
   const { with: _with, affinity: _affinity, ...placement } = template.placement;
   const request = {
     ...placementRequest(service, version, { force: service.force, slot: 1 }, new Set()),

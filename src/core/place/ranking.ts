@@ -1,6 +1,7 @@
 // Ranks the eligible nodes for a task. Scores are compared in order, lower is better, and the node ID breaks ties. Each
-// placement strategy adds its own scores to the common ones. A further score avoids nodes that an anti-affine service
-// needs because it can run nowhere else. That makes the result independent of the order of placement. Pure.
+// placement strategy adds its own scores to the common ones. One score penalises nodes that another service needs, if
+// anti-affinity would exclude that service from them and it can run nowhere else. That makes the result independent of
+// the order of placement. Pure.
 
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";

@@ -62,7 +62,10 @@ function withoutTemporaryData(world: World): World {
   return { ...world, state: { ...world.state, nodeStatus }, measured: new Map() };
 }
 
-/** Returns the reason why a service is skipped, or undefined if its tasks may move. */
+/**
+ * Returns the reason why a service is skipped, or undefined if its tasks may move. The rollout state "watching" means
+ * that the update is done and is being monitored for failures.
+ */
 function skipReason(world: World, service: Service, version: ServiceVersion): string | undefined {
   const { state } = world;
   const { placement } = version.spec.template;
@@ -80,7 +83,10 @@ function skipReason(world: World, service: Service, version: ServiceVersion): st
   return unhealthyTask === undefined ? undefined : "not all of its tasks are healthy";
 }
 
-/** Returns a reason if a co-located service cannot move together with this service. */
+/**
+ * Returns a reason if a follower cannot move with this service. A follower is a service that is co-located with this
+ * one (`x-davit.with`).
+ */
 function immovableFollowerReason(state: State, { name }: Service): string | undefined {
   for (const { id, version } of state.service.values()) {
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
@@ -91,6 +97,9 @@ function immovableFollowerReason(state: State, { name }: Service): string | unde
   return undefined;
 }
 
+/**
+ * Returns the service's tasks that should run and have not been removed from the routes (`withdrawal`), sorted by slot.
+ */
 function activeTasksOf({ state }: World, id: string): readonly Task[] {
   return [...state.task.values()]
     .filter((task) => task.serviceId === id && task.desired === "running" && task.withdrawal === undefined)

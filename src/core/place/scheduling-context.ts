@@ -21,7 +21,10 @@ export type SchedulingContext = {
   readonly nowMs: number;
   readonly request: PlacementRequest;
   readonly pins: readonly PinnedVolume[];
-  /** Pending deletions of stale data of volumes with the same names. They must finish first. */
+  /**
+   * Pending deletions of data left by removed volumes that had the same names as the task's volumes. They must finish
+   * first.
+   */
   readonly deletions: readonly VolumeDeletion[];
   /** Volumes that are locked while a transfer puts their data in place. */
   readonly volumeLocks: readonly LockedVolume[];

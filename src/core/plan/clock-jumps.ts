@@ -107,8 +107,8 @@ function mapNodeStatusTimes(status: NodeStatus, mapTime: TimeMapper): NodeStatus
 }
 
 /**
- * Scheduled times refer to the wall clock and stay unchanged. The creation time is shifted, because it determines the
- * run's duration.
+ * Shifts a job run's creation time, which determines its duration. Its scheduled time refers to the wall clock and
+ * stays unchanged.
  */
 function mapRunTimes(run: JobRun, mapTime: TimeMapper): JobRun {
   return mapTimeFields(run, ["createdAtMs"], mapTime);

@@ -165,7 +165,7 @@ export class ClusterView {
 
   /**
    * Whether a container of the task may still be running. A task with a task lease counts as stopped in two cases: its
-   * node reports the stop, or the stop is committed and the node has been silent for longer than the task may keep
+   * node reports the stop, or the stop is committed and the node has not responded for longer than the task may keep
    * running.
    */
   mayStillRun(task: Task): boolean {
@@ -173,7 +173,8 @@ export class ClusterView {
     if (task.nodeId === undefined || isOnDeadNode(world, task) || hasReleasedResources(world.state, task)) return false;
     if (!hasTaskLease(world, task)) return !isOnLostNode(world, task);
     if (task.desired === "running") return true;
-    // A node that reconnects now may still get the old assignments.
+    // `endsFrom` is the first generation that orders the stop. Until it exists, a node may still get the old
+    // assignments.
     if (world.routesGeneration < (task.endsFrom ?? 0)) return true;
     return !this.isSilentFor(task.nodeId, taskReplacementDelayMs(world, task));
   }
@@ -204,7 +205,9 @@ export class ClusterView {
     return condition !== undefined && this.isDue((condition.sinceMs ?? 0) + Math.max(ms, ENGINE_RESTART_MS));
   }
 
-  /** Returns the message that explains why a task is treated as lost. */
+  /**
+   * Returns the message that explains why a task is treated as lost. `isStranded` means that its node's engine is down.
+   */
   lostReason({ record, isStranded }: EvaluatedTask): string {
     const name = this.nodeName(record.nodeId);
     return isStranded ? `Docker does not answer on ${name}` : `${name} is lost`;
@@ -219,14 +222,17 @@ export class ClusterView {
   }
 
   /**
-   * True while more than half of the nodes are silent, perhaps because the coordinator is cut off. No tasks are
+   * True while more than half of the nodes do not respond, perhaps because the coordinator is cut off. No tasks are
    * replaced during that time.
    */
   get failoverSuspended(): boolean {
     return this.#world.failoverSuspended;
   }
 
-  /** Whether a lost node has been silent for this long. If not, schedules the planner to run again when it has. */
+  /**
+   * Whether a lost node has not responded for `ms`. If that time is not up yet, schedules the planner to run again when
+   * it is.
+   */
   isSilentFor(id: NodeId, ms: number): boolean {
     if (!isLost(this.#world, id)) return false;
     // Silence is measured with the boot clock, but the wall clock may jump. So this service is checked in every plan.
@@ -326,7 +332,7 @@ export class ClusterView {
       from === undefined
         ? place(this.#world, this.usage, this.nowMs, request)
         : placeReplacement(this.#world, this.usage, this.nowMs, request, from);
-    // No record changes when the coordinator stops waiting for nodes to connect.
+    // Nodes are still connecting (`isSoon`). No record changes when that wait ends, so check again in every plan.
     if ("isSoon" in placement) this.#needsRecheck = true;
     return placement;
   }

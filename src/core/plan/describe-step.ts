@@ -7,7 +7,9 @@ import type { EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { Step } from "./step.ts";
 
-/** Describes a step and its reason in one sentence. */
+/**
+ * Describes a step and its reason in one sentence. A prepared task has a container that is created but not started yet.
+ */
 export function describeStep(step: Step, state: State): string {
   switch (step.kind) {
     case "create": {

@@ -39,7 +39,7 @@ function isStablyHealthy(view: ClusterView, { record, status, isHealthy }: Evalu
 }
 
 /**
- * Stops the surplus tasks of a slot. A working task of the current version wins. If a task must move, it is stopped
+ * Stops the surplus tasks of a slot. A working task of the current version is kept. If a task must move, it is stopped
  * once its replacement works. Among equal tasks the original is kept. `versionForMove` returns the version for the
  * replacement of a moving task. While a rollout is paused, that is an older version.
  */
@@ -110,8 +110,9 @@ function replacementPairs(tasks: readonly EvaluatedTask[]): readonly Replacement
 }
 
 /**
- * Stops a task that must move once its replacement works, or is prepared and waits for the stop. A draining node is
- * emptied even if no other node can run the task; the replacement then waits and reports why.
+ * Stops a task that must move, as soon as its replacement works or is prepared (created but not started). A draining
+ * node without a deadline is emptied even if no other node can run the task; the replacement then waits and reports
+ * why.
  */
 function resolveForcedMove(
   builder: PlanBuilder,

@@ -53,8 +53,8 @@ export class MoveBudget {
 }
 
 /**
- * Whether a slot is in transition: its task is starting or being replaced. Failed tasks, unplaced tasks, tasks that are
- * only prepared and tasks on lost nodes do not count.
+ * Whether a slot is in transition: its task is starting or being replaced. Failed tasks, unplaced tasks, prepared tasks
+ * (created but not started) and tasks on lost nodes do not count.
  */
 function isInTransition(view: ClusterView, { active, terminating }: Slot): boolean {
   const reachableTasks = active.filter((task) => !task.isOnLostNode);
@@ -110,8 +110,8 @@ function isCreatedForMove({ taskId, nodeId }: Move, task: Task): boolean {
 }
 
 /**
- * Drops requested moves that are done, have failed, or are obsolete because of an update or a lost node. Returns true
- * if any was dropped.
+ * Drops requested moves that are done, have failed, or are obsolete because of an update or a lost node. The "moved"
+ * step saves the remaining moves. Returns true if any was dropped.
  */
 export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnapshot): boolean {
   const moves = service.moves ?? [];
@@ -155,7 +155,10 @@ export function dropStuckMoves(builder: PlanBuilder, world: World): void {
     builder.steps.push({ kind: "moved", service, moves: [], reason: "their target nodes cannot take them any more" });
 }
 
-/** Whether the task is terminating on a node that is not lost, and so will free its resources there. */
+/**
+ * Whether the task is terminating on a node that is not lost, and so will free its resources there. `withdrawal` is set
+ * once a stopping task has been removed from the routes.
+ */
 function isFreeingResources(world: World, task: Task): boolean {
   const shouldRun = task.desired === "running" && task.withdrawal === undefined;
   return !shouldRun && !hasReleasedResources(world.state, task) && !isOnLostNode(world, task);

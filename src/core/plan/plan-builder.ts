@@ -94,7 +94,10 @@ export class PlanBuilder {
     };
   }
 
-  /** Creates the replacement of a task that must stop first. The replacement's node prepares it in the meantime. */
+  /**
+   * Creates the replacement of a task that must stop first. In the meantime the replacement's node prepares it: it
+   * creates the container without starting it.
+   */
   prepare(snapshot: ServiceSnapshot, input: NewTask, placed: Allocation, predecessor: Task): void {
     const waitInfo = waitFields(this.view.waitForStop(predecessor));
     const base = this.#newTask(snapshot, input);
@@ -141,8 +144,8 @@ export class PlanBuilder {
   }
 
   /**
-   * Stops a task gracefully by removing it from the routes first. That step is skipped if the task has no running
-   * container or its node is lost.
+   * Stops a task gracefully by removing it from the routes first (the "withdraw" step). That step is skipped if the
+   * task has no running container or its node is lost. An unplaced task is deleted (the "forget" step).
    */
   stopGracefully(task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;

@@ -232,8 +232,9 @@ function stopSurplusTasks(
 }
 
 /**
- * Returns how many ended tasks to keep for a function that is scaled down while idle (`asleep` is its reduced number of
- * replicas). Keeping the tasks keeps their logs readable, and keeps the bundle on their nodes for the next request.
+ * Returns how many ended tasks to keep for a serverless function that is scaled down while idle (`asleep` is its
+ * reduced number of replicas). Those tasks keep their logs readable, and keep the function's code bundle on their nodes
+ * for the next request.
  */
 function historyLimitWhileAsleep({
   service: { asleep: idleReplicas, mode, version },

@@ -19,9 +19,9 @@ export function isPrepared({ record, status }: EvaluatedTask): boolean {
 }
 
 /**
- * Whether the new task can be prepared while the old task runs. This is impossible for tasks with a task lease, which
- * are never placed while the old task exists. It is also impossible on older agents, which start every task that they
- * receive.
+ * Whether the new task can be prepared while the old task runs. This is impossible for a task with a task lease
+ * (`onLeaseLost` is "stop"), which must never run twice and is not placed while the old task exists. It is also
+ * impossible on older agents, which start every task that they receive.
  */
 export function mayBePrepared(
   view: ClusterView,
@@ -50,6 +50,10 @@ export function stopObsoletePreparedTasks(builder: PlanBuilder, snapshot: Servic
   return builder.steps.length > stepCountBefore;
 }
 
+/**
+ * Returns why a prepared task will never start, or undefined if it may. `isStranded` means that its node's engine is
+ * down.
+ */
 function obsoleteReason({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: EvaluatedTask): string | undefined {
   const { specVersion, nodeId } = task.record;
   if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;

@@ -30,7 +30,10 @@ export function pruneHistory(
       pruneTask(builder, task);
 }
 
-/** Removes an ended task. If it has a container, its agent removes that first. */
+/**
+ * Removes an ended task with a "forget" step. If the task has a container, its agent removes that first; `now` skips
+ * the agent.
+ */
 export function pruneTask(builder: PlanBuilder, { record, isOnDeadNode }: EvaluatedTask): void {
   builder.steps.push({ kind: "forget", taskId: record.id, now: record.nodeId === undefined || isOnDeadNode });
 }
@@ -86,8 +89,8 @@ export function pruneSecrets(builder: PlanBuilder, state: State): void {
 }
 
 /**
- * Quarantines the addresses of ended tasks with the first routes generation that omits them, and frees the addresses
- * that all nodes have dropped.
+ * Quarantines the addresses of ended tasks and records the first routes generation that omits them (the "release"
+ * step). Makes addresses reusable once all nodes have applied that generation (the "free" step).
  */
 export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const { state, routesGeneration } = world;

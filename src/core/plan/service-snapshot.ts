@@ -83,7 +83,10 @@ export type Slot = {
   readonly ended: readonly EvaluatedTask[];
 };
 
-/** Evaluates a task. `owner` is its service with the current version, or undefined if the service was removed. */
+/**
+ * Evaluates a task. `owner` is its service with the current version, or undefined if the service was removed. A
+ * record's `withdrawal` is set once the task has been removed from the routes, which is the first phase of a stop.
+ */
 export function evaluateTask(
   world: World,
   owner: Pick<ServiceSnapshot, "service" | "version"> | undefined,

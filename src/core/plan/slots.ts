@@ -38,8 +38,8 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
   if (replaceableTasks.length < lostTasks.length && reachableTasks.length === 0) return;
 
   if (reachableTasks.length === 0) {
-    // A stranded task was just stopped. Leave the slot to the next plan, which can then record that task as the
-    // predecessor.
+    // A stranded task (its node's engine is down) was just stopped. The next plan fills the slot, and can then record
+    // that task as the predecessor.
     if (slot.active.some((task) => task.isStranded && !notOnDeadNode.includes(task))) return;
     const predecessor =
       replaceableTasks.at(-1) ?? tasksWithExpiredLease.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
@@ -90,8 +90,8 @@ function stopIfStrandedAndDraining(builder: PlanBuilder, task: EvaluatedTask): b
 }
 
 /**
- * Stops a task that must never run twice once its lost node has certainly stopped it. Only then is a replacement
- * created. Returns true if it stopped the task.
+ * Stops a task that must never run twice, once its node has been lost for so long that the task's lease has expired and
+ * the container has certainly stopped. Only then is a replacement created. Returns true if it stopped the task.
  */
 function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { view } = builder;
@@ -343,8 +343,8 @@ function isStopFirst({ versionOf }: ServiceSnapshot, version: number): boolean {
 }
 
 /**
- * Creates the replacement of a task. The old task keeps running in the meantime or, if the two must not overlap, until
- * the replacement is prepared.
+ * Creates the replacement of a task. The old task keeps running in the meantime. If the two must not overlap, it runs
+ * at most until the replacement is prepared (created but not started).
  */
 function replace(
   builder: PlanBuilder,
@@ -378,8 +378,7 @@ function mayPrepareVersion({ rollout, version: currentVersion, versionOf }: Serv
 }
 
 /**
- * Starts a requested move, only to the node that the user saw in the plan. If that node is no longer eligible, the task
- * stays.
+ * Starts a move that a rebalance planned, to the planned node only. If that node is no longer eligible, the task stays.
  */
 function moveOnRequest(
   builder: PlanBuilder,

@@ -22,7 +22,10 @@ export type Step =
       readonly address: string;
       readonly hostPorts: readonly HostPort[];
       readonly generic?: GenericResourceIds;
-      /** If set, the task is only prepared until the task with this ID has stopped. */
+      /**
+       * If set, the task is only prepared (its container is created but not started) until the task with this ID has
+       * stopped.
+       */
       readonly preparedFor?: TaskId;
       readonly atMs: number;
     }
@@ -49,7 +52,10 @@ export type Step =
       readonly atMs: number;
       readonly reason: string;
     }
-  /** Second phase of a stop: has the agent shut the task down. */
+  /**
+   * Second phase of a stop: orders the agent to shut the task down. `isLastServing` keeps the task in the routes until
+   * it has stopped, because no other task can serve requests.
+   */
   | {
       readonly kind: "stop";
       readonly taskId: TaskId;
@@ -69,7 +75,10 @@ export type Step =
   | { readonly kind: "progress"; readonly rollout: Rollout }
   /** Sets the load-balancing weight of tasks, from 0 to 100. */
   | { readonly kind: "weigh"; readonly taskIds: readonly TaskId[]; readonly weight: number }
-  /** Rolls a failed update back to an earlier version. */
+  /**
+   * Rolls a failed update back to an earlier version. The "stable" step below marks a version as having run without
+   * failures.
+   */
   | {
       readonly kind: "rollback";
       readonly service: Service;
@@ -89,7 +98,7 @@ export type Step =
     }
   /** Saves the state of a job. */
   | { readonly kind: "job"; readonly job: JobState }
-  /** Saves a job run that starts or ends. */
+  /** Saves a job run that starts or ends. The "forgetRun" step below deletes a run's record. */
   | { readonly kind: "run"; readonly run: JobRun; readonly reason: string }
   | { readonly kind: "forgetRun"; readonly run: JobRun }
   /**

@@ -1,5 +1,5 @@
 // Finds the problems of a certificate. davit renews the certificates that it obtained, so only user-supplied
-// certificates are checked for expiry. Pure.
+// certificates (source "own") are checked for expiry. Pure.
 
 import type { CertificateView } from "../../contract/ingress.ts";
 import type { ClusterProblem } from "../../contract/status.ts";

@@ -25,10 +25,10 @@ export type ClusterViews = CoordinatorFacts & {
   readonly volumeDeletions: readonly VolumeDeletionView[];
   readonly certificates: readonly CertificateWithExpiry[];
   readonly controllers: readonly ControllerStatus[];
-  /** Records with facts that the views of services and jobs leave out. */
+  /** Stored records, for fields that the views of services and jobs omit. */
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
-  /** Returns what to do if the task waits for the node with its volume's data. */
+  /** Returns a hint for the user if the task is waiting for the node that stores its volume's data. */
   readonly dataHintOf: (taskId: string) => string | undefined;
 };
 

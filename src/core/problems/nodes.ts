@@ -30,6 +30,10 @@ export function nodeProblems(
     .map((details) => problemOf(subjectOf("node", node), details));
 }
 
+/**
+ * Reports a node that rejects this coordinator because it has accepted another one. The field `refusal` holds the
+ * message.
+ */
 function refusalProblem({ refusal }: NodeView, pause: CoordinatorPause | undefined): ProblemDetails | undefined {
   if (refusal === undefined) return undefined;
   return {
@@ -56,6 +60,10 @@ function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefin
   };
 }
 
+/**
+ * Reports a node that is unreachable. The presence "silent" means that it does not respond but is not considered lost
+ * yet.
+ */
 function downProblem(
   { name, presence, message, needsUpgrade }: NodeView,
   isFailoverSuspended: boolean,

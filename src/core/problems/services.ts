@@ -10,16 +10,28 @@ import type { Service, ServiceVersion } from "../model/records.ts";
 import { ADOPTION_REASON } from "../restore/adopt-service.ts";
 import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
 
-/** A rollback is a past event, and a user may want to keep the old version, so its warning ends by itself. */
+/**
+ * How long the warning about an automatic rollback is shown. It expires because a user may want to keep the old
+ * version.
+ */
 const ROLLBACK_WARNING_MS = 86_400_000;
-/** A frequent job may sometimes take a little longer than its interval. That is no problem. */
+/**
+ * The number of skipped or cancelled runs that triggers a warning. Fewer are normal, because a frequent job sometimes
+ * takes longer than its interval.
+ */
 const MIN_SKIPPED_RUNS = 3;
-/** A rare job, such as a nightly backup, must not wait for three skipped runs. */
+/**
+ * If a run has lasted this long, one skipped run triggers the warning. For an infrequent job, such as a nightly backup,
+ * three skipped runs would take days.
+ */
 const LONG_RUN_MS = 3_600_000;
 
 export type ServiceRecords = { readonly service: Service; readonly version: ServiceVersion };
 
-/** Warns that a service serves something other than the version that was deployed last. */
+/**
+ * Returns warnings for a service that was rolled back automatically, was reconstructed from the nodes after a restore,
+ * or is in maintenance mode.
+ */
 export function serviceWarnings({ service, version }: ServiceRecords, nowMs: number): readonly ClusterProblem[] {
   const { name, isAutoRollback, updatedAtMs, changeReason, maintenance } = service;
   const warnings: ProblemDetails[] = [];
@@ -50,7 +62,10 @@ export function serviceWarnings({ service, version }: ServiceRecords, nowMs: num
   return warnings.map((details) => problemOf(subjectOf("service", service), details));
 }
 
-/** A service has at most one such problem. Its ID stays the same when the cause of the failure changes. */
+/**
+ * Returns the problem of a degraded service. There is at most one, and its ID stays the same when the cause of the
+ * failure changes.
+ */
 export function serviceProblems(service: ServiceView): readonly ClusterProblem[] {
   if (service.problem === undefined) return [];
   const { cause, reason, hint, taskId, missingLabel } = service.problem;
@@ -75,8 +90,12 @@ function asSentence(hint: string): string {
   return `${hint.replace(/^./, (first) => first.toUpperCase())}.`;
 }
 
+/**
+ * Summarises a degraded service. `asleep` means that it is scaled down (usually to zero) because it is idle, and to
+ * "wake" is to scale up again.
+ */
 function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
-  if (asleep === true && desired === 0) return "sleeps and cannot wake";
+  if (asleep === true && desired === 0) return "is scaled to zero and cannot start";
   if (problem?.cause === "replacement_blocked") return "cannot replace a task";
   // The containers of a lost node may still run.
   if (healthy === 0) return problem?.cause === "node_lost" ? "has no task on a reachable node" : "does not run";

@@ -15,7 +15,10 @@ export function volumeProblems(volume: VolumeView): readonly ClusterProblem[] {
     .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
 }
 
-/** A volume that was removed has no ID any more, so its name stands for it. */
+/**
+ * Reports the nodes on which deleting a volume's data failed. A removed volume has no ID any more, so its name is used
+ * as the ID.
+ */
 export function deletionProblems(
   { volume: name, stack, nodes }: VolumeDeletionView,
   volumes: readonly VolumeView[],
@@ -63,6 +66,10 @@ function moveProblem({ name, transfer }: VolumeView): ProblemDetails | undefined
   };
 }
 
+/**
+ * Reports a failed sync of the volume's replica on a second node. `at` is the time of the replica's data, and is absent
+ * before the first sync.
+ */
 function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefined {
   if (replica?.message === undefined) return undefined;
   return {

@@ -7,7 +7,7 @@ import type { NodeTrafficStats } from "../model/traffic-stats.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
 import type { ImageOffer, KeepImagesResponse, KeepImagesRequest, ImageOfferResponse } from "./image-calls.ts";
 
-/** A request's token is valid for one of these scopes. */
+/** The permission scopes of tokens. Each endpoint requires one of them. */
 export type AgentScope = "agent:logs" | "agent:exec" | "agent:observe" | "agent:host";
 
 /** The value of the `upgrade` header for a connection that carries exec frames. */

@@ -9,7 +9,9 @@ type RoutesSection = Routes["sections"][string];
 
 const encoder = new TextEncoder();
 
-/** Caches encoded routes frames, because the same frames are sent to every node. */
+/**
+ * Caches encoded routes frames (the network configuration for nodes), because the same frames are sent to every node.
+ */
 const encodedRoutes = new WeakMap<RoutesFrame, Uint8Array>();
 /** Caches encoded sections, because nodes with different routes often need the same sections. */
 const encodedSections = new WeakMap<RoutesSection, Uint8Array>();

@@ -129,10 +129,11 @@ export type RefuseFrame = {
 };
 
 /**
- * A heartbeat. The agent records its boot-clock time when sending it, and only a `grant` with the same `seq` renews the
- * lease.
+ * A heartbeat. The agent records its boot-clock time when sending it. Only a LeaseRenewal (frame type "grant") with the
+ * same `seq` renews the lease.
  */
 export type Heartbeat = { readonly type: "beat"; readonly seq: number };
+/** The coordinator's reply to a heartbeat. It renews the node's lease for `leaseMs`. */
 export type LeaseRenewal = {
   readonly type: "grant";
   readonly seq: number;
@@ -173,6 +174,7 @@ export type AppliedFrame = {
  */
 export type ResyncRequest = { readonly type: "resync"; readonly of?: "routes" };
 
+/** Reports the statuses of tasks to the coordinator. */
 export type TaskStatusFrame = {
   readonly type: "observe";
   readonly tasks: readonly TaskStatus[];
@@ -180,9 +182,9 @@ export type TaskStatusFrame = {
 };
 export type NodeFactsFrame = { readonly type: "node"; readonly node: Welcome["node"] };
 /**
- * Reports traffic to services that can scale to zero. `waiting` lists the services for which connections are waiting on
- * this node. It is sent immediately and then every second. `active` lists the services that receive connections here,
- * and is sent every few seconds.
+ * Reports traffic to services that can scale to zero (frame type "called", as in "the service was called"). `waiting`
+ * lists the services for which connections are waiting on this node. It is sent immediately and then every second.
+ * `active` lists the services that receive connections here, and is sent every few seconds.
  */
 export type ActivityFrame = {
   readonly type: "called";

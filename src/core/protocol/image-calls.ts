@@ -1,5 +1,6 @@
-// Defines the messages that deliver stored images to a node. The coordinator offers an image, the agent replies which
-// layers it has, and the coordinator sends the rest. Without the coordinator, an agent fetches images from its peers.
+// Defines the messages that deliver images stored in the cluster to a node. The coordinator offers an image, the agent
+// replies with the layers it already has, and the coordinator sends the rest. If the coordinator is unavailable, an
+// agent fetches images from other nodes.
 
 /** The lowest PROTOCOL_VERSION whose agents support stored images. */
 export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;

@@ -1,5 +1,6 @@
-// Adopts the running tasks of one service that are missing from the backup, with their version, replica count and
-// volumes. A service that is not in the backup is recreated from the assignments on its nodes. Pure.
+// After the coordinator is restored from a backup, adopts the running tasks of one service that the backup lacks: it
+// creates records for them, their version, replica count and volumes. A service that is not in the backup is recreated
+// from the assignments on its nodes. Pure.
 
 import { deploymentKey } from "../facts/jobs.ts";
 import { needsVirtualAddress, createAddressAllocator } from "../commands/service-address.ts";
@@ -182,8 +183,9 @@ function mountedVolumes({ container }: TaskAssignment): readonly string[] {
 }
 
 /**
- * Creates one run for all running tasks of a job. `made` marks the current deployment as handled, so that it starts no
- * further run.
+ * Creates one run for all running tasks of a job. In the job state, `made` identifies the last deployment that started
+ * a run; it is set to the current one, so that no further run starts. `followed` holds the handled successes of the
+ * jobs in the `after` list.
  */
 function adoptRun(
   draft: AdoptionDraft,
@@ -266,6 +268,10 @@ function withNewestVersion(
   };
 }
 
+/**
+ * Raises the replica count to cover all running tasks, and allocates a missing virtual address. `asleep` is the reduced
+ * replica count of a service that is scaled down while idle; it is dropped if more tasks run.
+ */
 function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly FoundTask[]): Service {
   const { mode, asleep: idleReplicas, ...rest } = service;
   const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));

@@ -1,6 +1,6 @@
 // Reconciles the state from a backup with the tasks that the nodes run, which may be newer. Running tasks keep running:
-// those missing from the backup are adopted with their service. Tasks that their nodes no longer have are deleted, so
-// the planner refills their slots. Pure.
+// those missing from the backup are adopted, which means that records are created for them and their service. Tasks
+// that their nodes no longer have are deleted, so the planner refills their slots. Pure.
 
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
@@ -80,8 +80,8 @@ function cancelRuns(draft: AdoptionDraft, backup: State, endedTasks: readonly Ta
 }
 
 /**
- * Cancels the pending deletions of volume data. They may have run since the backup, and the node may now have new data
- * under the same name.
+ * Cancels the pending deletions of volume data (`copies` lists the affected nodes). The deletions may have run since
+ * the backup, and a node may now have new data under the same name.
  */
 function cancelDeletions(draft: AdoptionDraft, backup: State): void {
   for (const { id: volume, copies } of backup.volumeDeletion.values()) {

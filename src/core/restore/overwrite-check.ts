@@ -4,6 +4,10 @@ import { DavitError } from "../model/errors.ts";
 import type { EpochChain } from "../model/lease.ts";
 import type { State } from "../model/world.ts";
 
+/**
+ * The coordinator's data, from a directory or a backup. `chain` lists its epochs, one per coordinator start, oldest
+ * first.
+ */
 export type ClusterData = { readonly state: State; readonly chain: EpochChain; readonly revision: number };
 
 const FORCE_HINT = "to replace it, use --force: davit keeps the old files beside the new ones";

@@ -1,6 +1,7 @@
-// Reconstructs the specification of a service version that exists only on the nodes. Their assignments describe the
-// containers, but not the placement and update rules. So the tasks are constrained to their current nodes until the
-// service is deployed again. That deployment has the same template hash and replaces no task. Pure.
+// Reconstructs the specification of a service version that exists only on the nodes, after a restore from an older
+// backup. The nodes' assignments describe the containers, but not the placement and update rules. So the tasks are
+// constrained to their current nodes until the service is deployed again. That deployment has the same template hash
+// and replaces no task. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { PublishedPort } from "../model/published-port.ts";
@@ -115,6 +116,10 @@ function singlePortSpec({ published, ...port }: PublishedPort): Omit<PortSpec, "
   return { ...port, published: { from: published, to: published } };
 }
 
+/**
+ * Rebuilds the `reach` settings, which say how clients reach the service: extra DNS names, endpoint mode and load
+ * balancing.
+ */
 function endpointSpecOf(routes: ServiceRoutes | undefined): Pick<ServiceSpec, "reach"> {
   if (routes === undefined) return {};
   const { names, balance, address } = routes;

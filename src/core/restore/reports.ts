@@ -19,7 +19,10 @@ export type FoundTask = {
   readonly status: TaskStatus | undefined;
 };
 
-/** Returns every task that a node is assigned to run. Tasks that are only prepared are left out. */
+/**
+ * Returns every task that a node is assigned to run. Tasks that are only prepared (created but not started) are left
+ * out.
+ */
 export function foundTasks({ node: nodes }: State, reports: NodeReports): readonly FoundTask[] {
   return [...reports].flatMap(([id, { tasks, statuses }]) => {
     const node = nodes.get(id);
@@ -31,7 +34,10 @@ export function foundTasks({ node: nodes }: State, reports: NodeReports): readon
   });
 }
 
-/** Returns the routes sections that are identical on more than half of the reporting nodes. */
+/**
+ * Returns the sections of the routes (the network configuration sent to nodes) that are identical on more than half of
+ * the reporting nodes.
+ */
 export function agreedRoutes(reports: NodeReports): readonly RoutesSection[] {
   const votes = new Map<string, { readonly section: RoutesSection; count: number }>();
   for (const { routes } of reports.values())

@@ -11,6 +11,10 @@ import type { Cluster } from "./cluster.ts";
 export type Tone = "good" | "busy" | "warn" | "bad" | "quiet";
 export type Status = readonly [tone: Tone, label: string];
 
+/**
+ * `unseenSince` is set while the task's node is unreachable. The state "ready" means that the container is created but
+ * not started.
+ */
 export function taskStatus(task: TaskView): Status {
   const { state, healthy } = task;
   if (state === "failed" || state === "rejected") return ["bad", state];
@@ -27,6 +31,9 @@ export function isPaused({ state }: RolloutView): boolean {
   return state === "paused" || state === "rollback_paused";
 }
 
+/**
+ * `isUnderWay` means that a rollout is in progress. `asleep` means that the service was scaled down because it is idle.
+ */
 export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   const { id, healthy, desired } = service;
   const rollout = cluster.rollouts.get(id);
@@ -44,6 +51,10 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   return tasks.every(({ state }) => state === "complete") ? ["quiet", "finished"] : ["busy", "starting"];
 }
 
+/**
+ * The presence "silent" means that the node does not respond but is not considered lost yet. `engineTrouble` is
+ * Docker's error.
+ */
 export function nodeStatus({ presence, availability, message, engineTrouble: engineError }: NodeView): Status {
   if (presence === "joining") return ["busy", presence];
   if (presence !== "ready") return [presence === "silent" ? "warn" : "bad", presence];

@@ -90,7 +90,8 @@ export function RelativeTime({ at }: { readonly at: string | undefined }): VNode
 }
 
 /**
- * The API names the actor "socket" for requests on the coordinator's Unix socket, and uses the token's name otherwise.
+ * Returns the display name of a request's sender. The API reports "socket" for requests on the coordinator's Unix
+ * socket, and the token's name otherwise.
  */
 export function actorName(actor: string): string {
   return actor === "socket" ? "owner (no token)" : actor;

@@ -31,6 +31,10 @@ const DATE_TIME_FORMAT = new Intl.DateTimeFormat(undefined, {
 });
 const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
 
+/**
+ * Lists the volumes. One with `replicas` is only the declaration of per-replica volumes, and is omitted. `copy` is a
+ * volume's replica on a second node.
+ */
 export function Volumes({ cluster }: PageProps): VNode {
   return (
     <>
@@ -78,6 +82,7 @@ export function Volumes({ cluster }: PageProps): VNode {
   );
 }
 
+/** Lists the certificates. Those with the source "own" were supplied by a user, so davit cannot renew them. */
 export function Certificates({ cluster }: PageProps): VNode {
   const effect = "davit asks for a new certificate now. Public authorities limit how often you may ask.";
   return (

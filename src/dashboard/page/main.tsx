@@ -42,6 +42,10 @@ const LOGIN_PREFIX = "#login=";
 
 const pathStore = new Store<readonly string[]>([]);
 
+/**
+ * Renders the menu and the current page. The bare `useStore(usageStore)` call re-renders the page whenever new usage
+ * data arrives.
+ */
 function App(): VNode {
   const [path = "", name = "", tab = ""] = useStore(pathStore);
   const cluster = useStore(clusterStore);

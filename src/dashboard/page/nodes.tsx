@@ -128,8 +128,9 @@ function confirmDead({ id: ref, name }: NodeView): Change {
 }
 
 /**
- * `withStopActions` adds the actions that keep tasks off the node: pause, drain and confirm dead. `proposedLabel` is
- * prefilled in the labels dialog.
+ * Renders a node's action buttons. `withStopActions` adds the actions that keep tasks off the node: pause, drain and
+ * confirm dead. `proposedLabel` is prefilled in the labels dialog. The presence "silent" means that the node does not
+ * respond but is not considered lost yet.
  */
 export function NodeButtons({
   node,

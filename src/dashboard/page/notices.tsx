@@ -36,8 +36,8 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
 };
 
 /**
- * The page of a problem's subject, named after the subject's kind in the plural. Controllers have no page, so their
- * problems appear only on the overview.
+ * The page that shows a problem's subject: the subject's kind in the plural, such as "nodes". Controllers have no page,
+ * so their problems appear only on the overview.
  */
 type Page = `${Exclude<ClusterProblem["subject"]["kind"], "controller">}s`;
 
@@ -176,6 +176,10 @@ function RolloutNotice({ cluster, rollout }: { readonly cluster: Cluster; readon
   );
 }
 
+/**
+ * Renders the actions for a rollout. The state "switched" means that a blue-green update has moved all traffic to the
+ * new tasks.
+ */
 function RolloutButtons({ rollout }: { readonly rollout: RolloutView }): VNode {
   const { service: subject, serviceId: ref, state, strategy, fromVersion, toVersion } = rollout;
   const button = (action: "pause" | "resume" | "promote" | "abort", verb: string, effect: string): VNode => (

@@ -87,6 +87,7 @@ export function ServiceCards({ cluster, children }: { readonly cluster: Cluster 
   );
 }
 
+/** Renders one service. Tasks on an unreachable node (`unseenSince` is set) do not count as running. */
 function ServiceCard({ cluster, service }: { readonly cluster: Cluster; readonly service: ServiceView }): VNode {
   const { id, name, image, healthy, desired } = service;
   const status = serviceStatus(cluster, service);

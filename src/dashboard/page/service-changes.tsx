@@ -13,7 +13,10 @@ import { callApi } from "./socket.ts";
 const COMPOSE_FILE_REMINDER = "Change your Compose file too, or its next deployment undoes this.";
 const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${COMPOSE_FILE_REMINDER}`;
 
-/** Returns undefined for a function, which has no image or command of its own. */
+/**
+ * Returns the action that changes the image, or undefined for a serverless function, which has no image or command of
+ * its own.
+ */
 export function changeImage({ id: ref, name, image }: ServiceView): Change | undefined {
   if (isFunction({ image })) return undefined;
   return {

@@ -131,6 +131,10 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
   );
 }
 
+/**
+ * Describes a rollout's result. The state "watching" means that all tasks are updated and are being monitored for
+ * failures.
+ */
 function describeOutcome({ state, message }: { readonly state: string; readonly message: string }): string {
   return state === "watching" ? `done; ${message}` : message;
 }

@@ -23,6 +23,10 @@ import {
 } from "./components.tsx";
 import { Table } from "./table.tsx";
 
+/**
+ * Links to a task's logs and shell. Renders nothing if the task has no container, or its node is unreachable
+ * (`unseenSince` is set).
+ */
 export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VNode | null {
   if (task === undefined || task.state === "pending" || task.state === "rejected" || task.unseenSince !== undefined)
     return null;

@@ -8,7 +8,10 @@ import type { StepRunner } from "./steps.ts";
 
 export type PinnedHop = SshTarget & { readonly hostKey: string };
 
-/** Appends the line "$2" to the user's authorized_keys unless the file already contains the key "$1". */
+/**
+ * Appends the line "$2" to the user's authorized_keys. If the file already contains the key "$1", it prints "there"
+ * instead.
+ */
 const AUTHORIZE_KEY_SCRIPT = `set -eu
 umask 077
 mkdir -p ~/.ssh

@@ -1,6 +1,6 @@
 // Join step: removes the agent, containers and network of an earlier cluster membership from a host. They remain if a
-// node was removed while its host was offline. Old containers would run next to the new ones, or be mistaken for
-// unrelated software. Volumes are kept.
+// node was removed while its host was offline. Old containers would run next to the new ones, and the preflight checks
+// would mistake the leftovers for unrelated software. Volumes are kept.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";

@@ -93,9 +93,9 @@ echo "${REMOVAL_SUCCESS_LINE}"
 `;
 
 /**
- * Runs as root during a join. Removes the leftovers of an earlier membership, but keeps the agent binary. "$2": own or
- * foreign. On a host of the same cluster, node.json is kept until the join overwrites it, so that a retry after an
- * interrupted join still finds the previous node ID.
+ * Runs as root during a join. Removes the leftovers of an earlier membership, but keeps the agent binary. "$2" is "own"
+ * if the host belonged to this cluster, otherwise "foreign". With "own", node.json is kept until the join overwrites
+ * it, so that a retry after an interrupted join still finds the previous node ID.
  */
 export const LEFTOVERS_SCRIPT = `${SCRIPT_PREAMBLE}
 if command -v docker >/dev/null && ! docker version >/dev/null 2>&1; then systemctl start docker 2>/dev/null; fi

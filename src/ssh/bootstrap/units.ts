@@ -1,4 +1,5 @@
-// Defines the agent's systemd unit, and a drop-in that orders the shutdown of login sessions after it.
+// Defines the agent's systemd unit, and a drop-in that makes login sessions stop after the agent during a host
+// shutdown.
 
 import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, UNIT, USER } from "../paths.ts";
 

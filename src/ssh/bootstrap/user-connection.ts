@@ -1,5 +1,5 @@
-// Opens the SSH connection for a join, with the user's own keys and jump hosts, and gets root access directly or
-// through sudo.
+// Opens the SSH connection that adds a host to the cluster (a join). Uses the user's own keys and jump hosts, and gets
+// root access directly or through sudo.
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import type { DavitError } from "../../core/model/errors.ts";
@@ -19,8 +19,7 @@ export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_
 
 /**
  * Connects with the user's keys. If `previousConnection` is given, the hosts must present the same host keys as on that
- * connection. No lease depends on the new connection, so its keep-alive tolerates a host that is busy for a few
- * seconds.
+ * connection. Uses the slower keep-alive, which tolerates a host that is busy for a few seconds.
  */
 export function connectAsUser(
   access: UserAccess,

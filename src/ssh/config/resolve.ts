@@ -1,5 +1,6 @@
 // Resolves a target that the user typed ("admin@web-1", "10.0.0.11:2222") to the host, port, user, keys, jump hosts and
-// known_hosts lines for a join. Reads the user's SSH files. Does not import ssh2, so that the CLI starts quickly.
+// known_hosts lines needed to connect. Reads the user's SSH files. Does not import ssh2, so that the CLI starts
+// quickly.
 
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { homedir, userInfo } from "node:os";

@@ -20,7 +20,7 @@ export type MoveCheck = {
   readonly replaces: boolean;
 };
 
-/** Rejects with `conflict` if the move cannot succeed, and with another code if a host cannot be checked. */
+/** Rejects with `conflict` if the move cannot succeed, and with another error code if a host cannot be checked. */
 export async function checkMove(check: MoveCheck): Promise<void> {
   const { from, to, volume, labels, replaces } = check;
   const conflictError = (reason: string, hint: string): DavitError =>

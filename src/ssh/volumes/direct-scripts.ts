@@ -7,15 +7,15 @@ import { RUNTIME_DIR, USER, USER_HOME } from "../paths.ts";
 /** The working directory, on tmpfs. Each script has a folder here whose name starts with its process ID. */
 const DIRECT_DIR = `${RUNTIME_DIR}/direct`;
 /**
- * The file for the one-time keys. It is separate from the file with the cluster's key, so that a bug here cannot lock
- * the coordinator out.
+ * The authorized_keys file for the one-time SSH keys. The coordinator's SSH key is in a separate file, so that a bug
+ * here cannot lock the coordinator out.
  */
 const KEYS_FILE = ".ssh/authorized_keys2";
 
 /**
- * The preamble of both scripts. `list_keys` rebuilds the keys file and deletes the folders of killed scripts. Until
- * then, the key of a killed script is harmless: nothing reads its pipes, and it expires. `tidy` deletes the script's
- * own folder and key.
+ * The preamble of both scripts. `list_keys` deletes the folders of killed scripts and rebuilds the authorized_keys
+ * file. A leftover SSH key is harmless until then: nothing reads its pipes, and it expires. `tidy` deletes the script's
+ * own folder and SSH key.
  */
 const SCRIPT_PREAMBLE = `set -euo pipefail
 shopt -s nullglob

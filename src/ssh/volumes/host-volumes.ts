@@ -1,5 +1,5 @@
-// Lists, measures and deletes Docker volumes on a host with the Docker CLI. A join uses it to find existing data, and
-// volume removal uses it to delete data.
+// Lists, measures and deletes Docker volumes on a host with the Docker CLI. Used to find existing data when a host
+// joins the cluster, and to delete the data of a removed volume.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";

@@ -1,7 +1,7 @@
-// Builds the commands that maintain a replica of a volume on another host. The complete replica has the volume's own
-// name there. Each sync writes to a staging volume, which starts as hard links to the replica's files. The staging
-// volume replaces the replica only when the sync is complete, so a host always has a complete replica. The scripts use
-// `place` and `open` from volume-scripts.ts to find a volume's directory.
+// Builds the commands that maintain a replica of a volume on another host. There, the replica is a Docker volume with
+// the same name. Each sync writes to a staging volume, which starts as hard links to the replica's files and replaces
+// the replica only when the sync is complete. The shell functions `place` (prints a volume's directory) and `open`
+// (also creates a missing volume) come from volume-scripts.ts.
 
 import type { VolumeId } from "../../core/model/ids.ts";
 import {
@@ -18,8 +18,8 @@ export function stagingVolumeName(id: VolumeId): string {
 }
 
 /**
- * The `list` function without link counts, because files in the staging volume have extra hard links. New links are
- * still found by ctime.
+ * The shell function `list`, which lists a volume's files, changed to omit link counts: files in the staging volume
+ * have extra hard links. New links are still detected by their ctime.
  */
 const LIST_WITHOUT_LINKS = LIST_FUNCTION.replace("%n", "-");
 /** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */

@@ -1,6 +1,8 @@
 // Builds the commands that back up and restore volumes on a host, using restic and the Docker CLI. Passwords and keys
 // are sent on standard input, so that they never appear in a process list. After that, standard input and output can
-// carry the connection to a repository on another host. Each script can be killed at any point and run again.
+// carry the connection to a repository on another host. Each script can be killed at any point and run again. The shell
+// functions `place` (prints a volume's directory) and `open` (also creates a missing volume) come from
+// volume-scripts.ts.
 
 import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";
 import { RUNTIME_DIR, STATE_DIR } from "../paths.ts";
@@ -190,7 +192,7 @@ export function fileTimesArgv(volume: string): readonly string[] {
   return volumeScript(`path=$(place "$1"); cd "\${path%/*}"; xargs -0 stat -c '%.9W %.9Z' -- 2>&1 || true`, volume);
 }
 
-/** The tag of a snapshot that lacks unreadable files. */
+/** The tag of a snapshot that is incomplete because some files could not be read. */
 export const INCOMPLETE_TAG = "davit-incomplete";
 
 export function markIncompleteArgv(target: ResticTarget, snapshot: string): readonly string[] {
@@ -222,7 +224,7 @@ export function snapshotsArgv(target: ResticTarget): readonly string[] {
   );
 }
 
-/** Fails the script unless the disk has enough free space for the volume's current data. */
+/** Fails the script unless the disk has `$needed` bytes free. */
 const CHECK_FREE_SPACE_SCRIPT = `room=$(df --output=avail -B1 "$path" | tail -n 1)
 if [ "$needed" -ge "$room" ]; then echo "the disk has room for $((room / 1048576)) MiB, and the data needs $((needed / 1048576)) MiB" >&2; exit 1; fi`;
 

@@ -45,9 +45,9 @@ const FILE_CHANGED_PATTERN = [
 ].join("|");
 
 /**
- * Defines `checked LOG COMMAND…`, which runs a command that reads a volume's files and fails the script if it reports
- * an error. The messages decide, because exit codes do not distinguish a read error from a deleted file. With
- * `last=yes`, a deleted or changed file is an error too. Errors are written to LOG immediately.
+ * Defines `checked LOG COMMAND…`, which runs a command that reads a volume's files and fails the script if the command
+ * prints an error. It checks the messages, because exit codes do not distinguish a read error from a deleted file. In
+ * the final pass (`last=yes`), a deleted or changed file is an error too. Errors are written to LOG immediately.
  */
 export const CHECKED_FUNCTION = `checked() {
   local log=$1 allowed='${XATTR_UNSUPPORTED_PATTERN}' faults code=0

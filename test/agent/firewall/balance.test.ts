@@ -39,7 +39,7 @@ function trafficShares(ways: ReturnType<typeof balanceRules>): ReadonlyMap<strin
 }
 
 describe("random load balancing", () => {
-  test("random balancing gives equal shares to equal weights, and its last rule has no condition", () => {
+  test("random load balancing gives endpoints of equal weight equal shares, and the last nftables rule matches all remaining traffic", () => {
     const ways = balanceRules(three, "random");
     expect(ways).toEqual([
       { condition: "numgen random mod 3 < 1", target: "10.210.1.10" },
@@ -68,19 +68,19 @@ describe("random load balancing", () => {
 });
 
 describe("load balancing by client address", () => {
-  test("balancing by client has a fallback rule for packets that arrive while the map is empty", () => {
+  test("load balancing by client address has a fallback rule for packets that arrive while its nftables map is empty", () => {
     const ways = balanceRules(three, "client", 80);
     expect(ways).toHaveLength(2);
     expect(ways[1]?.target).toMatch(/^10[.]210[.][123][.]10:80$/);
   });
 
-  test("balancing by client maps all 128 hash buckets to endpoints and gives each endpoint a roughly fair share", () => {
+  test("load balancing by client address maps all 128 hash buckets to endpoints and gives each endpoint a roughly fair share", () => {
     const shares = sharesOf(clientMap(three));
     expect([...shares.values()].flat().toSorted((a, b) => a - b)).toEqual(Array.from({ length: 128 }, (_, at) => at));
     for (const numbers of shares.values()) expect(numbers.length).toBeGreaterThan(128 / 3 / 2);
   });
 
-  test("with balancing by client, removing an endpoint moves only that endpoint's clients", () => {
+  test("with load balancing by client address, removing an endpoint reassigns only that endpoint's clients", () => {
     const before = sharesOf(clientMap(three));
     const after = sharesOf(clientMap(three.slice(0, 2)));
     for (const { address } of three.slice(0, 2)) {
@@ -88,7 +88,7 @@ describe("load balancing by client address", () => {
     }
   });
 
-  test("with balancing by client, an endpoint with a higher weight gets more hash buckets", () => {
+  test("with load balancing by client address, an endpoint with a higher weight gets more hash buckets", () => {
     const shares = sharesOf(
       clientMap([endpoint("10.210.1.10", { weight: 90 }), endpoint("10.210.2.10", { weight: 10 })]),
     );

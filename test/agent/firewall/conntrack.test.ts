@@ -53,7 +53,7 @@ describe("connection tracking", () => {
     });
   });
 
-  test("a connection counts as open when it is established and does not come from the container itself", async () => {
+  test("a container's connection counts as open only if it is established and the container did not open it", async () => {
     expect(await new Conntrack(fakeConntrack().run).countOpenTo("10.210.1.10")).toBe(1);
   });
 
@@ -98,7 +98,7 @@ describe("connection tracking", () => {
     ]);
   });
 
-  test("unanswered TCP attempts to a draining endpoint are deleted, while attempts to a ready endpoint or to the activator stay", async () => {
+  test("conntrack cleanup deletes unanswered TCP connections to a draining endpoint, but keeps those to a ready endpoint or to the scale-to-zero activator", async () => {
     const attempt = (address: string): string =>
       `tcp      6 119 SYN_SENT src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=${address} dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const { run, calls } = fakeConntrack({}, ["10.210.1.10", "10.210.1.11", "10.210.1.1"].map(attempt));
@@ -137,7 +137,7 @@ describe("connection tracking", () => {
     ]);
   });
 
-  test("releasing an address deletes its connections in both directions, except closed ones, whose ports a new connection may have reused", async () => {
+  test("releasing a task's IP address deletes its incoming and outgoing conntrack entries, except closed ones, whose ports may have been reused", async () => {
     const { run, calls } = fakeConntrack();
     await new Conntrack(run).deleteConnections("10.210.1.10");
     expect(calls).toEqual([
@@ -149,13 +149,13 @@ describe("connection tracking", () => {
     ]);
   });
 
-  test("releasing an address deletes nothing when all of its connections are already closed", async () => {
+  test("releasing a task's IP address deletes no conntrack entry when all of its connections are already closed", async () => {
     const { run, calls } = fakeConntrack({ exitCode: 0, stdout: LISTING.split("\n")[1] ?? "" });
     await new Conntrack(run).deleteConnections("10.210.1.10");
     expect(calls.filter((call) => call.includes("-D"))).toEqual([]);
   });
 
-  test("releasing an address fails with an error that names the step when conntrack is not installed", async () => {
+  test("when conntrack is not installed, releasing a task's IP address fails with an error that names the failed step", async () => {
     const { run } = fakeConntrack({ exitCode: 127, stderr: "spawn conntrack ENOENT" });
     await expect(new Conntrack(run).deleteConnections("10.210.1.10")).rejects.toThrow(
       "list the connections of 10.210.1.10",

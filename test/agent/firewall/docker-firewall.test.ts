@@ -25,14 +25,14 @@ const RULE = [
 
 describe("Docker with the iptables backend", () => {
   test.each([["iptables-nft"], ["iptables-legacy"], ["iptables"]] as const)(
-    "the accept rule is inserted with %s when that program has the DOCKER-USER chain",
+    "davit inserts its accept rule with %s when that program has the DOCKER-USER chain",
     (program) => {
       const accept = planDockerAcceptRules({ ...NONE, dockerUser: { [program]: EMPTY } });
       expect(accept).toEqual({ kind: "rules", commands: [[program, "-w", "5", "-I", ...RULE]] });
     },
   );
 
-  test("the accept rule is inserted into both iptables backends that have the chain, and not again through the iptables alias", () => {
+  test("when both iptables backends have a DOCKER-USER chain, davit inserts its accept rule once into each, and not again through the iptables alias", () => {
     const accept = planDockerAcceptRules({
       ...NONE,
       dockerUser: { "iptables-nft": EMPTY, "iptables-legacy": `${EMPTY}-A DOCKER-USER -j RETURN\n`, iptables: EMPTY },
@@ -41,7 +41,7 @@ describe("Docker with the iptables backend", () => {
     expect(programs).toEqual(["iptables-nft", "iptables-legacy"]);
   });
 
-  test("no command is planned when DOCKER-USER already has the accept rule", () => {
+  test("no iptables command is planned when the DOCKER-USER chain already has davit's accept rule", () => {
     const dockerUser = { "iptables-nft": `${EMPTY}${DAVIT_RULE}\n-A DOCKER-USER -j RETURN\n` };
     expect(planDockerAcceptRules({ ...NONE, dockerUser })).toEqual({ kind: "rules", commands: [] });
   });

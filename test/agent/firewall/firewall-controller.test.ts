@@ -213,7 +213,7 @@ describe("repair of rules and settings that other programs remove", () => {
     expect(host.loads[1]).toBe(host.loads[0]);
   });
 
-  test("when the nftables table is deleted right after loading, the firewall restores it after a delay, during which it ignores its own change events", async () => {
+  test("when davit's nftables table is deleted right after loading, the firewall restores it after a delay and ignores events caused by its own changes", async () => {
     await part.apply(viewWith("10.210.1.10"));
     host.isThere = false;
     host.onChange();
@@ -243,7 +243,7 @@ describe("repair of rules and settings that other programs remove", () => {
     expect(host.loads).toHaveLength(1);
   });
 
-  test("a recreated bridge is configured again as soon as the kernel reports it", async () => {
+  test("when davit's bridge is recreated, the firewall configures it again as soon as the kernel reports the new bridge", async () => {
     host.bridgeNumber = undefined;
     await part.apply(viewWith("10.210.1.10"));
     expect(host.done).toEqual(["prepare links"]);
@@ -283,7 +283,7 @@ describe("repair of rules and settings that other programs remove", () => {
     expect(host.portsWithoutHairpin).toBe(0);
   });
 
-  test("the firewall polls Docker twice a second for the container of an unidentified bridge port, and stops when the port is gone", async () => {
+  test("when a bridge port's container is unknown, the firewall asks Docker for it twice a second, and stops when the port disappears", async () => {
     let questions = 0;
     members = async () => {
       questions++;
@@ -350,7 +350,7 @@ describe("cleanup of tracked connections", () => {
     expect(warnings.every((warning) => warning.includes("cannot close connections"))).toBe(true);
   });
 
-  test("the open connections of a removed address are deleted, because another task may get that address", async () => {
+  test("when a task's IP address is released, the firewall deletes its open connections, because another task may get that address", async () => {
     flows = ["ESTABLISHED", "TIME_WAIT"].map((state) => toFirst.replace("udp 17 29", `tcp 6 29 ${state}`)).join("");
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await part.apply(viewWith("10.210.2.10"));

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { BRIDGE_CHANGES, KernelWatch, RULE_CHANGES } from "../../../workers/agent/network/firewall/kernel-watch.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 
-test("the link monitor triggers a check only when davit's bridge or one of its ports appears", () => {
+test("a new network interface triggers a firewall check only if it is davit's bridge or one of that bridge's ports", () => {
   const lines = [
     "17: veth7320719@NONE: <BROADCAST,MULTICAST> mtu 1500 qdisc noop state DOWN group default ",
     "    link/ether f6:bd:40:d3:98:4d brd ff:ff:ff:ff:ff:ff",
@@ -16,7 +16,7 @@ test("the link monitor triggers a check only when davit's bridge or one of its p
   expect(lines.map(BRIDGE_CHANGES.isRelevant)).toEqual([false, false, true, false, false, true]);
 });
 
-test("the rule monitor triggers a check for deleted tables and deleted Docker rules, but not for added set elements", () => {
+test("deleting an nftables table or a rule in Docker's chain triggers a firewall check, but adding a set element does not", () => {
   const lines = [
     "delete table ip davit",
     "delete rule ip filter DOCKER handle 7",

@@ -51,7 +51,7 @@ describe("the nftables table", () => {
     expect(elements(open, "published")).toEqual(["tcp . 8000 : goto tcp.8000"]);
   });
 
-  test("planning the firewall fails while the mesh does not list the node", () => {
+  test("planning a node's firewall rules fails while the node is not yet a member of the mesh network", () => {
     const view = viewOf([web]);
     const others = view.mesh.nodes.filter((node) => node.name !== "n1");
     expect(() => planFirewall({ ...view, mesh: { ...view.mesh, nodes: others } }, FACTS)).toThrow(
@@ -106,7 +106,7 @@ describe("network isolation", () => {
     ]);
   });
 
-  test("a service with a policy accepts only the listed callers on the listed ports", () => {
+  test("a service with a network policy accepts only the callers and ports that the policy lists", () => {
     const rules = chain(viewOf([web, db]), "to.shop_db.s2");
     expect(rules?.slice(1)).toEqual(["ip saddr @caller.s1 tcp dport { 5432 } return", "goto refused"]);
     expect(elements(viewOf([web, db]), "caller.s1")).toEqual(["10.210.1.10", "10.210.2.10"]);
@@ -144,7 +144,7 @@ describe("service chains with scale to zero", () => {
     expect(chain(view(awake), "tcp.7000")?.[0]).toBe("ct mark set ct mark | 0x50000");
   });
 
-  test("a scale-to-zero service without endpoints routes to the activator, only for TCP and only on its activation ports", () => {
+  test("while a service is scaled to zero, only TCP connections to its activation ports are routed to the activator that wakes it", () => {
     expect(chain(view(asleep), "service.shop_naps.s3")?.slice(1)).toEqual([
       "tcp dport 8080 dnat ip to 10.210.1.1:41000",
       "tcp dport 9000 dnat ip to 10.210.1.1:41001",
@@ -157,7 +157,7 @@ describe("service chains with scale to zero", () => {
     expect(chain(viewOf([web]), "host_door")?.[1]).toMatch(/^ip daddr 10.210.1.1 meta l4proto/);
   });
 
-  test("the policy of a sleeping service still applies, so a container can wake it only as an allowed caller on an allowed port", () => {
+  test("a service's network policy still applies while it is scaled to zero, so only allowed callers on allowed ports can wake it", () => {
     const policy = [{ from: asId<"service">("s1"), ports: [{ port: 9_000, protocol: "tcp" }] }] as const;
     expect(chain(view({ ...asleep, policy }), "service.shop_naps.s3")?.slice(1)).toEqual([
       "ip saddr @caller.s1 tcp dport 9000 dnat ip to 10.210.1.1:41001",

@@ -145,7 +145,7 @@ describe("bridge ports", () => {
 });
 
 describe("anti-spoofing failures", () => {
-  test("a Docker outage is logged once, leaves the existing anti-spoofing rules in place, and its error clears when Docker is back", async () => {
+  test("during a Docker outage, the agent keeps the existing anti-spoofing rules and logs one error, which clears when Docker is back", async () => {
     host.attach(FIRST);
     await guard.reconcile();
     host.isEngineAway = true;

@@ -100,7 +100,7 @@ test("the diff between two equal nftables tables is empty", () => {
   );
 });
 
-test("a changed hook, set type or table name yields no diff, so the whole table must be reloaded", () => {
+test("when an nftables hook, set type or table name changes, no diff is produced, so the whole table must be reloaded", () => {
   const table: Ruleset = {
     table: "ip test",
     sets: new Map(),

@@ -20,7 +20,7 @@ beforeEach(() => {
 
 const newController = () => machine.newController();
 
-test("the proxy reloads to add its TCP frontend for the first SNI route, and keeps that frontend after the last one until the next reload", async () => {
+test("the proxy reloads to add a TCP frontend for the first SNI route, but does not reload to remove it when no SNI route is left", async () => {
   const part = newController();
   const plain = { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] };
   await part.apply(view({ web: plain }));
@@ -78,7 +78,7 @@ describe("ingress changes without a reload", () => {
     expect([proxy.reloads, part.error]).toEqual([0, undefined]);
   });
 
-  test("the proxy enables a new server before it disables the server that is being replaced", async () => {
+  test("when one backend server replaces another, the proxy enables the new server before it disables the old one", async () => {
     const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } }));
     proxy.commands.length = 0;
@@ -173,7 +173,7 @@ describe("ingress changes without a reload", () => {
 });
 
 describe("ingress changes that need a reload", () => {
-  test("changing a route option reloads the proxy, a second change is delayed by a minute, and other routes keep working", async () => {
+  test("changing an ingress route's option reloads the proxy, a second change waits a minute for its reload, and other routes keep working", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     await part.apply(view({ web: { routes: [route("a.test"), route("b.test")], endpoints } }));
@@ -216,7 +216,7 @@ describe("ingress changes that need a reload", () => {
 });
 
 describe("ingress failures", () => {
-  test("when another program uses an ingress port, the agent reports the conflict, completes the update, and starts the proxy once the port is free", async () => {
+  test("when another program uses an ingress port, the agent reports the conflict without blocking, and starts the proxy once the port is free", async () => {
     machine.owners["80/tcp"] = "nginx (pid 7)";
     const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")] } }));
@@ -262,7 +262,7 @@ describe("ingress failures", () => {
     expect(proxy.serversOf("a.test/")).toEqual([]);
   });
 
-  test("when two services claim the same host, the proxy routes it to the first", async () => {
+  test("when two services claim the same host name, the proxy routes that name to the first service", async () => {
     const part = newController();
     await part.apply(
       view({
@@ -326,7 +326,7 @@ describe("ingress failures", () => {
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
 
-  test("when the proxy fails to start, the agent reports the error, completes the update, and starts the proxy on a later retry", async () => {
+  test("when the ingress proxy fails to start, the agent reports the error without blocking, and starts the proxy on a later retry", async () => {
     const part = newController();
     const one = view({ web: { routes: [route("a.test")], endpoints: [endpoint("10.210.1.2")] } });
     await part.apply(one);
@@ -359,7 +359,7 @@ describe("reassignment of proxy backends", () => {
     expect([...seen].sort()).toEqual(["one.test 10.210.1.2:8080", "two.test 10.210.1.3:8080"]);
   });
 
-  test("a route keeps being served by its old backend until the reload that creates its new one", async () => {
+  test("when an ingress route needs a new proxy backend, the old backend keeps serving it until the proxy has reloaded", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];
     const steady = { routes: [route("steady.test", { sticky: true })], endpoints };

@@ -113,7 +113,7 @@ test("an allow list that exceeds HAProxy's argument limit is split over several 
   expect(lines).toContain("timeout server 10ms");
 });
 
-test("planning backends again for the same routes changes nothing, and a new route reuses the existing backends", () => {
+test("planning HAProxy backends again for the same ingress routes changes nothing, and a new route reuses an existing backend", () => {
   const [one, two] = [
     proxyRoute({ host: "a.test", path: "/", port: 1, tls: "off" }, []),
     proxyRoute({ host: "b.test", path: "/", port: 1, tls: "off" }, []),

@@ -112,7 +112,7 @@ async function until(isSo: () => boolean): Promise<void> {
 }
 
 describe("connections to a sleeping service", () => {
-  test("a connection to a sleeping service is held, reported, and then forwarded to an endpoint with all its buffered data", async () => {
+  test("a connection to a service that is scaled to zero waits, is reported, and is then forwarded to an endpoint with all its buffered data", async () => {
     const program = await EchoServer.start();
     const { follow, waiting, at, activator } = await startActivator(program.port);
     const { heard } = await connectClient(at, "hello");
@@ -123,7 +123,7 @@ describe("connections to a sleeping service", () => {
     expect(await heard).toBe("HELLO");
   });
 
-  test("the activator reports a held connection every second until it is forwarded", async () => {
+  test("while a connection waits for a service to scale up from zero, the agent reports that connection every second", async () => {
     const program = await EchoServer.start();
     const { follow, waiting, at, clock } = await startActivator(program.port);
     const { heard } = await connectClient(at, "hello");
@@ -136,7 +136,7 @@ describe("connections to a sleeping service", () => {
     expect(waiting).toHaveLength(3);
   });
 
-  test("a sleeping service is not woken by a connection that closes immediately without data, but is woken by one that stays open", async () => {
+  test("a service that is scaled to zero is woken by a connection that stays open, but not by one that closes immediately without data", async () => {
     const { waiting, at, clock } = await startActivator(1);
     const { heard } = await connectClient(at, "");
     await heard;
@@ -148,7 +148,7 @@ describe("connections to a sleeping service", () => {
     expect(waiting).toEqual([["s1"]]);
   });
 
-  test("a held connection is reset when no endpoint appears within a minute", async () => {
+  test("a connection that waits for a service to scale up from zero is reset if no endpoint appears within a minute", async () => {
     const { at, waiting, clock } = await startActivator(1);
     const { heard } = await connectClient(at, "hello");
     await until(() => waiting.length > 0);
@@ -156,7 +156,7 @@ describe("connections to a sleeping service", () => {
     expect(await heard).toBe("cut");
   });
 
-  test("a held connection is forwarded to another endpoint when the first one refuses it", async () => {
+  test("a connection that waited for a service to scale up from zero is forwarded to another endpoint if the first one refuses it", async () => {
     const program = await EchoServer.start();
     const { follow, waiting, at } = await startActivator(program.port);
     const { heard } = await connectClient(at, "hello");
@@ -166,7 +166,7 @@ describe("connections to a sleeping service", () => {
   });
 });
 
-test("when 50 connections wait for a waking service, 32 are forwarded first, and the rest a second later if the service has not answered", async () => {
+test("when 50 connections wait for a service to scale up from zero, 32 are forwarded first, and the rest a second later if none is answered", async () => {
   const program = await EchoServer.start();
   program.isAnswering = false;
   const { follow, waiting, at, clock } = await startActivator(program.port);
@@ -183,7 +183,7 @@ test("when 50 connections wait for a waking service, 32 are forwarded first, and
   expect(calls).toHaveLength(50);
 });
 
-test("the activator stops listening for a service that no longer scales to zero", async () => {
+test("when scale to zero is turned off for a service, the agent stops listening for connections that would wake it", async () => {
   const { at, activator } = await startActivator(1);
   const view = viewOf([service(1, "web", [])]);
   expect(activator.update({ ...view, node: { ...view.node, subnet: "127.0.0.0/24" } }).size).toBe(0);

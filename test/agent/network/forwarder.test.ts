@@ -45,11 +45,14 @@ test.each([
   ["the second is asked when the first refuses", REFUSED, NXDOMAIN, NXDOMAIN],
   ["the first one's refusal is told when nobody knows", REFUSED, SERVFAIL, REFUSED],
   ["that there is no such name is an answer", NXDOMAIN, NO_ERROR, NXDOMAIN],
-])("when a DNS query is forwarded to two upstream servers, %s", async (_, first, second, expected) => {
-  const port = await serve("127.0.0.2", first);
-  await serve("127.0.0.3", second, port);
-  expect(await codeFrom(port, ["127.0.0.2", "127.0.0.3"])).toBe(expected);
-});
+])(
+  "the DNS forwarder chooses between the responses of two upstream servers: %s",
+  async (_, first, second, expected) => {
+    const port = await serve("127.0.0.2", first);
+    await serve("127.0.0.3", second, port);
+    expect(await codeFrom(port, ["127.0.0.2", "127.0.0.3"])).toBe(expected);
+  },
+);
 
 test("an upstream DNS server with an IPv6 zone is queried on that interface, and the result is SERVFAIL when nothing listens there", async () => {
   const port = await serve("::", NO_ERROR);

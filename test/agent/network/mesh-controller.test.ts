@@ -45,7 +45,7 @@ class Mesh {
   }
 }
 
-test("an unchanged mesh is reconciled again only after the recheck interval", async () => {
+test("while the mesh configuration is unchanged, the agent reconciles the mesh only at its periodic check", async () => {
   const mesh = new Mesh();
   expect(await mesh.reconciles()).toBe(true);
   expect(await mesh.reconciles(structuredClone(MESH), structuredClone(NODE))).toBe(false);

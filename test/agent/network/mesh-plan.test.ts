@@ -99,7 +99,7 @@ describe("the mesh without encryption", () => {
 });
 
 describe("changes to an existing mesh", () => {
-  test("no mesh changes are planned when the kernel state matches the plan", () => {
+  test("no mesh changes are planned when the kernel's network state already matches the desired state", () => {
     for (const encryption of ["wireguard", "off"] as const) {
       const plan = planned(meshOf(3, { encryption }));
       expect(planMeshCommands(plan, stateOf(plan))).toEqual({ ip: [], bridge: [] });
@@ -152,7 +152,7 @@ describe("changes to an existing mesh", () => {
     expect(lines.filter((line) => line.startsWith("rule del"))).toHaveLength(4);
   });
 
-  test("the WireGuard state differs from the plan when the key, port or peers differ, but not when a peer has roamed to another endpoint", () => {
+  test("WireGuard counts as out of date when its key, port or peers differ from the desired ones, but not when a peer's endpoint has roamed", () => {
     const wireguard = planned().wireguard;
     if (wireguard === undefined) throw new Error("no wireguard");
     const peers = new Map(

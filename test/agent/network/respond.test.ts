@@ -72,7 +72,7 @@ describe("DNS responses", () => {
     expect([wide.flag_tc, wide.answers?.length]).toEqual([false, 40]);
   });
 
-  test("a DNS query from a container that is not in the routes yet gets SERVFAIL, so the client retries", () => {
+  test("a DNS query from a container that is not yet in the node's network configuration gets SERVFAIL, so the client retries", () => {
     expect(answerTo(question("web"), zone.clientAt("10.210.1.99")).code).toBe(2);
   });
 

@@ -77,7 +77,7 @@ describe("name lookups", () => {
     expect(addresses(inShop, "store.example")).toBe("absent");
   });
 
-  test("a container name resolves to its service unless another service has that name; outside its networks, a name with dots goes to upstream DNS", () => {
+  test("a container_name resolves to its service unless another service has that name; for clients in other networks, a dotted name goes to upstream DNS", () => {
     const address = (last: number): string => `10.210.224.${last}`;
     const named = new Zone(
       {
@@ -105,7 +105,7 @@ describe("name lookups", () => {
     expect(found(outside, "mail.example.com")).toBe("unknown");
   });
 
-  test("a link name resolves only for the linking service and takes precedence over a service of that name", () => {
+  test("a Compose link alias resolves only for the service that declares the link, and takes precedence over a service of that name", () => {
     const links = [{ name: "Db", service: "shop_store" }];
     const linked = new Zone(
       {
@@ -129,7 +129,7 @@ describe("name lookups", () => {
     });
   });
 
-  test("tasks.NAME resolves to the service's ready tasks, and N.tasks.NAME to the ready task in slot N", () => {
+  test("in DNS, tasks.NAME resolves to the ready tasks of service NAME, and N.tasks.NAME to its ready replica number N", () => {
     expect(addresses(inShop, "tasks.web")).toEqual(["10.210.1.10", "10.210.2.10"]);
     expect(addresses(inShop, "tasks.web.shop")).toEqual(["10.210.1.10", "10.210.2.10"]);
     expect(addresses(inShop, "2.tasks.web")).toEqual(["10.210.2.10"]);
@@ -192,7 +192,7 @@ describe("reverse lookups", () => {
 });
 
 describe("DNS clients", () => {
-  test("DNS queries from the node's own address can resolve all services, while other addresses without a task count as unknown or external clients", () => {
+  test("a node's own address can resolve all services, while any other address that belongs to no task is treated as an unknown or external DNS client", () => {
     expect(addresses(zone.clientAt("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
     expect(addresses(zone.clientAt("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
     expect(zone.clientAt("10.210.1.77")).toEqual({ kind: "stranger" });

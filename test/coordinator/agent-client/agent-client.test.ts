@@ -98,7 +98,7 @@ test("each request to an agent has the method, path, scope and body that release
   expect(sockets.filter((socket) => !socket.destroyed)).toEqual([]);
 });
 
-test("an agent route matches only with the right method and a valid task ID", () => {
+test("a request matches an endpoint of the agent's API only with the right method and a valid task ID", () => {
   expect(matchAgentRoute("GET", `/v1/tasks/${TASK}/logs`)).toEqual({ name: "taskLogs", taskId: TASK });
   expect(matchAgentRoute("POST", "/v1/images/keep")).toEqual({ name: "keepImages", taskId: "" });
   expect(matchAgentRoute("GET", "/v1/images/keep")).toBeUndefined();
@@ -143,10 +143,13 @@ test("an agent request whose body cannot be read fails with the read error, not 
 test.each([
   ["tar: ./a: Read error", "on n1: tar: ./a: Read error"],
   ["tar: ./b: Wrote only 1024 of 10240 bytes", "on n1: the disk is full: tar: ./b: Wrote only 1024 of 10240 bytes"],
-])("the error of a script on a node names the node and the cause, not the shell: %s", async (said, message) => {
-  const exit = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: 2, said })));
-  const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
-  socket.push(exit);
-  const stream = createHostStream({ ...client, frames: async () => socket });
-  await expect(discardOutput(stream(node, ["bash", "-c", "script"]))).rejects.toMatchObject({ message });
-});
+])(
+  "when a script fails on a node, the error names the node and the cause rather than the shell: %s",
+  async (said, message) => {
+    const exit = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: 2, said })));
+    const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
+    socket.push(exit);
+    const stream = createHostStream({ ...client, frames: async () => socket });
+    await expect(discardOutput(stream(node, ["bash", "-c", "script"]))).rejects.toMatchObject({ message });
+  },
+);

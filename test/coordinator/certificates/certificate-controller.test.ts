@@ -88,7 +88,7 @@ test("a certificate is renewed within hours when its authority asks for an early
   loop.stop();
 });
 
-test("a rate-limited certificate order is not retried before the time that the authority specifies", async () => {
+test("a rate-limited certificate order is not retried before the time that the certificate authority specifies", async () => {
   const { clock, authority, loop } = start(new IssueRefusedError("too many certificates", 5 * 3_600_000));
   await clock.advance(5 * 3_600_000 - 1_000);
   expect(authority.requests).toHaveLength(1);

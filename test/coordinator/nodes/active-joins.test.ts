@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { ActiveJoins } from "../../../src/coordinator/nodes/active-joins.ts";
 
-test("a joining host is listed with its running steps until its join ends", () => {
+test("while a host is joining the cluster, it is listed together with the join steps that are running", () => {
   const joins = new ActiveJoins();
   const host = { address: { host: "10.0.0.11", port: 22 }, name: undefined, startedAtMs: 5 };
   const tell = joins.begin("a", host);

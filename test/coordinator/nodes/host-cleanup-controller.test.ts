@@ -55,7 +55,7 @@ function startCleanup(answer: () => CleanupResult | Error) {
 
 const isOff = new DavitError("ssh_failed", "the host cannot be reached");
 
-test("a removed host is cleaned up soon after it responds, and its record is then deleted", async () => {
+test("a host that was removed while unreachable is cleaned up soon after it responds again, and its record is then deleted", async () => {
   let isOn = false;
   const { clock, events, state, hosts } = startCleanup(() => (isOn ? { kind: "cleaned", message: "" } : isOff));
   await clock.advance(MINUTE_MS);
@@ -90,7 +90,7 @@ test("when a removed host rejects the SSH login, cleanup gives up only if the re
   expect(events).toEqual(["node.cleaned"]);
 });
 
-test("cleanup of removed hosts does not run while it is paused for a join", async () => {
+test("the cleanup of removed hosts does not run while a join has paused it", async () => {
   const { clock, tries, hosts } = startCleanup(() => ({ kind: "cleaned", message: "" }));
   const resume = await hosts.pause();
   await clock.advance(MINUTE_MS);

@@ -86,7 +86,7 @@ class Scenario {
 }
 
 describe("a service whose tasks are all on one node", () => {
-  test("when all tasks of a service share one node and other nodes have had capacity for five minutes, the tasks are spread one by one, start-first", async () => {
+  test("when all tasks of a service run on one node and other nodes have had capacity for five minutes, tasks move one by one, starting each replacement first", async () => {
     const story = new Scenario(template(), 4, 0);
     await story.advance(10 * MINUTE_MS);
     expect(story.places).toEqual(["n1", "n1", "n1", "n1"]);
@@ -102,7 +102,7 @@ describe("a service whose tasks are all on one node", () => {
     expectSteadyState(story.world);
   });
 
-  test("a coordinator restart resets the five-minute wait before a service is spread", async () => {
+  test("a coordinator restart resets the five-minute wait before a service's tasks are automatically rebalanced", async () => {
     const story = new Scenario();
     story.activateOtherNodes();
     await story.advance(4 * MINUTE_MS);
@@ -125,7 +125,7 @@ describe("a service whose tasks are all on one node", () => {
     expectSteadyState(story.world);
   });
 
-  test("a service is not spread while a node is draining", async () => {
+  test("a service is not automatically rebalanced while a node is draining", async () => {
     const story = new Scenario();
     story.world.deploy("other", replicated(1), placing({ constraints: [on("n1")] }));
     story.world.run(5_000);
@@ -142,7 +142,7 @@ describe("a service whose tasks are all on one node", () => {
     expect(new Set(story.places)).toEqual(new Set(["n1", "n3"]));
   });
 
-  test("a service is not spread if it writes to a volume or sets rebalance to false", async () => {
+  test("a service is not automatically rebalanced if it writes to a volume or sets rebalance to false", async () => {
     const data = template();
     const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as never;
     const writer = new Scenario({ ...data, container: { ...data.container, mounts } });
@@ -160,7 +160,7 @@ describe("a service whose tasks are all on one node", () => {
     }
   });
 
-  test("a service is not spread if a co-located service has data on the node", async () => {
+  test("a service is not automatically rebalanced if it must run next to a service that has data on their node", async () => {
     const story = new Scenario();
     const data = placing({ with: "web" });
     const mounts = [{ kind: "volume", volume: "cache", target: "/data", readOnly: false }] as never;

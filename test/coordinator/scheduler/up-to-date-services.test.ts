@@ -49,7 +49,7 @@ class PlanComparison {
 }
 
 describe("incremental planning", () => {
-  test("an incremental plan has the same steps and wake-up time as a full plan", () => {
+  test("incremental scheduling produces the same steps and the same next run time as scheduling all services from scratch", () => {
     let skipped = 0;
     fc.assert(
       fc.property(fc.array(anyEvent, { minLength: 5, maxLength: 30, size: "max" }), (events) => {
@@ -65,7 +65,7 @@ describe("incremental planning", () => {
     expect(skipped).toBeGreaterThan(100);
   });
 
-  test("incremental planning skips unchanged services and rechecks those whose node became silent", () => {
+  test("incremental scheduling skips unchanged services, but rechecks those with a node that stopped responding", () => {
     const model = new WorldModel();
     const [one] = ["n1", "n2"].map((name) => model.node(name));
     model.deploy("web", { kind: "replicated", replicas: 2 }, template());
@@ -85,7 +85,7 @@ describe("incremental planning", () => {
     expect(twice.compare()).toBe(0);
   });
 
-  test("incremental planning rechecks services skipped for 30 seconds in batches, oldest first, and returns those that it expects to need no changes", () => {
+  test("when incremental scheduling has skipped services for 30 seconds, it rechecks them in batches, oldest first", () => {
     const settled = new UpToDateServices(new WorldModel().state);
     const rest = { wakeAtMs: undefined, nodes: new Set<NodeId>() };
     const one = (name: string, isByItself = true): UpToDateService => ({
@@ -114,7 +114,7 @@ describe("incremental planning", () => {
     expect(settled.recheckOldest(0, 32_000)).toEqual(["a"]);
   });
 
-  test("incremental planning rechecks all services after a status update for an unknown task", () => {
+  test("incremental scheduling rechecks all services after a status update for an unknown task", () => {
     const settled = new UpToDateServices(new WorldModel().state);
     settled.add([{ wakeAtMs: undefined, nodes: new Set(), id: asId("a"), dependsOnlyOnItself: true }], 0);
     const status = {
@@ -129,7 +129,7 @@ describe("incremental planning", () => {
     expect(settled.skipPredicate(new WorldModel().world(), 0)("a")).toBe(false);
   });
 
-  test("incremental planning still handles the tasks of a removed service", () => {
+  test("incremental scheduling still handles the tasks of a removed service", () => {
     const model = new WorldModel();
     model.node("n1");
     model.deploy("web", { kind: "replicated", replicas: 1 }, template());

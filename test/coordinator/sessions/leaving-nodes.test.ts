@@ -9,7 +9,7 @@ import { silentLog } from "../../fakes/silent-log.ts";
 import { template } from "../../fakes/world-model.ts";
 import { nodeId, nodes, placesOf, replicated } from "../../core/place/placing.ts";
 
-test("while a node shuts down, the coordinator sends it each new count of tasks still moving, and emits one event for the move", () => {
+test("while a node shuts down, the coordinator reports to it how many of its tasks are still moving, and emits a single event for these moves", () => {
   const world = nodes(2);
   world.deploy("web", replicated(4), template({ settleMs: 2_000 }));
   world.deploy("agent", { kind: "global" }, template({ image: "agent:v1" }));

@@ -12,7 +12,7 @@ import { FakeClock } from "../../fakes/fake-clock.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
 describe("node presence", () => {
-  test("when many nodes connect, disconnect or are lost together, the coordinator makes one presence update and records their loss in one commit", async () => {
+  test("when many nodes connect, disconnect or are lost together, the coordinator updates their states once and records all losses in one commit", async () => {
     const world = new WorldModel();
     const ids = Array.from({ length: 50 }, (_, at) => world.node(`n${at + 1}`));
     const clock = new FakeClock();
@@ -100,7 +100,7 @@ describe("node presence", () => {
     expect(queue.state.nodeStatus.get(lost ?? "")?.unseenSinceMs).toBe(judgedMs);
   });
 
-  test("after the coordinator stalls, a lost node's silence is counted from zero again, because no heartbeat could be received during the stall", async () => {
+  test("after the coordinator stalls, the time since a lost node's last heartbeat restarts from zero, because no heartbeat could be received during the stall", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
@@ -129,7 +129,7 @@ describe("node presence", () => {
     expect(loop.silentMs(id)).toBe(0);
   });
 
-  test("when most nodes became silent during a short pause of the coordinator, failover is suspended as the coordinator catches up", async () => {
+  test("when most nodes stop responding during a short pause of the coordinator, the coordinator suspends failover once it runs again", async () => {
     const world = new WorldModel();
     const ids = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();

@@ -33,9 +33,9 @@ function status(id: TaskId, attempt: number): TaskStatus {
 
 test.each([
   ["a report whose group of changes is refused", new DavitError("out_of_sequence", "changed in between"), BATCH_MS],
-  ["a report that a full disk does not take", new DiskFullError("the disk is full"), 1_000],
+  ["a report that fails on a full disk", new DiskFullError("the disk is full"), 1_000],
 ])(
-  "%s is committed with the next batch, unless the agent has sent a newer status",
+  "the coordinator retries %s in its next commit, unless the agent has sent a newer task status",
   async (_title, refusal, retryMs) => {
     const [task, other] = [asId<"task">("t1"), asId<"task">("t2")];
     const node = asId<"node">("n1");
@@ -55,7 +55,7 @@ test.each([
   },
 );
 
-test("an event about a task whose service was removed names the service and the task", async () => {
+test("an event about a task still names the task and its service after the service was removed", async () => {
   const state = emptyState();
   const [id, nodeId, serviceId] = [asId<"task">("t1"), asId<"node">("node1"), asId<"service">("s1")];
   state.task.set(id, { id, nodeId, serviceId, specVersion: 2, slot: 3, desired: "shutdown" } as never);

@@ -30,7 +30,7 @@ function sessionsOn(clock: WorkClock, count: number, eachMs: number) {
 }
 
 describe("the routes throttle", () => {
-  test("routes that are cheap to send are sent immediately every time", () => {
+  test("when sending the network configuration is fast, every update is sent immediately", () => {
     const clock = new WorkClock();
     const turns = new RoutesThrottle(clock);
     const { sent, sessions } = sessionsOn(clock, 3, 1);
@@ -39,7 +39,7 @@ describe("the routes throttle", () => {
     expect(sent).toEqual([0, 1, 2, 0]);
   });
 
-  test("when sending routes is slow, each batch is followed by an equally long pause, and requests during the pause are merged", async () => {
+  test("when sending the network configuration is slow, the coordinator then pauses for the same time and merges the updates requested during the pause", async () => {
     const clock = new WorkClock();
     const turns = new RoutesThrottle(clock);
     const { sent, sessions } = sessionsOn(clock, 6, 5);

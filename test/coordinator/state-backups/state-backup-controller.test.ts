@@ -62,7 +62,7 @@ class BackupFixture {
 }
 
 describe("state backups", () => {
-  test("state backups are sent to every node at startup, then only after changes and at most every two minutes", async () => {
+  test("the coordinator sends a backup of its state to every node at startup, then only after changes and at most every two minutes", async () => {
     const sending = new BackupFixture();
     await sending.clock.advance(20_000);
     expect(sending.takeSent()).toEqual(["n1 1", "n2 1"]);
@@ -78,7 +78,7 @@ describe("state backups", () => {
     expect(sending.takeSent()).toHaveLength(4);
   });
 
-  test("status reports from nodes do not trigger a state backup", async () => {
+  test("status reports from nodes do not trigger a backup of the coordinator's state", async () => {
     const sending = new BackupFixture();
     await sending.clock.advance(20_000);
     sending.takeSent();
@@ -87,7 +87,7 @@ describe("state backups", () => {
     expect(sending.takeSent()).toEqual([]);
   });
 
-  test("a node that connects later also gets the state backup, and a write to a full disk is reported and retried", async () => {
+  test("a node that connects late also gets a backup of the coordinator's state, and a write that fails on a full disk is reported and retried", async () => {
     const sending = new BackupFixture();
     const all = sending.connected;
     sending.connected = all.slice(0, 1);

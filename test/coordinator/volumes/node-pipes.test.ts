@@ -82,7 +82,7 @@ test("when two nodes cannot reach each other, a volume transfer goes through the
   expect([hosts.logins, hosts.heard.length]).toEqual([2, 2]);
 });
 
-test("when the direct connection between two nodes breaks, the transfer fails instead of running twice, and the next attempt goes through the coordinator", async () => {
+test("when the direct connection between two nodes breaks, a volume transfer fails instead of running twice, and the next attempt goes through the coordinator", async () => {
   const hosts = new Hosts();
   hosts.way = "breaks";
   await expect(hosts.copy()).rejects.toThrow("no connection");
@@ -91,7 +91,7 @@ test("when the direct connection between two nodes breaks, the transfer fails in
   expect(hosts.heard).toEqual(["head data"]);
 });
 
-test("a transfer whose receiver fails reports the receiver's error", async () => {
+test("when the receiving node of a volume transfer fails, the transfer reports that node's error", async () => {
   const hosts = new Hosts();
   hosts.way = "closed";
   await expect(hosts.copy("fail")).rejects.toThrow("disk full");

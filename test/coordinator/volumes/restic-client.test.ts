@@ -57,13 +57,13 @@ const hasForgotten = (): boolean => host.sh("ls").includes("forgot");
 test.each([
   ["0.14", { Op: "open", Path: "_data/top", Err: 13 }],
   ["0.18", { message: "/v/_data/top: open _data/top: permission denied" }],
-])("many unreadable files fail a backup with restic %s, and no old backup is removed", async (_, error) => {
+])("with restic %s, a backup with many unreadable files fails, and no old backup is removed", async (_, error) => {
   const errors = Array.from({ length: 2_000 }, (_unused, at) => ({ error, item: `/v/_data/no such file ${at}` }));
   await expect(backUp(errors)).rejects.toThrow(/n1: no such file 0 \(permission denied\), .* and 1997 more/);
   expect(hasForgotten()).toBe(false);
 });
 
-test("files that vanish, or are replaced, do not fail a backup", async () => {
+test("a volume backup succeeds even if files are deleted or replaced while it runs", async () => {
   // The loop waits for the next tick of the kernel's clock.
   host.sh(`echo 'touch old; until [ top -nt old ]; do rm top; touch top; done' > during-backup`);
   await backUp([
@@ -81,7 +81,7 @@ test("when restic reports an error without a reason for a file that still exists
   await expect(backUp(errors)).rejects.toThrow("cannot read these files on n1: a. ");
 });
 
-test("a backup fails if restic reports missing files in an unknown form", async () => {
+test("a backup fails if restic reports missing files in a format that davit does not recognise", async () => {
   await expect(backUp([{ message_type: "other" }])).rejects.toThrow("restic could not read all files");
 });
 
@@ -100,7 +100,7 @@ test("the snapshot of a failed backup is listed as incomplete, and can be restor
   expect([await restored("latest"), await restored("00000002")]).toEqual(["1", "2"]);
 });
 
-test("a snapshot of a failed backup that a lock kept unmarked is not restored, and is marked before old backups are removed", async () => {
+test("when a repository lock prevents marking a failed backup as incomplete, that backup is not restored, and is marked before old backups are removed", async () => {
   const { snapshot: lastGood } = await backUp();
   host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
@@ -115,7 +115,7 @@ test("a snapshot of a failed backup that a lock kept unmarked is not restored, a
   expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
 });
 
-test("a snapshot that is newer than the last known backup is restored if no backup failed at its time", async () => {
+test("a restic snapshot that is newer than the last recorded backup is restored, provided no backup failed when it was taken", async () => {
   const { snapshot: lastGood } = await backUp();
   await backUp();
   const failedBackups = { lastGood, span: { fromMs: 0, untilMs: 1 }, unmarked: [] };
@@ -139,14 +139,17 @@ test.each([
   ["mv a/file b/file", "a/file is missing, b/file differs"],
   ["rm link", "link is missing"],
   ["rm -r ./*", "a is missing, a/file is missing, b is missing and 3 more"],
-])("a trial restore fails and names the file if the restored data is damaged by: %s", async (damage, named) => {
-  await backUpLater();
-  host.sh(`echo '${damage}' > after-restore`);
-  await expect(restic.verify(place, 0)).rejects.toThrow(`have not changed since: ${named}.`);
-  expect(host.sh("ls volumes")).toBe("data");
-});
+])(
+  "verifying a backup with a test restore fails and names the file if the restored data is damaged by: %s",
+  async (damage, named) => {
+    await backUpLater();
+    host.sh(`echo '${damage}' > after-restore`);
+    await expect(restic.verify(place, 0)).rejects.toThrow(`have not changed since: ${named}.`);
+    expect(host.sh("ls volumes")).toBe("data");
+  },
+);
 
-test("a trial restore detects a missing file even if its folder has changed since the backup", async () => {
+test("verifying a backup with a test restore detects a missing file, even if its folder has changed since the backup", async () => {
   await backUpLater();
   host.sh(`touch ${DATA}/a/new; echo 'rm a/file' > after-restore`);
   await expect(restic.verify(place, 0)).rejects.toThrow("a/file is missing");
@@ -156,7 +159,7 @@ test.each([
   "echo more >> a/file; rm b/file; mkdir new; touch new/file; mv top renamed",
   "touch -r top mark; echo 2 > top; touch -r mark top",
   "mv a c; mv b a; mkdir b; mv c b/c",
-])("a trial restore ignores files that were changed after the backup by: %s", async (change) => {
+])("verifying a backup with a test restore ignores files that were changed after the backup by: %s", async (change) => {
   await backUpLater();
   host.sh(`cd ${DATA}; ${change}`);
   expect(await restic.verify(place, 0)).toMatchObject({ files: 3 });

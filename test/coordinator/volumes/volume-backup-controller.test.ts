@@ -84,7 +84,7 @@ class Scenario {
   }
 }
 
-test("a restic repository uses format 2 only if every node can read it", () => {
+test("a restic repository uses format version 2 only if every node's restic can read that format", () => {
   expect(repositoryFormat(["0.14.0", "0.16.4-1", "1.0"])).toBe(2);
   for (const other of ["0.12.1", "", "(none)"]) expect(repositoryFormat(["0.14.0", other])).toBe(1);
 });
@@ -131,7 +131,7 @@ test.each([
   ["/new", ["/old", "/new"], "/old"],
   ["/new", ["/new"], "/new"],
 ])(
-  "after a change of the repository to %s, with backups in %j, a restore reads %s",
+  "when a volume's backup repository is changed to %s and backups exist in %j, a restore reads from %s",
   async (configured, existing, path) => {
     const { restoredFrom, context } = await restoreAfterChange(configured, existing);
     expect(restoredFrom?.repository).toMatchObject({ path });
@@ -139,12 +139,12 @@ test.each([
   },
 );
 
-test("a restore names both repositories if neither the last one nor the new one can be read", async () => {
+test("when neither a volume's previous backup repository nor its new one can be read, the restore's error names both", async () => {
   const { context } = await restoreAfterChange("/new", []);
   expect(context.events.at(-1)?.message).toMatch(/\/old \(has the last backup\): unable .*; \/new: unable/);
 });
 
-test("a restore is told when backups failed, also if 0.2.0 recorded the failure", async () => {
+test("a volume restore receives the time span in which backups failed, even if davit 0.2.0 recorded the failure", async () => {
   const story = new Scenario([]);
   const { shop, worldOf } = story;
   shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf }));

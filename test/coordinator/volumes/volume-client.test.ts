@@ -45,7 +45,7 @@ const READ_ERROR = /a\/large: Read error .* Input\/output error/;
 const listOf = (host: LocalNode): string => host.sh(`cd ${DATA}; ${LIST}`);
 
 test.each([false, true])(
-  "a read error fails a volume move, and the next attempt sends the file again (last pass: %s)",
+  "when a file cannot be read, a volume move fails, and the next attempt sends that file again (final copy pass: %s)",
   async (isLast) => {
     failReads();
     await expect(volumes.copy(from.node, to.node, VOLUME, isLast)).rejects.toThrow(READ_ERROR);
@@ -56,7 +56,7 @@ test.each([false, true])(
   },
 );
 
-test("a new volume move does not trust the files left by a failed move", async () => {
+test("a new volume move does not reuse the files that a failed move left on the target node", async () => {
   failReads();
   await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow(READ_ERROR);
   from.sh("rm bin/tar");
@@ -66,7 +66,7 @@ test("a new volume move does not trust the files left by a failed move", async (
   expect(listOf(to)).toBe(listOf(from));
 });
 
-test("a read error fails the sync of a volume replica, and the next sync sends the file again, but only once", async () => {
+test("when a file cannot be read, syncing a volume replica fails, and only the next sync sends that file again", async () => {
   await copies.sync(from.node, to.node, VOLUME, false);
   await copies.activate(to.node, VOLUME, PLACING);
   // The file is sent under a new path, although its content has not changed.
@@ -98,7 +98,7 @@ test("copying data for a volume move fails when tar is killed", async () => {
   await expect(volumes.copy(from.node, to.node, VOLUME, false)).rejects.toThrow("Command failed");
 });
 
-test("a read error fails a volume export, and both tar and an import reject the partial output", async () => {
+test("when a file cannot be read, a volume export fails, and both tar and `volume import` reject the partial archive", async () => {
   failReads();
   const pieces: Uint8Array[] = [];
   const read = async (): Promise<void> => {
@@ -118,7 +118,7 @@ test.each([
   ["file", "2750"],
   [".", "711"],
 ])(
-  "a volume import counts the old files, and an archive of %s gives the volume's folder the mode %s",
+  "a volume import counts the files that it replaces, and importing an archive of %s sets the mode of the volume's folder to %s",
   async (words, mode) => {
     from.sh(`chmod 2750 ${DATA}`);
     expect(await volumes.receive(from.node, VOLUME, once(tarOf("chmod 711 .; touch file", words)))).toBe(2);

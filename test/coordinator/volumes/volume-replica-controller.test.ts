@@ -141,7 +141,7 @@ test("a volume replica is completed despite failures and restarts, is consistent
   );
 });
 
-test("when a volume moves to the node with its replica, the replica moves to the volume's old node", async () => {
+test("when a volume moves to the node that has its replica, the replica moves to the volume's old node", async () => {
   const story = new Scenario();
   const { shop } = story;
   await story.wait(30_000);
@@ -227,7 +227,7 @@ describe("loss of the node with a volume's data", () => {
     [600_000, true],
     [1_000, false],
   ])(
-    "a volume replica with a maximum lag of %i ms is promoted automatically after a node loss: %s",
+    "after a node loss, a volume replica's maximum lag decides whether it is promoted automatically (maximum: %i ms, promoted: %s)",
     async (promoteMs, isUsed) => {
       const story = new Scenario([], { promoteMs });
       const { shop } = story;
@@ -244,7 +244,7 @@ describe("loss of the node with a volume's data", () => {
   );
 });
 
-test("the staged data of an interrupted sync is deleted after a promotion", async () => {
+test("when a volume replica is promoted, the temporary data of an interrupted sync is deleted", async () => {
   const story = new Scenario();
   const { shop, hosts } = story;
   await story.wait(10_000);

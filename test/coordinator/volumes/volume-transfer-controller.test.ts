@@ -116,7 +116,7 @@ test("a volume move finishes despite failures and restarts, or is abandoned afte
   );
 });
 
-test("when the last step of a volume move keeps failing, the move is retried with backoff, abandoned after three attempts, and leaves no staged data", async () => {
+test("when the last step of a volume move keeps failing, the move is retried with backoff, abandoned after three attempts, and leaves no temporary data", async () => {
   const story = new Scenario([]);
   const { shop } = story;
   story.failing.place = new Error("the file system is read-only");
@@ -134,7 +134,7 @@ test("when the last step of a volume move keeps failing, the move is retried wit
   ]);
 });
 
-test("a volume move ends without stopping the service if other data appears on the target during the copy", async () => {
+test("a volume move is abandoned without stopping the service if unrelated data appears on the target node during the copy", async () => {
   const story = new Scenario([]);
   const { shop } = story;
   story.failing.check = new DavitError("conflict", "the target has other data");
@@ -156,7 +156,7 @@ test("a volume move that is cancelled between two attempts leaves no data on the
   expect([story.hasStagedData, story.stops]).toEqual([false, 0]);
 });
 
-test("an import keeps the replaced data as a volume on the same node, also if the coordinator restarts", async () => {
+test("a volume import keeps the data that it replaces as a separate volume on the same node, even if the coordinator restarts", async () => {
   const story = new Scenario(["dies"]);
   const { shop } = story;
   shop.run(importVolume({ ref: "data", worldOf: story.worldOf }));

@@ -77,7 +77,7 @@ describe("depends_on with restart: true", () => {
     return Object.fromEntries([...backend.world().state.service.values()].map(({ name, force }) => [name, force]));
   }
 
-  test("a service with restart: true is not restarted when its dependency only gains exposed ports, as after an upgrade", async () => {
+  test("a service with depends_on restart: true is not restarted when its dependency only gains exposed ports, which can happen after a davit upgrade", async () => {
     const backend = await createTestBackend();
     const before = stack("db:1");
     await backend.mutate(deployStack(before));
@@ -88,7 +88,7 @@ describe("depends_on with restart: true", () => {
     expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });
   });
 
-  test("a deploy that replaces the tasks of a dependency restarts direct and indirect dependents with restart: true exactly once", async () => {
+  test("a deploy that replaces a service's tasks restarts each direct or indirect dependent with `restart: true` exactly once", async () => {
     const backend = await createTestBackend();
     await backend.mutate(deployStack(stack("db:1")));
     expect(await forceCounters(backend)).toEqual({ shop_db: 0, shop_web: 0, shop_worker: 0, shop_other: 0 });

@@ -45,7 +45,7 @@ test("an agent that does not support functions gets no function tasks", () => {
   expect(tasks().map(({ nodeId }) => nodeId)).toEqual([n1, n1]);
 });
 
-test("once every node has the new function runtime, each function is restarted exactly once and other services are not", () => {
+test("once every node has a new version of the function runtime, each function is restarted exactly once and other services are not", () => {
   const { world, n1, n2, report, tasks } = cluster();
   const before = tasks().map(({ id }) => id);
   expect(report(n1, "new")).toEqual([]);
@@ -65,7 +65,7 @@ test("a lost node does not delay the switch to a new function runtime", () => {
   expect(report(n1, "new")).toEqual(["service.restarted shop_api"]);
 });
 
-test("a new function runtime does not resume a paused update", () => {
+test("switching to a new function runtime does not resume a function's paused update", () => {
   const { world, n1, n2, report } = cluster();
   world.missing.add(FUNCTION_IMAGE);
   for (const id of [n1, n2]) report(id, "broken");

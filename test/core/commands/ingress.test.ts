@@ -52,7 +52,7 @@ describe("ingress routes", () => {
     expect(messagesOf(validateIngress(spec("web", [route]))).join()).toContain(fault);
   });
 
-  test("two services cannot route the same host and path, whether or not they are in the same stack", () => {
+  test("two services cannot have ingress routes for the same host name and path, whether or not they are in the same stack", () => {
     const [web, api] = [spec("shop_web", [{}]), spec("shop_api", [{}, { path: "/api" }])];
     expect(messagesOf(findIngressConflicts([web, api], [], false))).toEqual([
       "ingress a.example.com/: shop_web already has this route",
@@ -63,7 +63,7 @@ describe("ingress routes", () => {
     expect(findIngressConflicts([spec("shop_api", [{ path: "/api" }])], [web], false)).toEqual([]);
   });
 
-  test("a host that is routed by SNI cannot also have path routes of another service", () => {
+  test("a host name that is routed by SNI cannot also have path-based ingress routes to another service", () => {
     const tcp = spec("shop_db", [{ protocol: "tcp", tls: "off" }]);
     expect(validateIngress(tcp)).toEqual([]);
     const message = "ingress a.example.com/api: shop_db already gets all connections to a.example.com (protocol tcp)";
@@ -128,7 +128,7 @@ describe("certificates", () => {
     return state;
   }
 
-  test("a route can only use a certificate that exists and covers its host", () => {
+  test("an ingress route can only use a certificate that exists and covers the route's host name", () => {
     const state = stateWith([]);
     const faults = (host: string, certificate: string) =>
       messagesOf(validateCertificateReferences([spec("web", [{ host, tls: { certificate } }])], state)).join();

@@ -41,12 +41,12 @@ describe("placement warnings", () => {
       "no node meets 'node.labels.disk == sdd'; did you mean ssd?",
     ],
     [
-      "of a node that there is not",
+      "for a node that does not exist",
       singleConstraint("node.hostname", "n3"),
       "no node meets 'node.hostname == n3'; did you mean n1?",
     ],
     [
-      "of a label without any near",
+      "for a label with no similar one",
       singleConstraint("node.labels.gpu", "", "exists"),
       "no node meets 'node.labels.gpu exists'",
     ],
@@ -56,7 +56,7 @@ describe("placement warnings", () => {
       "no node has label zon, so nothing is spread over it; did you mean label zone?",
     ],
     ["of a platform", { platforms: ["linux/arm64"] }, "no node can run linux/arm64"],
-  ] as const)("a deploy warns %s", (_, placement, sentence) => {
+  ] as const)("when a placement rule matches no node, a deploy warns %s", (_, placement, sentence) => {
     expect(warningsFor(placement)).toEqual([`shop_web: ${sentence}`]);
   });
 

@@ -76,7 +76,7 @@ describe("published ports", () => {
     expect(assignPublishedPorts(state, "five", []).size).toBe(0);
   });
 
-  test("host-mode ports are not published cluster-wide, and a rollback publishes the single ports of the restored version", () => {
+  test("host-mode ports are not published cluster-wide, and a rollback publishes the restored version's ports that are not ranges", () => {
     const state = initialState();
     deploy(state, "one", { web: [port(80, 80, { mode: "host" }), port(81)] });
     expect(published(state, "one_web")).toEqual([81]);
@@ -118,7 +118,7 @@ describe("published ports", () => {
     expect(published(state, "one_web")).toEqual([22, 5_432, 23]);
   });
 
-  test("a service keeps its published port when a process later listens on it, and listeners inside davit's address pool are ignored", () => {
+  test("a service keeps its published port when a host process later listens on it, and sockets on davit's own IP range are not conflicts", () => {
     const state = initialState();
     deploy(state, "one", { web: [port(80)] });
     addNodeWithListeners(
@@ -132,7 +132,7 @@ describe("published ports", () => {
     expect(() => deploy(state, "two", { web: [port(80)] })).toThrow("published by one_web");
   });
 
-  test("listeners on a node that was confirmed dead do not block a published port", () => {
+  test("a port that was in use on a node that is now confirmed dead can be published", () => {
     const state = initialState();
     addNodeWithListeners(state, "n1", { protocol: "tcp", port: 80 });
     const node = state.node.get(asId("n1"));

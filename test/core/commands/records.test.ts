@@ -52,7 +52,7 @@ describe("record lookup", () => {
     expect(() => findByNameOrId("service", records, "efg")).toThrow(withCode("not_found"));
     expect(() => findByNameOrId("service", records, "abcd")).toThrow(withCode("ambiguous"));
   });
-  test("a task name resolves to the task of that slot whose desired state is running", () => {
+  test("a task name such as web.1 resolves to that replica's task whose desired state is running", () => {
     const model = new WorldModel();
     model.node("n1");
     run(model.state, deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })])));
@@ -82,7 +82,7 @@ describe("record index", () => {
       }),
     );
   });
-  test("every command that accepts ifMatch fails with out_of_sequence for a stale index", () => {
+  test("every command that accepts ifMatch fails with out_of_sequence when given an outdated record index", () => {
     const model = new WorldModel();
     model.node("n1");
     run(model.state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
@@ -98,7 +98,7 @@ describe("record index", () => {
 });
 
 describe("services", () => {
-  test("a second rollback returns the service to the newer version", () => {
+  test("rolling a service back twice returns it to the newer version", () => {
     const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "web")])));
     run(state, updateService({ ref: "shop_web", patch: { image: "web:v2" } }));
@@ -110,7 +110,7 @@ describe("services", () => {
     });
     expect(() => run(state, rollbackService({ ref: "shop_web", targetVersion: 2 }))).toThrow(withCode("conflict"));
   });
-  test("a manual rollback or a restart clears the mark of an earlier automatic rollback", () => {
+  test("after a manual rollback or a restart, a service is no longer marked as automatically rolled back", () => {
     for (const command of [
       rollbackService({ ref: "shop_web", targetVersion: 1 }),
       restartService({ ref: "shop_web" }),

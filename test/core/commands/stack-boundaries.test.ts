@@ -122,7 +122,7 @@ describe("volume of another stack", () => {
     expect(cluster.volume("shop_data").backup?.keep).toEqual({ last: 3 });
   });
 
-  test("a per-replica volume cannot be deleted while another stack mounts it, and no other stack can declare its name", () => {
+  test("a per-replica volume cannot be deleted while another stack mounts it, and no other stack can declare a volume with that name", () => {
     const cluster = new Cluster();
     cluster.deploy("shop", mounting("data", "x-davit: {per_replica: true}"));
     cluster.world.run(2_000);
@@ -144,19 +144,22 @@ describe("external volume without an owning stack", () => {
   test.each([
     ["first", "second"],
     ["second", "first"],
-  ])("an external volume keeps the settings from the %s stack when the %s stack is deployed", (setter, other) => {
-    const cluster = new Cluster();
-    for (const stack of ["first", "second"]) cluster.deploy(stack, mounting("nas", EXTERNAL));
-    cluster.deploy(setter, mounting("nas", `${EXTERNAL}, ${SAFE}`));
-    const before = cluster.volume("nas");
-    expect(before.backup).toBeDefined();
-    cluster.deploy(other, mounting("nas", EXTERNAL));
-    expect(() => cluster.deploy(other, mounting("nas", `${EXTERNAL}, ${KEEP_ONE}`))).toThrow(`from stack ${setter}`);
-    expect(() => cluster.deploy(other, mounting("own", "name: nas"))).toThrow("volume nas");
-    expect(cluster.volume("nas")).toEqual(before);
-    cluster.deploy(setter, mounting("nas", EXTERNAL));
-    expect(cluster.volume("nas").backup).toBeUndefined();
-  });
+  ])(
+    "an external volume keeps the backup settings that the %s stack gave it when the %s stack is deployed",
+    (setter, other) => {
+      const cluster = new Cluster();
+      for (const stack of ["first", "second"]) cluster.deploy(stack, mounting("nas", EXTERNAL));
+      cluster.deploy(setter, mounting("nas", `${EXTERNAL}, ${SAFE}`));
+      const before = cluster.volume("nas");
+      expect(before.backup).toBeDefined();
+      cluster.deploy(other, mounting("nas", EXTERNAL));
+      expect(() => cluster.deploy(other, mounting("nas", `${EXTERNAL}, ${KEEP_ONE}`))).toThrow(`from stack ${setter}`);
+      expect(() => cluster.deploy(other, mounting("own", "name: nas"))).toThrow("volume nas");
+      expect(cluster.volume("nas")).toEqual(before);
+      cluster.deploy(setter, mounting("nas", EXTERNAL));
+      expect(cluster.volume("nas").backup).toBeUndefined();
+    },
+  );
 
   test("an external volume keeps settings saved by 0.2.0, which did not record the stack that set them", () => {
     const cluster = new Cluster();
@@ -180,9 +183,12 @@ describe("removal of a volume's backup and replica settings", () => {
   test.each([
     ["", "update its backups end, its second copy ends"],
     [KEEP_ONE, "update its scheduled backups end, its second copy ends"],
-  ])("the deploy plan says which backups and replicas end when a volume's settings become {%s}", (settings, step) => {
-    expect(stepDescriptions(shopWithData().deploy("shop", mounting("data", settings)), "volume")).toEqual([step]);
-  });
+  ])(
+    "the deploy plan lists the backups and volume replicas that will stop when a volume's settings change to {%s}",
+    (settings, step) => {
+      expect(stepDescriptions(shopWithData().deploy("shop", mounting("data", settings)), "volume")).toEqual([step]);
+    },
+  );
 
   test("after a volume's backup settings are removed, its backups can still be restored with the former repository and password", () => {
     const cluster = shopWithData();
@@ -261,7 +267,7 @@ describe("secret of a stack", () => {
     expect(stepDescriptions(cluster.deploy("ci", using(EXTERNAL)), "service")).toEqual(["unchanged"]);
   });
 
-  test("a stack's secret can be taken over by another stack, or become shared, only after its stack has released it", () => {
+  test("a stack's secret can be taken over by another stack, or become shared, only after the owning stack has given it up", () => {
     const cluster = shared();
     expect(() => cluster.deploy("renamed", OWN, { key: "one" })).toThrow("belongs to stack shop");
     expect(() => cluster.run(putSecret(secretOf("key", "one"), true))).toThrow("belongs to stack shop");
@@ -281,7 +287,7 @@ describe("secret of a stack", () => {
   });
 });
 
-test("a config keeps its content when another stack has one of the same name, and when that stack is removed", () => {
+test("a config keeps its content when another stack defines a config of the same name, and when that other stack is removed", () => {
   const cluster = new Cluster();
   const withConfig = (content: string): string =>
     `services: {app: {image: web, configs: [site]}}\nconfigs: {site: {name: site, content: ${content}}}`;

@@ -80,7 +80,7 @@ describe("depends_on at the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a new service waits for a job to succeed, while the job waits for its own dependency", () => {
+  test("a new service waits for a job that it depends on, while that job waits for its own dependency", () => {
     const world = nodes(2);
     deploy(world, "db", "db:1", [], one, { settleMs: 3_000 });
     deploy(world, "migrate", "m:1", [dependencyOn("db")], job);
@@ -119,7 +119,7 @@ describe("depends_on at the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a new service does not wait for a job dependency that succeeded when it was deployed, even if a later run failed", () => {
+  test("a new service does not wait for a job that it depends on if the job succeeded at its deploy, even if a later run failed", () => {
     const world = nodes(1);
     deploy(world, "migrate", "m:1", [], job);
     world.run(1_000);
@@ -262,7 +262,7 @@ describe("depends_on after the first start", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("an update keeps waiting while its dependency's update is paused, and continues after the dependency is rolled back", () => {
+  test("a service's update waits while the update of its dependency is paused, and continues after the dependency is rolled back", () => {
     const world = running();
     world.broken.add("db:2");
     deploy(world, "db", "db:2", [], one);

@@ -27,16 +27,19 @@ describe("host ports", () => {
     ["10.0.0.7", "10.0.0.7", true],
     ["10.0.0.8", "10.0.0.7", false],
     ["127.0.0.53", "10.0.0.7", false],
-  ])("the conflict check for one host port bound at both %s and %s returns %s", (one, other, isTaken) => {
-    expect(portOwner(place(one), [place(other)]) !== undefined).toBe(isTaken);
-    expect(portOwner(place(other), [place(one)]) !== undefined).toBe(isTaken);
-  });
+  ])(
+    "two bindings of one host port conflict only if their addresses overlap (%s and %s: %s)",
+    (one, other, isTaken) => {
+      expect(portOwner(place(one), [place(other)]) !== undefined).toBe(isTaken);
+      expect(portOwner(place(other), [place(one)]) !== undefined).toBe(isTaken);
+    },
+  );
 
   test("a host port does not conflict with another port number or another protocol", () => {
     expect(portOwner(place(), [place(undefined, 81), place(undefined, 80, "udp")])).toBeUndefined();
   });
 
-  test("a host port that is in use is reported with all its owners, in order", () => {
+  test("when a host port is in use, the conflict lists everything that uses the port, in order", () => {
     const claims = [
       { ...place("10.0.0.7"), by: "web" },
       { ...place(), by: "nginx" },

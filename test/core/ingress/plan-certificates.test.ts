@@ -99,7 +99,7 @@ describe("certificate plan", () => {
     expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
   });
 
-  test("when a certificate's source changes, the new one is requested immediately and the old one stays in use until it arrives", () => {
+  test("when a host name switches to another certificate issuer, a new certificate is requested immediately and the old one is used until then", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     applyChanges(
       state,
@@ -112,7 +112,7 @@ describe("certificate plan", () => {
     expect(planCertificates(state, NOW, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
   });
 
-  test("certificates that no route uses are removed, except those that the user added", () => {
+  test("certificates that no ingress route uses are removed, except those that a user uploaded", () => {
     const state = stateWith([]);
     const record = (id: string, source: Certificate["source"]): Certificate => ({ id, index: 1, source, hosts: [id] });
     state.certificate.set("gone.example.com", record("gone.example.com", "acme"));

@@ -42,7 +42,7 @@ function run(
 }
 
 describe("node leases on the coordinator", () => {
-  test("a node that sends heartbeats is ready, and a node that never sent one is silent", () => {
+  test("a node that sends heartbeats is ready, and a node that never sent one is marked as not responding", () => {
     const { presence } = run(startLeases(all, 0), 0, 4_000, [n1, n2]);
     expect([...presence]).toEqual([
       [n1, "ready"],
@@ -51,7 +51,7 @@ describe("node leases on the coordinator", () => {
     ]);
   });
 
-  test("before its first heartbeat, a node counts as connecting for only one lease period, even if more than half of the nodes are silent", () => {
+  test("before its first heartbeat, a node counts as connecting for only one lease period, even if more than half of the nodes are not responding", () => {
     const table = startLeases(all, 0);
     heartbeatReceived(table, n1, 100);
     const at = (bootMs: number) => tickLeases({ ...table, lastTickMs: bootMs }, all, new Set([n3]), bootMs);
@@ -63,7 +63,7 @@ describe("node leases on the coordinator", () => {
     expect([...at(300).connecting]).toEqual([n2]);
   });
 
-  test("a node is lost only after its lease has expired and the indirect probe has failed", () => {
+  test("a node is marked as lost only after its lease has expired and a probe through other nodes has failed", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const before = run(started.table, 4_250, LEASE_MS - 500, [n1, n2]);
     expect(before.presence.get(n3)).not.toBe("lost");
@@ -72,7 +72,7 @@ describe("node leases on the coordinator", () => {
     expect(after.presence.get(n1)).toBe("ready");
   });
 
-  test("a pending indirect probe delays marking a node as lost, but only for a limited time", () => {
+  test("while a probe through other nodes is pending, marking a node as lost is delayed, but only for a limited time", () => {
     let table = startLeases(all, 0);
     const at = (ms: number): Presence | undefined => {
       for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
@@ -85,7 +85,7 @@ describe("node leases on the coordinator", () => {
     expect(at(LEASE_MS + 1_000)).toBe("lost");
   });
 
-  test("a silent node is probed once through other nodes before its lease expires", () => {
+  test("an unresponsive node is probed once through other nodes before its lease expires", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     let looks = 0;
     let { table } = started;
@@ -98,14 +98,14 @@ describe("node leases on the coordinator", () => {
     expect(looks).toBe(1);
   });
 
-  test("when more than half of the nodes become silent together, none is marked as lost, however long the silence lasts", () => {
+  test("when more than half of the nodes stop responding together, none is marked as lost, however long the outage lasts", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const { table, presence } = run(started.table, 4_250, 60_000, [n1]);
     expect(table.failoverSuspended).toBe(true);
     expect([presence.get(n2), presence.get(n3)]).toEqual(["silent", "silent"]);
   });
 
-  test("when nodes go silent less than one heartbeat interval apart, they count as failing together, so none is marked as lost", () => {
+  test("when nodes stop responding less than one heartbeat interval apart, they count as failing together, so none is marked as lost", () => {
     let table = startLeases(all, 0);
     table = heartbeatReceived(table, n1, 100);
     table = heartbeatReceived(table, n2, 1_000);
@@ -118,7 +118,7 @@ describe("node leases on the coordinator", () => {
     }
   });
 
-  test("when failover is resumed, every node still silent gets a full lease first", () => {
+  test("when suspended failover resumes, every node that is still not responding gets a full lease period before it is marked as lost", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const shut = run(started.table, 4_250, 20_000, [n1]);
     const opened = run(shut.table, 24_500, LEASE_MS - 500, [n1, n2]);
@@ -128,28 +128,28 @@ describe("node leases on the coordinator", () => {
     expect(later.presence.get(n3)).toBe("lost");
   });
 
-  test("a node confirmed dead does not count as silent, so it cannot suspend failover", () => {
+  test("a node that is confirmed dead does not count as unresponsive, so it cannot cause failover to be suspended", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const { table, presence } = run(started.table, 4_250, 10_000, [n1], new Set([n3]));
     expect(table.failoverSuspended).toBe(false);
     expect(presence.get(n2)).toBe("lost");
   });
 
-  test("when the coordinator's loop stalls for longer than a heartbeat interval, every node gets a full lease, because heartbeats may have been missed", () => {
+  test("when the coordinator stalls for longer than a heartbeat interval, every node's lease starts again, because heartbeats may have been missed", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const tick = tickLeases(started.table, all, noNodes, 4_000 + 3_600_000);
     expect([...tick.presence.values()]).toEqual(["silent", "silent", "silent"]);
     expect(run(tick.table, 3_604_250, 2_000, all).presence.get(n2)).toBe("ready");
   });
 
-  test("the duration of a node's silence is exact between ticks, and excludes time in which the coordinator's loop stalled", () => {
+  test("the time for which a node has not responded is exact between periodic checks, and excludes time in which the coordinator stalled", () => {
     const table = run(startLeases(all, 0), 0, 10_000, [n1]).table;
     expect(silenceOf(table, n2, 10_100, 250)).toBe(10_100);
     expect(silenceOf(table, n2, 60_000, 250)).toBe(10_250);
     expect(silenceOf(heartbeatReceived(table, n2, 10_100), n2, 10_120, 250)).toBe(20);
   });
 
-  test("a node whose session is lost becomes silent immediately, but its lease does not expire", () => {
+  test("when a node's connection to the coordinator closes, the node is immediately marked as not responding, but its lease does not expire early", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
     const tick = tickLeases(contactLost(started.table, n2), all, noNodes, 4_250);
     expect(tick.presence.get(n2)).toBe("silent");

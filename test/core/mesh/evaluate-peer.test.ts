@@ -61,7 +61,7 @@ test("a peer connection that loses three packets in ten is rated poor", () => {
   });
 });
 
-test("without encryption, a missing handshake is not reported as the cause of a connection problem", () => {
+test("in an unencrypted mesh, a missing WireGuard handshake is not reported as the cause of a connection problem", () => {
   const { problem } = evaluatePeer("n1", { ...without("handshakeAgoS"), ...silent, encryption: "off" });
   expect(problem).toBe("n1 gets no answer from n2 through the mesh");
 });

@@ -10,7 +10,7 @@ const near = (service: string, required: boolean) => ({ affinity: [{ service, re
 const apart = (service: string, required: boolean) => ({ antiAffinity: [{ service, required }] });
 
 describe("affinity", () => {
-  test("with required affinity, tasks wait for the other service's first task and are placed only on its nodes", () => {
+  test("with required affinity to another service, tasks wait for that service's first task and are placed only on that service's nodes", () => {
     const world = nodes(3);
     world.deploy("web", replicated(2), placing(near("cache", true)));
     world.run(2_000);
@@ -21,7 +21,7 @@ describe("affinity", () => {
     expectSteadyState(world);
   });
 
-  test("preferred affinity outranks even spreading, and tasks use another node when the preferred one is full", () => {
+  test("preferred affinity takes precedence over spreading tasks evenly, and tasks use another node when the preferred one is full", () => {
     const world = nodes(3);
     world.deploy("cache", replicated(1), placing({ constraints: [on("n2")] }));
     world.run(2_000);
@@ -67,7 +67,7 @@ describe("affinity", () => {
   });
 
   test.each(["by an earlier plan", "by the same plan"])(
-    "a task that is being stopped %s does not satisfy affinity",
+    "a task that is being stopped %s does not satisfy another task's affinity rule",
     (when) => {
       const world = nodes(2);
       world.routesGeneration = 1;
@@ -132,7 +132,7 @@ describe("scarce nodes of services with anti-affinity", () => {
   const onSecond = placing({ constraints: [on("n2")] });
 
   test.each(["backup", "db"])(
-    "when %s declares anti-affinity, the unconstrained service avoids the only node that the other service can use",
+    "when %s declares anti-affinity between two services, the one that can run anywhere avoids the only node that the other can use",
     (sayer) => {
       const world = nodes(3);
       const [mine, other] = sayer === "backup" ? [apart("db", true), {}] : [{}, apart("backup", true)];
@@ -145,7 +145,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     },
   );
 
-  test("anti-affinity keeps a service's only node free while that service still waits for a dependency", () => {
+  test("with anti-affinity, the only node that a service can use is kept free for it, even while the service waits for a dependency", () => {
     const world = nodes(2);
     const first = { service: "schema", condition: "service_healthy", required: true, restart: false } as const;
     world.broken.add("schema:v1");
@@ -163,18 +163,21 @@ describe("scarce nodes of services with anti-affinity", () => {
 
   test.each([
     ["a limit for each node", placing({ maxPerNode: 1 })],
-    ["one task on each by its own word", placing(apart("db", true))],
-  ])("anti-affinity leaves an unconstrained service as many free nodes as it needs when it has %s", (_how, db) => {
-    const world = nodes(5);
-    world.deploy("backup", replicated(5), placing(apart("db", true)));
-    world.deploy("db", replicated(3), db);
-    world.run(4_000);
-    expect(new Set(placesOf(world, "backup")).size).toBe(2);
-    expect(new Set(placesOf(world, "db")).size).toBe(3);
-    expectSteadyState(world);
-  });
+    ["one task per node, by anti-affinity to itself", placing(apart("db", true))],
+  ])(
+    "with anti-affinity, enough nodes are kept free for a service without placement constraints when it has %s",
+    (_how, db) => {
+      const world = nodes(5);
+      world.deploy("backup", replicated(5), placing(apart("db", true)));
+      world.deploy("db", replicated(3), db);
+      world.run(4_000);
+      expect(new Set(placesOf(world, "backup")).size).toBe(2);
+      expect(new Set(placesOf(world, "db")).size).toBe(3);
+      expectSteadyState(world);
+    },
+  );
 
-  test("anti-affinity keeps the eligible nodes of a global service free if other nodes are available", () => {
+  test("a service with anti-affinity to a global service avoids the nodes that the global service can use, if other nodes are available", () => {
     const world = nodes(3, (at) => (at === 3 ? {} : { disk: "ssd" }));
     world.deploy("batch", replicated(2), placing(apart("store", true)));
     world.deploy(
@@ -188,7 +191,7 @@ describe("scarce nodes of services with anti-affinity", () => {
     expectSteadyState(world);
   });
 
-  test("when a task fits only on the one node that another service can use, it is placed there, and the other service reports the anti-affinity", () => {
+  test("when two services with anti-affinity fit only on the same node, one is placed there, and the other reports anti-affinity as its reason for waiting", () => {
     const world = nodes(2);
     world.deploy("backup", replicated(1), placing({ ...apart("db", true), constraints: [on("n2")] }));
     world.deploy("db", replicated(1), onSecond);
@@ -215,7 +218,7 @@ describe("scarce nodes of services with anti-affinity", () => {
 });
 
 describe("x-davit.with", () => {
-  test("with x-davit.with, each slot is placed on the node of the same slot of the other service, and waits if there is none", () => {
+  test("with x-davit.with, each replica is placed next to the other service's replica of the same number, and waits if there is none", () => {
     const world = nodes(3);
     world.deploy("side", replicated(4), placing({ with: "web" }));
     world.run(2_000);
@@ -227,7 +230,7 @@ describe("x-davit.with", () => {
     expectSteadyState(world);
   });
 
-  test("when a task does not fit on the node of the task it must run with, the reason names that node and the missing resource", () => {
+  test("when a task must run next to another task but does not fit on that node, its wait reason names the node and the missing resource", () => {
     const world = nodes(2);
     world.deploy("web", replicated(1), placing({}, { cpus: 3 }));
     world.run(2_000);
@@ -237,7 +240,7 @@ describe("x-davit.with", () => {
     expectSteadyState(world);
   });
 
-  test("a co-located task follows its partner off a draining node, and every slot keeps a running task", () => {
+  test("two tasks that must run on the same node move off a draining node together, and every replica keeps a running task", () => {
     const world = nodes(3);
     world.deploy("side", replicated(2), placing({ with: "web" }, {}, "side:v1"));
     world.deploy("web", replicated(2), template());

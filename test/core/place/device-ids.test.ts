@@ -33,13 +33,13 @@ function startService(generic: NonNullable<Node["generic"]>, replicas: number, g
 }
 
 describe("IDs of generic resources", () => {
-  test("each generic resource ID is held by one task, and a task that finds too few free IDs waits", () => {
+  test("each generic resource ID, such as a GPU's, is assigned to only one task, and a task waits if too few IDs are free", () => {
     startService({ gpu: ["a", "b", "c"] }, 2, 2);
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
     expect(world.live("ml").find((task) => task.nodeId === undefined)?.waiting).toBe("1 node lacks 2 gpu");
   });
 
-  test("a task holds its generic resource IDs until it has stopped, also during an update", () => {
+  test("a task keeps its generic resource IDs until it has stopped, even during an update", () => {
     startService({ gpu: ["a", "b"] }, 2);
     world.deploy("ml", { kind: "replicated", replicas: 2 }, reservingGpus(1, "web:v2"));
     for (let at = 0; at < 80; at++) {
@@ -51,7 +51,7 @@ describe("IDs of generic resources", () => {
     expect(idsOf(world.running("ml"))).toEqual(["a", "b"]);
   });
 
-  test("when the user removes a generic resource ID that is in use, its task keeps the ID and no other task gets it", () => {
+  test("when a user removes a generic resource ID from a node, the task that uses the ID keeps it and no other task gets it", () => {
     startService({ gpu: ["a", "b"] }, 1);
     setGenericResources(asId("n1"), { gpu: ["b", "c"] });
     world.scale("ml", 2);
@@ -73,7 +73,7 @@ describe("IDs of generic resources", () => {
     ]);
   });
 
-  test("a task gets no generic resource IDs when its node only declares a count", () => {
+  test("a task gets no generic resource IDs when its node declares only the amount of that resource", () => {
     startService({ gpu: 2 }, 2);
     expect(idsOf(world.running("ml"))).toEqual([]);
     const [task] = world.running("ml");

@@ -98,14 +98,17 @@ describe("filters", () => {
       "has port 22/tcp taken by something outside davit",
     ],
   ];
-  test.each(cases)("%s is not eligible for the task, and the reason is reported", (_title, prepare, from, why) => {
-    const world = new WorldModel();
-    const id = world.node("n1");
-    prepare(world, id);
-    expect(reason(tryPlace(world, from))).toBe(`1 node ${why}`);
-    const [explanation] = explain(world.world(), new ClusterUsage(world.state, false), world.nowMs, requestFor(from));
-    expect(explanation).toMatchObject({ takes: false, reason: why });
-  });
+  test.each(cases)(
+    "the scheduler does not place a task on %s, and reports the reason",
+    (_title, prepare, from, why) => {
+      const world = new WorldModel();
+      const id = world.node("n1");
+      prepare(world, id);
+      expect(reason(tryPlace(world, from))).toBe(`1 node ${why}`);
+      const [explanation] = explain(world.world(), new ClusterUsage(world.state, false), world.nowMs, requestFor(from));
+      expect(explanation).toMatchObject({ takes: false, reason: why });
+    },
+  );
 
   test("a platform requirement matches a node's CPU architecture under both Docker's name and the kernel's name for it", () => {
     expect(reason(tryPlace(threeNodes(), placing({ platforms: ["linux/amd64"] })))).toBe("placed on n1");
@@ -148,7 +151,7 @@ describe("filters", () => {
     });
   });
 
-  test("a completed task stays in its slot but no longer holds resources or counts for anti-affinity", () => {
+  test("a completed task is not replaced, but no longer reserves resources or counts for anti-affinity", () => {
     const world = new WorldModel();
     world.node("n1");
     const asked = { ...reserving(4), ports: [port(80)] };
@@ -188,7 +191,7 @@ describe("filters", () => {
     expect(reason(tryPlace(world, from))).toBe("2 nodes lack label disk=ssd; 1 node is down; 1 node is draining");
   });
 
-  test("in a cluster without nodes, the wait reason says how to add one", () => {
+  test("in a cluster without nodes, a waiting task's reason says how to add a node", () => {
     expect(reason(tryPlace(new WorldModel(), template()))).toBe(
       "there are no nodes; add one with davit node add user@host",
     );
@@ -256,7 +259,7 @@ describe("host ports and other listeners on the host", () => {
     ["on all addresses, not only on the same one", "127.0.0.1", undefined, taken],
     ["on one of the same addresses", undefined, "10.0.0.1", taken],
   ])(
-    "a host port requested %s is checked against the address of an existing listener",
+    "when a task requests a host port %s, the scheduler compares that address with the address of a process already listening on the port",
     (_name, listens, hostIp, expected) => {
       expect(reason(tryPlace(withListener(listens), template({ ports: [port(5432, 5432, hostIp)] })))).toBe(expected);
     },
@@ -276,7 +279,7 @@ describe("ranking", () => {
     expect(reason(tryPlace(world, template()))).toBe("placed on n3");
   });
 
-  test("a spread preference outranks the number of tasks on a node", () => {
+  test("a spread preference takes precedence over choosing the node with the fewest tasks", () => {
     const world = new WorldModel();
     for (const [name, zone] of Object.entries({ n1: "a", n2: "a", n3: "b" })) world.node(name, { zone });
     const spread = placing({ spreadOver: ["node.labels.zone"] });
@@ -328,7 +331,7 @@ describe("addresses", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a reused address counts as taken even though its earlier task has ended", () => {
+  test("an IP address that a new task has reused counts as taken, even though the earlier task with that address has ended", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());

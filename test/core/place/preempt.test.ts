@@ -15,7 +15,7 @@ function preemptions(world: WorldModel): readonly string[] {
 }
 
 describe("preemption", () => {
-  test("preemption stops the fewest tasks of the lowest priority, and records which task displaced them", () => {
+  test("preemption stops as few tasks as possible, choosing those with the lowest priority, and records which task displaced them", () => {
     const world = nodes(2);
     world.deploy("batch", replicated(3), placing({ constraints: [on("n1")] }, { cpus: 1 }));
     world.deploy("better", replicated(2), placing({ constraints: [on("n2")], priority: 10 }, { cpus: 2 }));
@@ -83,7 +83,7 @@ describe("preemption", () => {
     expectSteadyState(world);
   });
 
-  test("when several tasks need preemption, no more tasks are stopped than necessary, and the new tasks wait until those have stopped", () => {
+  test("when several new tasks preempt others, no more tasks are stopped than necessary, and the new tasks wait until the preempted ones have stopped", () => {
     const world = nodes(2);
     world.routesGeneration = 1;
     world.deploy("batch", replicated(8), placing({}, { cpus: 1 }));

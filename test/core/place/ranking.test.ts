@@ -40,7 +40,7 @@ describe("spread preferences over several levels", () => {
     expectSteadyState(world);
   });
 
-  test("nodes without the spread label form their own group, separate from nodes whose label is empty", () => {
+  test("when tasks are spread over a label, nodes without that label form their own group, separate from nodes where it is empty", () => {
     const world = nodes(3, (at) => (at === 1 ? {} : at === 2 ? { zone: "" } : { zone: "a" }));
     world.deploy("web", replicated(6), placing({ spreadOver: ["node.labels.zone"] }));
     world.run(3_000);
@@ -50,7 +50,7 @@ describe("spread preferences over several levels", () => {
 });
 
 describe("strategies", () => {
-  test("binpack fills one node before the next", () => {
+  test("the binpack strategy fills one node before it uses the next", () => {
     const world = nodes(3);
     world.deploy("web", replicated(6), placing({ strategy: "binpack" }, { cpus: 1 }));
     world.run(3_000);
@@ -118,7 +118,7 @@ describe("flapping nodes", () => {
     expectSteadyState(world);
   });
 
-  test("flapping nodes get their share of a service, so that not all replicas run on the only stable node", () => {
+  test("flapping nodes still get their share of a service's tasks, so that not all replicas run on the only stable node", () => {
     const world = nodes(4);
     for (const name of ["n1", "n2", "n3"]) loseTwice(world, name);
     world.deploy("web", replicated(4), template());
@@ -127,7 +127,7 @@ describe("flapping nodes", () => {
     expectSteadyState(world);
   });
 
-  test("a rebalance does not move tasks off a flapping node, because the penalty is temporary", () => {
+  test("a rebalance does not move tasks off a node just because that node was recently lost several times", () => {
     const world = nodes(2);
     world.deploy("web", replicated(1), template());
     world.run(3_000);
@@ -137,7 +137,7 @@ describe("flapping nodes", () => {
   });
 });
 
-test("after a service version fails several times on a node, that node is the last choice for all its tasks until the failures are cleared", () => {
+test("after a service version fails several times on a node, the scheduler avoids that node for the version's tasks until the failures are cleared", () => {
   const world = nodes(2);
   world.deploy("web", replicated(1), template());
   world.run(2_000);
@@ -156,7 +156,7 @@ test("after a service version fails several times on a node, that node is the la
   expectSteadyState(world);
 });
 
-test("when a task has just failed on a node, that node is the last choice for a replacement of the same version, even with binpack", () => {
+test("when a task has just failed on a node, the scheduler avoids that node for a replacement of the same version, even with binpack", () => {
   const world = nodes(2);
   const binpacked = placing({ strategy: "binpack" });
   world.deploy("web", replicated(1), { ...binpacked, restart: { ...binpacked.restart, maxAttempts: 1 } });

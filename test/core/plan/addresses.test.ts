@@ -50,7 +50,7 @@ function stopService(
 }
 
 describe("reuse of task addresses", () => {
-  test("a freed address is reserved until every node, including a lost one, has acknowledged routes without it", () => {
+  test("a stopped task's IP address stays reserved until every node, even a lost one, has acknowledged a network configuration without it", () => {
     const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
@@ -73,7 +73,7 @@ describe("reuse of task addresses", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the release of a freed address does not wait for a removed node", () => {
+  test("a stopped task's IP address becomes reusable without waiting for an acknowledgement from a removed node", () => {
     const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
@@ -84,7 +84,7 @@ describe("reuse of task addresses", () => {
     expect(world.state.freedAddress.size).toBe(0);
   });
 
-  test("a freed address stays reserved after its task's record is deleted", () => {
+  test("a stopped task's IP address stays reserved after the task's record is deleted", () => {
     const { world, n1 } = twoNodeCluster();
     world.deploy("web", { kind: "replicated", replicas: 1 }, onN1("web"));
     world.run(2_000);
@@ -110,7 +110,7 @@ describe("reuse of task addresses", () => {
     expect(world.tasks("web")[0]).toMatchObject({ nodeId: n1, address: expect.stringMatching(/^10\.210\.1\./) });
   });
 
-  test("when all addresses are reserved only because of a lost node, the address that was freed first is reused", () => {
+  test("when all free IP addresses are reserved only because a lost node may still route to them, the one that was freed first is reused", () => {
     const { world, acknowledge, n1, n2 } = twoNodeCluster();
     world.deploy("first", { kind: "replicated", replicas: 1 }, onN1("first"));
     world.deploy("many", { kind: "replicated", replicas: 240 }, onN1("many"));

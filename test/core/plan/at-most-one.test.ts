@@ -50,7 +50,7 @@ function setReplaceAfter(replaceAfterMs: number): void {
 }
 
 describe("at-most-one tasks", () => {
-  test("the safe replacement delay is the task lease plus the grace period, with margins for clock drift and for the kill", () => {
+  test("the delay before an at-most-one task is replaced equals its lease plus its grace period, with margins for clock drift and killing the container", () => {
     expect(safeReplacementDelayMs(bounded)).toBeCloseTo(SAFE_REPLACEMENT_DELAY_MS);
     expect(safeReplacementDelayMs(template())).toBeUndefined();
     running();
@@ -85,7 +85,7 @@ describe("at-most-one tasks", () => {
     expect(nodeOf(world.live("db")[0])).not.toBe("");
   });
 
-  test("when a lost node returns after its at-most-one task was abandoned, the replacement waits until the node confirms that the task has stopped", () => {
+  test("when a lost node returns after its at-most-one task was marked for replacement, the new task waits until the node confirms that the old one has stopped", () => {
     const { first } = running();
     world.lose(asId(nodeOf(first)));
     world.nowMs += SAFE_REPLACEMENT_DELAY_MS;
@@ -109,7 +109,7 @@ describe("at-most-one tasks", () => {
     expect(world.live("db")[0]?.waiting).toBeUndefined();
   });
 
-  test("an at-most-one task is not replaced while failover is suspended, and silence before a coordinator restart does not count", () => {
+  test("an at-most-one task is not replaced while failover is suspended, and its node's downtime before a coordinator restart does not count towards the replacement delay", () => {
     const { first } = running();
     const node = asId<"node">(nodeOf(first));
     world.lose(node);
@@ -168,7 +168,7 @@ describe("at-most-one tasks", () => {
 });
 
 describe("replace_after", () => {
-  test("a task on a lost node is replaced when replace_after has passed, and not earlier", () => {
+  test("a task on a lost node is replaced when its replace_after delay has passed, and not earlier", () => {
     const { first } = running(template());
     setReplaceAfter(60_000);
     world.lose(asId(nodeOf(first)));
@@ -182,7 +182,7 @@ describe("replace_after", () => {
     advance(70_000);
   });
 
-  test("an at-most-one task on a lost node waits for replace_after if that is longer than its safe replacement delay", () => {
+  test("an at-most-one task on a lost node is replaced only after replace_after, if that is longer than the time the task needs to certainly stop", () => {
     const { first } = running();
     setReplaceAfter(90_000);
     world.lose(asId(nodeOf(first)));

@@ -50,7 +50,7 @@ function withHealthyCanary(holdMs: number): Machine {
 
 describe("wall clock steps", () => {
   test.each([HOUR_MS, -HOUR_MS])(
-    "a wall clock jump of %i ms neither shortens nor extends a canary's hold time",
+    "a wall clock jump of %i ms does not change how long a canary must be healthy before it is promoted",
     (byMs) => {
       const machine = withHealthyCanary(60_000);
       machine.step(byMs);
@@ -91,7 +91,7 @@ describe("wall clock steps", () => {
     expect(machine.world.plan()).toEqual([]);
   });
 
-  test("when the clock jumps forward across a reboot or a change of machine, the jump counts as elapsed time", () => {
+  test("when the coordinator's clock jumps forward across a reboot or a move to another machine, the jump counts as elapsed time", () => {
     const machine = withHealthyCanary(60_000);
     const before = machine.world.state.rollout.get("web");
     machine.bootId = "second";

@@ -32,7 +32,7 @@ describe("service explain", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("service explain describes the first waiting task and lists the reason for every node", () => {
+  test("`service explain` describes the first waiting task and lists for every node why the task cannot run there", () => {
     const world = nodes(2, (at) => ({ disk: at === 1 ? "ssd" : "hdd" }));
     const onSsd = placing(
       { constraints: [{ attribute: "node.labels.disk", operator: "==", value: "ssd" }] },
@@ -64,7 +64,7 @@ describe("service explain", () => {
     ]);
   });
 
-  test("service explain shows that a co-located task can only use its partner's node", () => {
+  test("`service explain` shows that a task which must run next to another task can use only that task's node", () => {
     const world = nodes(2);
     world.deploy("db", replicated(1), placing({}));
     world.run(3_000);

@@ -150,7 +150,7 @@ test("the plan for a manually promoted canary update matches its golden file", a
   await expect(scenario.run(20_000).text()).toMatchFileSnapshot("../../golden/canary.txt");
 });
 
-test("the plan for a blue-green update that is rolled back while the old tasks are kept matches its golden file", async () => {
+test("the plan for a blue-green update that is rolled back before its old tasks are removed matches its golden file", async () => {
   const scenario = new Scenario().run(10_000);
   scenario.addEvent("web:v2 as a whole set beside web:v1, which is kept for ten minutes");
   scenario.web("web:v2", { strategy: { kind: "blue-green", holdMs: 0, keepMs: 600_000 } });

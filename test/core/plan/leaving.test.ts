@@ -53,7 +53,7 @@ describe("host shutdown", () => {
     expectSteadyState(world);
   });
 
-  test("when a host shuts down during a drain, all its remaining tasks move at once", () => {
+  test("when a host shuts down while it is being drained, all its remaining tasks move at once", () => {
     const world = nodes(1);
     world.deploy("web", replicated(3), template({ settleMs: 3_000 }));
     world.run(20_000);
@@ -98,7 +98,7 @@ describe("host shutdown", () => {
     expect(placesOf(world, "agent")).toEqual(["n1", "n2"]);
   });
 
-  test("when a task's replacement fails during a host shutdown, the shutdown stops waiting for it and the original task keeps running", () => {
+  test("when a task's replacement fails during a host shutdown, the shutdown stops waiting for the replacement and the original task keeps running", () => {
     const world = nodes(2);
     world.deploy("web", replicated(2), template());
     world.run(10_000);

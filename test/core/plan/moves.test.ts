@@ -38,7 +38,7 @@ function observeHealth(world: WorldModel, name: string, forMs: number): { fewest
 }
 
 describe("draining", () => {
-  test("a drain moves as many tasks of a service at once as its update parallelism allows, and reports why the others wait", () => {
+  test("a drain moves as many tasks of a service at once as the service's update parallelism allows, and reports why the others wait", () => {
     const world = nodes(2);
     world.availability(nodeId("n2"), "pause");
     world.deploy("web", replicated(5), template(), { parallelism: 2 });
@@ -129,7 +129,7 @@ describe("draining", () => {
     expectSteadyState(world);
   });
 
-  test("after a drain deadline stops a task, the drain moves no other replica until that task's replacement is healthy", () => {
+  test("when a drain's deadline has stopped a task, the drain moves no other replica until that task's replacement is healthy", () => {
     const world = nodes(2);
     world.deploy("web", replicated(3), template({ settleMs: 20_000 }));
     world.run(90_000);
@@ -279,7 +279,7 @@ describe("a rebalance", () => {
     expectSteadyState(world);
   });
 
-  test("a rebalance keeps its moves while the target node has not connected yet, as after a coordinator restart", () => {
+  test("a rebalance keeps its planned moves while the target node has not connected yet, for example after a coordinator restart", () => {
     const world = crowded();
     rebalanced(world);
     for (const name of ["n1", "n2"]) world.presence.delete(nodeId(name));

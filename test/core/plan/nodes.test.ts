@@ -28,7 +28,7 @@ function silence(world: WorldModel): void {
 }
 
 describe("coordinator start", () => {
-  test("after a coordinator start, the planner changes nothing until a node has answered", () => {
+  test("after the coordinator starts, the scheduler changes nothing until at least one node has responded", () => {
     const world = running();
     silence(world);
     expect(world.plan()).toEqual([]);
@@ -46,7 +46,7 @@ describe("coordinator start", () => {
     expect(world.live("web").map((task) => task.id)).toEqual(live);
   });
 
-  test("a drain stops no task while the nodes that could run its replacement are silent", () => {
+  test("a drain stops no task while the nodes that could run its replacement are not responding", () => {
     const world = running();
     world.availability(N1, "drain");
     silence(world);
@@ -85,7 +85,7 @@ describe("planned task stops", () => {
     return world;
   }
 
-  test("on a scale-down, a task stops only after every node has removed it from its routes", () => {
+  test("on a scale-down, a task stops only after every node has stopped routing traffic to it", () => {
     const world = withRoutes();
     expect(world.tasks("web").filter((task) => task.withdrawal !== undefined)).toHaveLength(1);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
@@ -97,7 +97,7 @@ describe("planned task stops", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("on a scale-down, a task waits at most ten seconds for nodes to update their routes, and the planner sets a timer for that limit", () => {
+  test("on a scale-down, a task waits at most ten seconds for nodes to stop routing to it, and the scheduler sets a timer for that limit", () => {
     const world = withRoutes();
     expect(world.wakeAtMs).toBe(world.nowMs + 10_000);
     for (const id of [N1, N2]) world.progress.set(id, { routesApplied: 8, workApplied: 0 });
@@ -154,7 +154,7 @@ describe("nodes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a drain stops a task that fits nowhere else, and its replacement reports why it waits", () => {
+  test("a drain stops a task that fits on no other node, and the replacement task reports why it waits", () => {
     const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
     const world = running(template({ ports }));
     world.availability(N1, "drain");
@@ -208,7 +208,7 @@ describe("restart policies", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a completed task with restart condition any is replaced when its attempts are exhausted", () => {
+  test("with restart condition `any`, a task that exits successfully and has no attempts left is replaced", () => {
     const world = running();
     const [task] = world.live("web");
     if (task === undefined) expect.fail("no task");
@@ -293,7 +293,7 @@ describe("a slot whose healthy task is on a draining node", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("when a node is drained during a paused rollout, its new-version task is removed without replacement if the old task still runs", () => {
+  test("when a node is drained during a paused rollout, a new-version task there is removed without replacement if the old task it was to replace still runs", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     const one = { kind: "replicated", replicas: 1 } as const;

@@ -27,7 +27,7 @@ describe("replicated services", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a lost node's tasks are replaced elsewhere, other tasks are untouched, and the originals are given up after a minute", () => {
+  test("a lost node's tasks are replaced elsewhere and are marked for shutdown after a minute, while other tasks are untouched", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -119,7 +119,7 @@ describe("replicated services", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("scaling down stops the highest slots, and scaling up fills them again", () => {
+  test("scaling down stops the replicas with the highest numbers, and scaling up reuses those numbers", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(5_000);
@@ -191,7 +191,7 @@ describe("global services", () => {
 });
 
 describe("rollouts", () => {
-  test("a rolling update changes one slot at a time and keeps the others in service", () => {
+  test("a rolling update replaces one replica at a time and keeps the others serving", () => {
     const world = threeNodes();
     world.deploy("web", three, template());
     world.run(10_000);
@@ -301,7 +301,7 @@ describe("removal", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the history keeps five stopped tasks per slot", () => {
+  test("the task history keeps five stopped tasks per replica", () => {
     const world = threeNodes();
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
     world.run(5_000);

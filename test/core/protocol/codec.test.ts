@@ -13,7 +13,7 @@ type Section = Routes["sections"][string];
 const anySection = fc.record({ hash: fc.string(), content: fc.jsonValue() }) as unknown as fc.Arbitrary<Section>;
 const position = { epoch: 3, generation: 17 };
 
-test("a routes frame survives encoding and decoding unchanged, with any content and with sections that are already encoded", () => {
+test("a network configuration message survives encoding and decoding unchanged, with any content and with sections that are already encoded", () => {
   const anyPut = fc.dictionary(fc.string({ unit: "grapheme" }), anySection, { maxKeys: 4, noNullPrototype: true });
   const anyDelta = fc.record(
     {
@@ -39,7 +39,7 @@ test("a routes frame survives encoding and decoding unchanged, with any content 
   );
 });
 
-test("a routes frame without sections is encoded and decoded correctly", () => {
+test("a network configuration message without sections is encoded and decoded correctly", () => {
   const frame: RoutesFrame = { type: "routes", delta: { ...position, put: {}, drop: [] } };
   expect(new FrameDecoder().push(encodeFrame(frame))).toEqual([frame]);
 });

@@ -22,7 +22,7 @@ async function readThrough(bytes: Uint8Array, sizes: readonly number[]): Promise
 
 const CONTENT = tarOf("seq 300 > one; head -c 2048 /dev/zero > zeros; echo 1 > two", "-b 1 one zeros two");
 
-test("a complete tar archive passes through unchanged in chunks of any size, and a truncated one is rejected", async () => {
+test("the tar validator passes a complete archive through unchanged in chunks of any size, and rejects a truncated one", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 2_000 }), { minLength: 1, maxLength: 5 });
   await fc.assert(
     fc.asyncProperty(sizes, fc.integer({ min: 512, max: CONTENT.length - 1 }), async (pieces, cut) => {

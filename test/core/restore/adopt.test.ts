@@ -109,7 +109,7 @@ describe("a coordinator that starts from a backup", () => {
     expect(result.world.running("web")).toHaveLength(5);
   });
 
-  test("a restored coordinator adopts a newer version with the same template hash, so redeploying its file replaces no task", () => {
+  test("a restored coordinator adopts a newer service version that it finds on the nodes, so redeploying that version's Compose file replaces no task", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(3), template());
     now.run(20_000);
@@ -151,7 +151,7 @@ describe("a coordinator that starts from a backup", () => {
     expect(result.world.state.service.get("web")?.address).toBe("10.210.224.7");
   });
 
-  test("a restored coordinator does not start a task on stale data if its volume moved after the backup", () => {
+  test("when a volume moved after the backup was taken, a restored coordinator does not start a task on the outdated data on the old node", () => {
     const now = clusterOf(2);
     now.volume("data");
     now.deploy("db", REPLICATED(1), template({ volume: "data" }));
@@ -168,7 +168,7 @@ describe("a coordinator that starts from a backup", () => {
     expectUntouched(now, result);
   });
 
-  test("when a restored coordinator adopts a service, it recovers the placeholders and per-replica volumes instead of one replica's expanded values", () => {
+  test("when a restored coordinator adopts a service, it recovers the service's template placeholders and per-replica volumes instead of copying one replica's values", () => {
     const now = clusterOf(2);
     const written = template();
     const { container } = written;
@@ -216,7 +216,7 @@ describe("a coordinator that starts from a backup", () => {
   });
 });
 
-test("a restored coordinator ignores one node's routes if they contradict those of the other nodes", () => {
+test("a restored coordinator ignores one node's network configuration if it contradicts that of the other nodes", () => {
   const now = clusterOf(3);
   now.deploy("web", REPLICATED(3), template());
   now.run(20_000);
@@ -254,7 +254,7 @@ test("a restored coordinator stops no running task, whatever random changes happ
   }
 });
 
-test("a restore cancels the deletions of volume data that wait in the backup, and says so", () => {
+test("a restored coordinator cancels the deletions of volume data that were pending when the backup was taken, and reports this", () => {
   const now = clusterOf(2);
   const backup = copyState(now.state);
   backup.volumeDeletion.set("data", { id: "data", askedAtMs: 0, copies: [{ nodeId: asId("n2"), wasUsed: true }] });

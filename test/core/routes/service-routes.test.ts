@@ -37,7 +37,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 waiting", "2 waiting"]);
   });
 
-  test("the endpoint of a running task is 'waiting' until its first health result", () => {
+  test("a running task's load balancer endpoint has the state 'waiting' until the task's first health check result", () => {
     const world = new WorldModel();
     world.node("n1");
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
@@ -100,7 +100,7 @@ describe("endpoint state", () => {
     expect(standings(world)).toEqual(["1 in", "2 in"]);
   });
 
-  test("an endpoint is dropped when its node is removed", () => {
+  test("a task's load balancer endpoint is dropped when the task's node is removed", () => {
     const world = running(2);
     world.state.node.delete(world.tasks("web")[0]?.nodeId ?? "");
     expect(standings(world)).toEqual(["2 in"]);
@@ -119,7 +119,7 @@ describe("endpoint state", () => {
 });
 
 describe("the routes section of a service", () => {
-  test("the routes of a service include its named container ports, with each name once per protocol", () => {
+  test("a service's network configuration includes its named container ports, with each name once per protocol", () => {
     const port = (target: number, protocol: "tcp" | "udp", ...names: readonly string[]) =>
       ({ target, published: { from: target, to: target }, protocol, mode: "ingress", names }) as const;
     const ports = [port(80, "tcp", "web", "http"), port(81, "tcp", "http"), port(53, "udp", "web")];
@@ -130,7 +130,7 @@ describe("the routes section of a service", () => {
     ]);
   });
 
-  test("the routes of a service include the networks of every version that still has tasks", () => {
+  test("a service's network configuration includes the networks of every service version that still has tasks", () => {
     const on = (...networks: readonly string[]) =>
       template({
         image: networks.join("+"),
@@ -146,7 +146,7 @@ describe("the routes section of a service", () => {
     ]);
   });
 
-  test("the routes of a removed service remain, without its address, until its last task has stopped", () => {
+  test("a removed service stays in the network configuration, without its address, until its last task has stopped", () => {
     const world = running(1);
     const service = world.state.service.get("web");
     if (service !== undefined) world.state.service.set("web", { ...service, address: "10.210.224.1" });
@@ -160,7 +160,7 @@ describe("the routes section of a service", () => {
     expect(routesOf(world)).toBeUndefined();
   });
 
-  test("a service with network mode host has no routes section", () => {
+  test("a service with network mode `host` has no entry in the network configuration sent to nodes", () => {
     const from = template();
     const world = running(1, { ...from, container: { ...from.container, networkMode: "host" } });
     expect(world.running("web")).toHaveLength(1);
@@ -174,7 +174,7 @@ describe("additional DNS names", () => {
     return routesOf(running(1, { ...from, container: { ...from.container, hostname } }))?.names;
   };
 
-  test("a container's host name becomes an additional name of the service, unless it contains a dot or differs per task", () => {
+  test("a container's host name becomes an additional DNS name of its service, unless it contains a dot or differs per task", () => {
     expect(withHostname("foo")).toEqual(["foo"]);
     expect(withHostname("shop.example.com")).toBeUndefined();
     expect(withHostname("web-{{.Task.Slot}}")).toBeUndefined();

@@ -129,7 +129,7 @@ test("when the coordinator is reverted to a disk snapshot, nodes reject it until
   expect(await containers()).toEqual(before);
 });
 
-test("after epoch.json is removed by hand, nodes accept a coordinator that was reverted to a snapshot and run its new assignments", async () => {
+test("after epoch.json is deleted from the nodes by hand, they accept a coordinator that was reverted to a snapshot and run the tasks it assigns", async () => {
   const before = await containers();
   await revertToSnapshot();
   await onFirst("systemctl stop davit");
@@ -166,7 +166,7 @@ test("a coordinator whose write-ahead log is lost starts only with --accept-lost
   expect(await containers()).toEqual(before);
 });
 
-test("davit restore uses the user's SSH key to adopt a node that runs the agent of the first release", async () => {
+test("`davit restore` uses the user's SSH key to adopt a node whose agent is from davit's first release", async () => {
   const runAgent = async (binary: string): Promise<void> => {
     await lab.on("n3", "systemctl stop davit-agent");
     await lab.copy(binary, "n3", AGENT_BINARY);
@@ -185,7 +185,7 @@ test("davit restore uses the user's SSH key to adopt a node that runs the agent 
   expect(await containers()).toEqual(before);
 });
 
-test("a fresh installation restores the lost coordinator from a node's state backup", async () => {
+test("a fresh installation restores a lost coordinator from the backup of its state that a node keeps", async () => {
   const before = await containers();
   const node = `root@${lab.ip("n2")}`;
   expect(await onFirst("davit backup - | tar -tz")).toContain("secret.key");
@@ -196,7 +196,7 @@ test("a fresh installation restores the lost coordinator from a node's state bac
   expect(await containers()).toEqual(before);
 });
 
-test("a coordinator started with --restore-from recovers from a node's state backup, and the nodes then refuse the old coordinator", async () => {
+test("a coordinator started with --restore-from recovers its state from a backup kept on a node, and the nodes then refuse the old coordinator", async () => {
   const home = mkdtempSync(join(lab.directory, "home-"));
   const coordinator = new CoordinatorProcess(mkdtempSync(join(lab.directory, "data-")), [
     "--listen",

@@ -93,7 +93,7 @@ describe("loss of a host", () => {
     ["its power is pulled", () => lab.run("crash", "n2"), () => lab.start("n2")],
     ["its link is cut", () => lab.cut("n2", "all"), () => lab.heal()],
   ] as const)(
-    "a host is lost because %s: its tasks are replaced within 8 s, and containers on other hosts keep running, also after its return",
+    "when a host is lost because %s, its tasks are replaced within 8 s, and containers on other hosts keep running, even after it returns",
     async (_what, lose, bringBack) => {
       const stack = await deployed("lost");
       const before = await stack.containers("web");
@@ -167,7 +167,7 @@ describe("loss of a host", () => {
 });
 
 describe("network faults", () => {
-  test("when only other nodes can reach a node, the coordinator connects through one of them, and the node is not lost and keeps its tasks", async () => {
+  test("when the coordinator cannot reach a node directly, it connects through another node, so the node is not marked as lost and keeps its tasks", async () => {
     const before = await steadyContainers();
     await drop("n2", fromHere(), toHere());
     for (let second = 0; second < 14; second++) {
@@ -231,7 +231,7 @@ describe("process failures on a host", () => {
     expect((await steady.tasks("web")).map((task) => `${task.id} ${task.node}`).sort()).toEqual(homes);
   });
 
-  test("a hanging Docker engine is reported, a task whose process died is replaced on another node, and the other tasks keep running", async () => {
+  test("when Docker hangs on a node, the outage is reported, a task whose process died is replaced elsewhere, and the other tasks keep running", async () => {
     const before = await steadyContainers();
     const stack = await deployed("hang", { deploy: { replicas: 1 } });
     const [task] = await stack.tasks("web");

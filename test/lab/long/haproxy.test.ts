@@ -47,7 +47,7 @@ async function start(host: string, onRequest: (socket: Socket) => void) {
   return { task, port };
 }
 
-describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
+describe.each(["n1", "n2"])("HAProxy on the lab host %s", (host) => {
   function ask(command: string): Promise<string> {
     const socket = connect(ADMIN_PORT, lab.ip(host));
     socket.write(`${command}\n`);
@@ -57,7 +57,7 @@ describe.each(["n1", "n2"])("HAProxy on %s", (host) => {
   const servers = async () => parseServers(await ask("show servers state"));
   const sweep = async () => planIdleClose(await servers(), parseConnections(await ask("show servers conn")));
 
-  test("HAProxy finishes a request to a deregistered task, and the agent's cleanup then closes the connection", async () => {
+  test("HAProxy finishes an open request to a task that was removed from load balancing, and the agent then closes the connection", async () => {
     const { promise: asked, resolve } = Promise.withResolvers<Socket>();
     await start(host, resolve);
     const answered = status();

@@ -132,7 +132,7 @@ describe("HTTPS and certificates", () => {
     expect(findConfigErrorSource(said, broken, [])).toMatchObject({ kind: "backend", name });
   });
 
-  test("a public host name gets a certificate from an ACME server, and renewing it fails no request", async () => {
+  test("a public host name gets a certificate from an ACME server, and no request fails while the certificate is renewed", async () => {
     const stack = new LabStack(cluster, "acme");
     await stack.mustDeploy({ web: service([{ host: "acme.example.com", port: 8080 }]) });
     const certificate = async (): Promise<CertificateView | undefined> =>
@@ -232,7 +232,7 @@ describe("route options", () => {
     await stack.remove();
   });
 
-  test("a deploy is rejected and changes nothing if another stack has the host, or if a wildcard host lacks a DNS challenge", async () => {
+  test("a deploy is rejected and changes nothing if another stack uses its ingress host name, or if a wildcard host name lacks a DNS challenge", async () => {
     const stack = new LabStack(cluster, "thief");
     const taken = await stack.deploy({ web: service(SHOP) });
     expect(taken.exitCode).not.toBe(0);
@@ -306,7 +306,7 @@ describe("updates under load", () => {
 });
 
 describe("traffic statistics and access log", () => {
-  test("ingress statistics are counted per node and in total, survive a killed agent and a proxy reload, and requests appear in the access log", async () => {
+  test("ingress statistics are counted per node and in total and survive an agent kill and a proxy reload; requests also appear in the access log", async () => {
     const stack = new LabStack(cluster, "seen");
     await stack.mustDeploy({
       web: service([{ host: "seen.test", port: 8080, tls: "off", access_log: true, max_body: "1k" }]),
@@ -371,7 +371,7 @@ describe("traffic statistics and access log", () => {
 });
 
 describe("ingress faults on a node", () => {
-  test("when the ingress directory is read-only or the proxy's systemd unit is masked, deploys and routes still work, and the node recovers", async () => {
+  test("when the ingress directory is read-only or the proxy's systemd unit is masked, deploys and ingress routes still work, and the node recovers", async () => {
     const stack = new LabStack(cluster, "hurt");
     const trouble = async (node: string): Promise<string> =>
       JSON.stringify(

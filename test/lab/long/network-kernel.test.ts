@@ -52,7 +52,7 @@ describe("service addresses", () => {
     expect((await hosts.from("one-n3", "10.210.224.3", 9_000, "udp")).host).toBe("one-n3");
   });
 
-  test("a service address that balances by client routes a caller to the same endpoint from every source port", async () => {
+  test("with load balancing by client address, a caller reaches the same endpoint from every source port", async () => {
     const answers = await many(8, () => hosts.from("other-n1", "10.210.224.2", 8_080));
     expect(new Set(answers.map(({ host }) => host)).size).toBe(1);
     expect(answers[0]?.said).toBe("answered");
@@ -109,7 +109,7 @@ describe("isolation", () => {
     },
   );
 
-  test("a network policy that lists ports keeps the service's other ports closed to the same caller", async () => {
+  test("a network policy that allows a caller on certain ports keeps the service's other ports closed to that caller", async () => {
     expect((await hosts.from("web-n1", "10.210.2.14", 9_000, "udp")).said).toBe("refused");
     expect((await hosts.from("one-n3", "10.210.2.12", 9_000, "udp")).said).not.toBe("answered");
   });
@@ -155,7 +155,7 @@ describe("isolation", () => {
   });
 
   test.each(["n1", "n3"])(
-    "a container on %s cannot claim its neighbour's address, even after restarts",
+    "a container on %s cannot take over the IP address of another container on its host, even after restarts",
     async (node) => {
       const [own, victim, address] = [`other-${node}`, `web-${node}`, `10.210.${node.slice(1)}.10`];
       const trueMac = await hosts.macOf(victim);
@@ -175,7 +175,7 @@ describe("isolation", () => {
     },
   );
 
-  test("a host with outdated rules drops traffic from a new container until its rules are updated", async () => {
+  test("a host with outdated firewall rules drops traffic from a new container until its rules are updated", async () => {
     await lab.on("n2", "systemctl stop keep-view");
     const late = spread(7, "late", 17, {}, [1]);
     await hosts.run(late);
@@ -205,7 +205,7 @@ describe("published ports", () => {
   );
 
   test.each(["tcp", "udp"] as const)(
-    "when a node calls a published %s port, the container sees the address of that node or of the called node",
+    "when a node connects to a published %s port, the container sees the address of either the calling node or the called node",
     async (protocol) => {
       for (const from of hosts.names) {
         for (const to of hosts.names) {
@@ -263,14 +263,14 @@ for host in ("${first}", "${second}", "${first}"):
     expect(said.split("\n")).toEqual([clients, first, second, first]);
   });
 
-  test("a published port without endpoints refuses connections, and a published port of a service on an internal network responds", async () => {
+  test("a published port refuses connections if its service has no endpoints, but responds if its service is on an internal network", async () => {
     expect((await hosts.fromOutside(lab.ip("n1"), 8_006)).said).toBe("refused");
     expect((await hosts.fromOutside(lab.ip("n3"), 8_004)).said).toBe("answered");
   });
 });
 
 describe("open connections", () => {
-  test("open connections are counted at the endpoint, and an active UDP client is rerouted when its endpoint is deregistered", async () => {
+  test("open connections are counted on an endpoint's node, and an active UDP client is rerouted when its endpoint leaves load balancing", async () => {
     const script = `exec 3<>/dev/tcp/${lab.ip("n2")}/8003; sleep 6; exec 3>&-`;
     const holding = lab.on("n1", `bash -c '${script}'`);
     await waitUntil("it is counted", 10_000, async () => Number(await lab.on("n3", "keep-view open 10.210.3.12")) > 0);
@@ -325,7 +325,7 @@ describe("recovery of packet rules", () => {
     expect((await hosts.from("web-n1", "10.210.224.1", 8_080)).said).toBe("answered");
   }
 
-  test("the packet rules are restored after the whole nftables ruleset is flushed", async () => {
+  test("davit's firewall rules are restored after the whole nftables ruleset is flushed", async () => {
     await lab.on("n1", "nft flush ruleset");
     await waitUntil("the table is there", 5_000, async () => / davit$/m.test(await lab.on("n1", "nft list tables")));
     await lab.on("n1", "systemctl restart docker && docker start web-n1 other-n1 closed-n1 db-n1");
@@ -343,7 +343,7 @@ describe("recovery of packet rules", () => {
     await expectRulesIntact();
   });
 
-  test("the packet rules stay in force after the process that maintains them is killed, and the next process adopts them", async () => {
+  test("davit's firewall rules stay in force after the process that maintains them is killed, and the next process adopts them", async () => {
     await lab.on("n1", "systemctl kill -s KILL keep-view");
     await expectRulesIntact();
     await hosts.keepOn("n1");
@@ -358,7 +358,7 @@ describe("rendered rulesets", () => {
     await mustRun(["ssh", "-F", config, "n2", "nft -c -f -"], { stdin: text });
   }
 
-  test("nft accepts the golden rule files", async () => {
+  test("nft accepts the golden files of davit's firewall rules", async () => {
     const golden = join(import.meta.dirname, "..", "..", "golden");
     for (const name of ["packet", "port"])
       await expectAccepted(readFileSync(join(golden, `${name}-rules.nft`), "utf8"));
@@ -375,7 +375,7 @@ describe("rendered rulesets", () => {
   });
 });
 
-test("rules for a thousand more services are applied within 10 s, and an existing service stays reachable", async () => {
+test("firewall rules for a thousand additional services are applied within 10 s, and an existing service stays reachable", async () => {
   const thousand = Array.from({ length: 1_000 }, (_, at) =>
     service(
       0,

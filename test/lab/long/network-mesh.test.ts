@@ -239,7 +239,7 @@ describe("a path MTU below the link MTU", () => {
 
 describe("DNS", () => {
   test.each(["glibc", "musl"])(
-    "%s resolves short, stack-qualified and tasks.* service names, and fails quickly for an unknown name",
+    "the DNS client in %s resolves short, stack-qualified and tasks.* service names, and fails quickly for an unknown name",
     async (library) => {
       const all = [...(await addressesOf("web")).values()].toSorted();
       for (const name of ["web", "web.shop", "shop_web"])
@@ -283,7 +283,7 @@ describe("DNS", () => {
     }
   });
 
-  test("names still resolve through another node while the local agent is killed and restarted", async () => {
+  test("service names still resolve through another node's DNS server while the local agent is killed and restarted", async () => {
     const script = "for i in 1 2 3 4 5 6 7 8; do nslookup web >/dev/null || echo lost; sleep 0.3; done";
     const asked = inside("n1", "web", "sh", "-c", script);
     await lab.on("n1", "systemctl kill -s KILL davit-agent");
@@ -339,7 +339,7 @@ describe("reboot of a host under load", () => {
     expect(client.failures.map((entry) => describeEntry(entry, startMs))).toEqual([]);
   }
 
-  test("a rebooting host first moves its tasks away, even a service's only replica, so no request fails on either Debian release", async () => {
+  test("a rebooting host first moves its tasks away, even a service's only replica, so no request fails (tested on two Debian releases)", async () => {
     await pushOrigin(lab);
     const orderly = new LabStack(cluster, "orderly");
     const one = serviceOn(PORTS.one, { replicas: 1 });

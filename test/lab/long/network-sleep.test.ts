@@ -68,7 +68,7 @@ async function pageFrom(node: string): Promise<string> {
 }
 
 describe("scale to zero", () => {
-  test("an idle service falls asleep, and the first request to its published port wakes all its tasks", async () => {
+  test("an idle service is scaled to zero, and the first request to its published port starts all its tasks again", async () => {
     await untilAsleep();
     const { text, tookMs } = await page("n3");
     expect(text).toContain("version=v1");
@@ -76,7 +76,7 @@ describe("scale to zero", () => {
     await waitUntil("both tasks are healthy", 20_000, async () => (await api()).healthy === 2);
   });
 
-  test("a service stays awake while a container keeps calling its service address", async () => {
+  test("a service is not scaled to zero while a container keeps calling its service address", async () => {
     const until = Date.now() + 20_000;
     while (Date.now() < until) {
       expect(await pageFrom("n1")).toContain("version=v1");
@@ -85,19 +85,19 @@ describe("scale to zero", () => {
     expect((await api()).desired).toBe(2);
   });
 
-  test("a sleeping service wakes when a container calls its service address", async () => {
+  test("a service that is scaled to zero starts again when a container calls its service address", async () => {
     await untilAsleep();
     expect(await pageFrom("n2")).toContain("version=v1");
   });
 
-  test("a sleeping service answers all of a hundred simultaneous requests", async () => {
+  test("a service that is scaled to zero answers all of a hundred simultaneous requests", async () => {
     await untilAsleep();
     const calls = Array.from({ length: 100 }, (_, at) => page(cluster.nodes[at % 3] ?? "n1"));
     const answers = await Promise.all(calls);
     expect(answers.filter(({ text }) => !text.includes("version=v1")).map(({ text }) => text)).toEqual([]);
   });
 
-  test("a sleeping service wakes on a request for its host name, but not on a TCP connection that sends no data", async () => {
+  test("a service that is scaled to zero starts again on a request for its host name, but not on a TCP connection that sends no data", async () => {
     await untilAsleep();
     for (let at = 0; at < 3; at++) await lab.on("n1", `timeout 2 bash -c '</dev/tcp/${lab.ip("n2")}/8080' || true`);
     await Bun.sleep(3_000);
@@ -107,7 +107,7 @@ describe("scale to zero", () => {
     expect(said.stdout).toContain("version=v1");
   });
 
-  test("a service stays awake while it gets HTTP requests through the ingress, even requests too short to be seen as open connections", async () => {
+  test("a service is not scaled to zero while it gets HTTP requests through the ingress, even requests too short to be seen as open connections", async () => {
     const until = Date.now() + 20_000;
     const route = `api.lab.test:80:${lab.ip("n2")}`;
     while (Date.now() < until) {

@@ -103,7 +103,7 @@ async function isSettled(): Promise<boolean> {
 describe("updates under load through every node's published port", () => {
   const numbers = Array.from({ length: UPDATES }, (_, at) => at + 1);
   test.each(numbers.map((number) => [number, KINDS[number % KINDS.length]?.name ?? ""] as const))(
-    `update %i (%s) under load fails no new connection to the published port`,
+    `no new connection to a service's published port fails while the service is updated under load (update %i, %s)`,
     async (number) => {
       const old = await names();
       expect(old).toHaveLength(REPLICAS);
@@ -155,7 +155,7 @@ test("a node drops the conntrack entry of a closed connection within ten seconds
 });
 
 describe("gRPC through the ingress", () => {
-  test("all gRPC call types work through the ingress with trailers and deadlines; during an update no call fails and an endless stream ends cleanly", async () => {
+  test("all gRPC call types work through the ingress with trailers and deadlines; during an update no call fails and a long-lived stream is closed cleanly", async () => {
     const stack = new LabStack(cluster, "rpc");
     const image = await pushTalker(lab, ["v1"]);
     const talker = (version: string) => ({

@@ -22,7 +22,7 @@ async function hostsWith(volume: string): Promise<readonly string[]> {
   return cluster.nodes.filter((_, at) => lists[at]?.split("\n").includes(volume));
 }
 
-test("when a powered-off node is force-removed, its service waits for the data, the host is cleaned at boot, and the service resumes once the host rejoins", async () => {
+test("when a powered-off node with a service's data is force-removed, the host is cleaned up at boot, and the service waits until the host rejoins", async () => {
   const stack = new LabStack(cluster, "bound");
   await stack.mustDeploy({ db: { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" } }, [
     "data",

@@ -27,7 +27,7 @@ async function counts(stack: LabStack, service: string): Promise<readonly number
   return cluster.nodes.map((node) => found.get(node)?.length ?? 0);
 }
 
-test("tasks spread over racks before hosts, binpack fills one host, and max_replicas_per_node is enforced", async () => {
+test("tasks are spread over racks first and then over hosts, binpack fills one host, and max_replicas_per_node is enforced", async () => {
   const stack = new LabStack(cluster, "where");
   const image = stack.image("v1");
   await stack.mustDeploy({
@@ -116,7 +116,7 @@ test("placement constraints follow Docker engine labels, including labels that c
   await stack.remove();
 });
 
-test("after being lost twice within ten minutes, a node still gets its share of a new service and all tasks that require that node", async () => {
+test("a node that was lost twice within ten minutes still gets its share of a new service's tasks, and all tasks that require that node", async () => {
   const isAt = async (presence: string): Promise<boolean> => {
     const nodes = await cluster.coordinator.get<readonly NodeView[]>("/v1/nodes");
     return nodes.find(({ name }) => name === "n2")?.presence === presence;

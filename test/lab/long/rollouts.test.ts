@@ -247,7 +247,7 @@ describe("canaries", () => {
 });
 
 describe("a blue-green update", () => {
-  test("a blue-green update switches all traffic at once despite coordinator kills, and aborting it switches back without a new container", async () => {
+  test("a blue-green update switches all traffic at once even if the coordinator is killed, and aborting it switches back without a new container", async () => {
     const shop = new RolloutStack("green", { update: { strategy: "blue-green", keep: "10m" } });
     await shop.mustDeploy(shop.service("v1"));
     const blue = await shop.ids();
@@ -269,7 +269,7 @@ describe("a blue-green update", () => {
     await shop.remove();
   });
 
-  test("a blue-green update removes the old tasks after the keep period and completes", async () => {
+  test("a blue-green update keeps the old tasks for the configured time, then removes them and completes", async () => {
     const shop = new RolloutStack("kept", { update: { strategy: "blue-green", keep: "2s" } });
     await shop.mustDeploy(shop.service("v1"));
     const deployed = await shop.deploy(shop.service("v2"));

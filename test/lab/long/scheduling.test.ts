@@ -147,7 +147,7 @@ test("a drain moves one task of a service at a time and keeps all replicas healt
   await stack.remove();
 });
 
-test("a rebalance after a join moves exactly the tasks in its plan, even if the coordinator is killed", async () => {
+test("after a node joins, a rebalance moves exactly the tasks that it planned to move, even if the coordinator is killed", async () => {
   const stack = new LabStack(cluster, "even");
   await stack.mustDeploy({ web: { image: stack.image("v1"), deploy: { replicas: 6 }, ...SLOW } });
   await lab.add("n3", "ready");

@@ -80,7 +80,7 @@ describe("a bare host", () => {
     });
   });
 
-  test("the cluster's SSH key can open streams to the agent, but cannot run other commands", async () => {
+  test("the cluster's SSH key can open streams to a node's agent, but cannot run other commands on the host", async () => {
     const { hostKey } = await join({ host: address });
     const shell = await links.shell(nodeAt(address, hostKey));
     const result = await shell.exec(["id"]);
@@ -128,7 +128,7 @@ describe("a bare host", () => {
     await lab.on("join", "rm /etc/ssh/sshd_config.d/no.conf; systemctl reload ssh; sleep 1");
   });
 
-  test("removing a host deletes everything that the join installed except Docker", async () => {
+  test("removing a host deletes everything that davit installed when the host joined, except Docker", async () => {
     const { hostKey } = await join({ host: address });
     const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
     const shell = await own.shell(nodeAt(address, hostKey));
@@ -203,7 +203,7 @@ describe("SSH authentication", () => {
     ).toBe("active\n0");
   });
 
-  test("the preflight check fails if sshd's AllowUsers excludes davit's user", async () => {
+  test("the checks before a host joins fail if sshd's AllowUsers excludes davit's user", async () => {
     await lab.on(
       "login",
       "echo 'AllowUsers root admin' > /etc/ssh/sshd_config.d/users.conf; systemctl reload ssh; sleep 1",

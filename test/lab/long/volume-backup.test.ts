@@ -53,7 +53,7 @@ function backupTo(node: string): Readonly<Record<string, unknown>> {
   return { repository: `${node}:/srv/backups`, keep: { last: 2 }, password: "repository", before, after };
 }
 
-test("a schedule backs up a volume without restarting its container, later backups are incremental, and the newest one can be restored", async () => {
+test("a scheduled backup saves a volume without restarting its container, later backups are incremental, and the newest one can be restored", async () => {
   const { coordinator } = cluster;
   await lab.on(home, `head -c 30000000 /dev/urandom > ${DATA}/large; chown 999:999 ${DATA}; chmod 750 ${DATA}`);
   const containers = await stack.containers("db");
@@ -93,7 +93,7 @@ test("when the coordinator is killed during a volume backup, no application stay
   expect(await coordinator.json<readonly unknown[]>(["volume", "snapshots", "safe_data"])).toHaveLength(2);
 }, 400_000);
 
-test("unreadable files fail a backup without removing older snapshots, and a trial restore detects a truncated file", async () => {
+test("a backup with unreadable files fails without removing older snapshots, and a test restore detects a truncated file", async () => {
   const { coordinator } = cluster;
   const wrapper = "/usr/local/bin/restic";
   const wrap = (script: string): Promise<string> =>
@@ -141,7 +141,7 @@ test("a volume without backup settings can be backed up and restored by command,
   await shop.remove();
 }, 400_000);
 
-test("the manual's Compose file and commands restore rows that were deleted from a PostgreSQL database", async () => {
+test("following the documentation's Compose file and commands restores rows that were deleted from a PostgreSQL database", async () => {
   const { coordinator } = cluster;
   const manual = readFileSync(new URL("../../../docs/volume-backups.md", import.meta.url), "utf8");
   const blockAfter = (text: string): string => manual.split(`${text}\n\n`)[1]?.split("\n\n")[0] ?? expect.fail(text);

@@ -40,7 +40,7 @@ async function copiedSince(volume: string, since = ""): Promise<VolumeView> {
   return await inspect(volume);
 }
 
-test("after its host is lost, a service starts from a consistent volume replica, promoted by hand or automatically, and the old data becomes stale", async () => {
+test("after its host is lost, a service starts from a consistent volume replica, promoted by hand or automatically, and the lost host's data is marked as outdated", async () => {
   const { coordinator } = cluster;
   const command = ["sh", "-c", WRITER.replaceAll("$", "$$$$")];
   const kept = new LabStack(cluster, "kept");

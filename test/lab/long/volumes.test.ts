@@ -22,7 +22,7 @@ afterAll(() => cluster.down());
 
 type SizedVolume = VolumeView & { readonly sizes: readonly { readonly node: string; readonly bytes?: number }[] };
 
-test("volume ls shows sizes, volume prune deletes stale data, and volume rm deletes an unused volume", async () => {
+test("`volume ls` shows sizes, `volume prune` deletes outdated copies of volume data, and `volume rm` deletes an unused volume", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "sized");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s" };

@@ -40,7 +40,7 @@ function started(cluster: Cluster): readonly string[] {
 }
 
 describe("a cluster without faults", { timeout: TIMEOUT_MS }, () => {
-  test("a cluster without faults restarts and replaces no container during a simulated day", () => {
+  test("in a cluster without faults, no container is restarted or replaced during a simulated day", () => {
     const cluster = running("calm");
     const before = started(cluster);
     expect(before).toHaveLength(7);

@@ -11,7 +11,7 @@ const CODE = readCode();
 
 describe("mutants", () => {
   test.each(MUTANTS.map((mutant) => [mutant.name, mutant] as const))(
-    "a mutant matches exactly one place in the code and names only known faults: %s",
+    "each mutation-testing mutant matches exactly one place in the code and refers only to known faults: %s",
     (_, mutant) => {
       const { path, text } = mutate(mutant, CODE);
       expect(text).not.toBe(CODE.files.find((file) => file.path === path)?.text);
@@ -20,7 +20,7 @@ describe("mutants", () => {
     },
   );
 
-  test("every mutant has a unique name", () => {
+  test("every mutation-testing mutant has a unique name", () => {
     expect(new Set(MUTANTS.map(({ name }) => name)).size).toBe(MUTANTS.length);
   });
 });
@@ -31,12 +31,12 @@ describe("mutant matching", () => {
   const codeOf = (...texts: readonly string[]): ReturnType<typeof readCode> =>
     readCode(texts.map((text, at) => ({ path: `src/${at}.ts`, text })));
 
-  test("a mutant's target code is found in any file, however it is formatted", () => {
+  test("mutation testing finds the code that a mutant changes in any file, however that code is formatted", () => {
     const code = codeOf("const open = 1;\n", inQueue("wait(\n      first,\n      1,\n    );"));
     expect(mutate(mutant, code)).toEqual({ path: "src/1.ts", text: inQueue("wait(first, 2);") });
   });
 
-  test("applying a mutant fails if its target code is in another function or occurs twice", () => {
+  test("applying a mutation-testing mutant fails if the code that it changes is in another function or occurs twice", () => {
     expect(() => mutate(mutant, codeOf(inQueue("wait(first, 1);", "shut")))).toThrow("is there 0 times");
     expect(() => mutate(mutant, codeOf(inQueue("wait(first, 1); wait(first, 1);")))).toThrow("is there 2 times");
   });

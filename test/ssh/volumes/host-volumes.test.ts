@@ -29,7 +29,7 @@ function engineOf(volumes: Map<string, string>, holders: Readonly<Record<string,
 
 const DELETE_REQUEST = { volume: "data", clusterId: "ours" };
 
-test("deleting a Docker volume requires that a task has used it or that this cluster created it", async () => {
+test("davit deletes a Docker volume only if a task has used it or this cluster created it", async () => {
   const volumes = new Map([
     ["data", ""],
     ["data-2", "ours"],
@@ -59,7 +59,7 @@ test("when measuring volume sizes times out, the sizes measured so far are retur
   expect(await volumeSizes(engine, ["data", "logs"])).toEqual(new Map([["data", 8_192]]));
 });
 
-test("deleting a volume fails when the engine does not respond, instead of treating the volume as gone", async () => {
+test("when Docker does not respond, deleting a volume fails instead of treating the volume as already deleted", async () => {
   const engine: HostCommands = {
     target: "n1",
     exec: async () => ({ exitCode: 1, stdout: "", stderr: "Cannot connect to the Docker daemon\n" }),

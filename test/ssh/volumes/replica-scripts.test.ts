@@ -53,7 +53,7 @@ function place(transferId: string, replaces = true): Promise<Buffer> {
 
 const listOf = (volume: string): string => host.sh(`cd volumes/${volume}/_data; ${LIST}`);
 
-test("a sync sends only the changes to a volume replica, and the previous replica stays intact until the new one is in place", async () => {
+test("syncing a volume replica sends only the changes, and the replica's previous data stays intact until the new data is in place", async () => {
   expect(await pass()).toBeGreaterThan(0);
   await place("t1", false);
   expect(listOf("copy")).toBe(listOf("data"));
@@ -74,7 +74,7 @@ test("a sync sends only the changes to a volume replica, and the previous replic
   expect(await pass("n2")).toBeGreaterThan(4);
 });
 
-test("a replica of an empty volume is created, and follows changes to the mode of the volume's folder", async () => {
+test("an empty volume also gets a replica, and a change to the permissions of the volume's folder is synced to that replica", async () => {
   host.sh("cd volumes/data; rm -r _data; mkdir -m 750 _data");
   await pass();
   await place("t1", false);
@@ -104,7 +104,7 @@ test("when a volume replica's sync is killed midway, the previous replica stays 
   }
 });
 
-test("pausing a volume's containers sets a timer that always unpauses them, and davit detects a container that resumed too early", async () => {
+test("pausing the containers that use a volume sets a timer that always unpauses them, and davit detects a container that resumed too early", async () => {
   host.sh("echo data > running/db; echo logs > running/db2; echo other > running/web");
   await host.run(pauseArgv(work, 10, ["data", "logs"]));
   expect(host.sh("ls running paused; cat timers")).toMatch(

@@ -115,7 +115,7 @@ test("the script that swaps new data into a volume can be killed at any command 
   expect(found.some((text) => text.startsWith("none"))).toBe(true);
 });
 
-test("swapping new data into a volume fails if the volume holds unrelated data or the staged data is missing", async () => {
+test("swapping new data into a volume fails if the volume contains unrelated data or the new data is missing", async () => {
   sh(
     "mkdir -p volumes/{data,incoming}/_data; echo theirs > volumes/data/_data/file; echo new > volumes/incoming/_data/file",
   );

@@ -20,8 +20,8 @@ export class ContainerdCheck {
   readonly #dockerSocketPath: string;
   readonly #timeoutMs: number;
   /**
-   * Checks share the connection that still waits for its answer. New ones would fill the listen queue of a containerd
-   * that hangs, and the error that follows would pass the check.
+   * Unanswered connections by socket path, which later checks reuse. New connections would fill the listen queue of a
+   * hung containerd, and the resulting connection error would count as a passed check.
    */
   readonly #unanswered = new Map<string, Promise<void>>();
 
@@ -37,7 +37,7 @@ export class ContainerdCheck {
     const answer = this.#unanswered.get(socketPath) ?? greet(socketPath).then(() => this.#forget(socketPath));
     this.#unanswered.set(socketPath, answer);
     await new Promise<void>((resolve, reject) => {
-      // The fault is not "timeout", which users would see as a problem of Docker without this message.
+      // The error kind is not "timeout", because users would then see a generic Docker timeout instead of this message.
       const fail = (): void =>
         reject(
           new EngineError(

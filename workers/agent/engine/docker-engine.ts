@@ -1,5 +1,5 @@
-// Implements the ContainerEngine port with Docker's HTTP API on its Unix socket. Each method makes one or two API
-// calls. The planner makes all decisions.
+// Implements the ContainerEngine interface with Docker's HTTP API on its Unix socket. Each method makes one or two API
+// calls and contains no scheduling logic.
 
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
@@ -340,7 +340,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
 }
 
 /**
- * Resolves with the result, or with undefined if the call fails with one of the given error kinds (default: not found).
+ * Resolves with the result, or with undefined if the error's kind (`fault`) is one of `ignoredKinds` (default: not
+ * found).
  */
 async function ignoreNotFound<Result>(
   call: Promise<Result>,

@@ -7,7 +7,7 @@ import { EngineError, type ExecRequest, type ExecSession } from "../../../src/po
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 import { LogFrameDecoder } from "./streams.ts";
 
-/** How often the exit code is polled. Docker records it shortly after it closes the connection. */
+/** The maximum number of polls for the exit code. Docker records the code shortly after it closes the connection. */
 const EXIT_CODE_POLL_ATTEMPTS = 50;
 const EXIT_CODE_POLL_INTERVAL_MS = 20;
 

@@ -5,7 +5,8 @@ import { registryKey } from "../../../src/core/model/registry-key.ts";
 import type { RegistryLogin } from "../../../src/ports/container-engine.ts";
 
 /**
- * Returns the registry key under which the image's login is stored. Short names give "docker.io", as in the Docker CLI.
+ * Returns the registry name under which the image's login is stored. A reference without a registry host gives
+ * "docker.io", as in the Docker CLI.
  */
 export function registryOf(reference: string): string {
   const [first = "", ...rest] = reference.split("/");

@@ -1,5 +1,5 @@
 // Defines the fields of Docker's API responses that the agent reads, and converts them to the types of the
-// ContainerEngine port.
+// ContainerEngine interface.
 
 import { parsePort } from "../../../src/core/facts/ports.ts";
 import type {
@@ -139,6 +139,7 @@ export function readContainer(json: InspectJson): EngineContainer {
   };
 }
 
+/** Converts Docker's health state. `answer` holds the exit code and output of the last health check. */
 function readHealth(json: InspectJson): EngineContainer["engineHealth"] {
   const health = json.State.Health;
   if (health === undefined || !["starting", "healthy", "unhealthy"].includes(health.Status)) return undefined;

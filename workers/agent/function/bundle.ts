@@ -1,5 +1,5 @@
-// Unpacks and loads a function's bundle. Bundles are compressed because the coordinator keeps ten versions of each
-// bundle in memory.
+// Unpacks and loads the code bundle of a serverless function. Bundles are compressed because the coordinator keeps ten
+// versions of each bundle in memory.
 
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { BUNDLE_MAIN, COMPRESSED_SUFFIX } from "../../../src/core/model/function.ts";

@@ -1,5 +1,5 @@
-// Calls a function's `fetch` handler for one request. The handler may throw, time out or return something other than a
-// Response. The client then gets an error status without details, and the details are logged.
+// Calls a serverless function's `fetch` handler for one request. If the handler throws, times out or does not return a
+// Response, the client gets an error status without details, and the details are logged.
 
 import type { CallContext, Handlers } from "./bundle.ts";
 

@@ -1,4 +1,5 @@
-// Decides when the watchdog must kill a function, and finds its clients' connections in the kernel's TCP table. Pure.
+// Decides when the watchdog must kill a serverless function, and finds its clients' connections in the kernel's TCP
+// table. Has no side effects.
 
 import { heartbeatIntervalMs, type Caller, type WatchdogLimits } from "./vitals.ts";
 

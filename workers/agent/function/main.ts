@@ -1,6 +1,6 @@
-// Implements the function runtime: `davit run-function FOLDER` loads a bundle, then serves its `fetch` handler or calls
-// its `scheduled` handler once. It is PID 1 in a function's container, and `davit function dev` runs it on the user's
-// machine.
+// Implements the runtime for serverless functions: `davit run-function FOLDER` loads a bundle, then serves its `fetch`
+// handler or calls its `scheduled` handler once. It is PID 1 in a function's container, and `davit function dev` runs
+// it on the user's machine.
 
 import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
 import { type Handlers, loadHandlers, unpackBundle } from "./bundle.ts";

@@ -1,5 +1,5 @@
-// Manages the memory that a function's thread shares with its watchdog: a heartbeat counter, and the clients that wait
-// for a response. Messages would not work, because a thread in an endless loop cannot send any.
+// Manages the memory that a serverless function's thread shares with its watchdog thread: a heartbeat counter, and the
+// clients that wait for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
 export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
 export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffer };

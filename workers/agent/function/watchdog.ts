@@ -1,6 +1,6 @@
-// Runs in a second thread and kills a function that blocks its thread or is about to run out of memory. It first
-// responds to waiting clients directly on their sockets. Without a response, the ingress would retry the request on the
-// other replicas and kill them too.
+// Runs in a second thread and kills a serverless function that blocks its thread or is about to run out of memory. It
+// first responds to waiting clients directly on their sockets. Without a response, the ingress would retry the request
+// on the other replicas, which would then fail in the same way.
 
 import { readdirSync, readFileSync, readlinkSync, writeSync } from "node:fs";
 import { parseCallers, findKillReason, type KillReason } from "./kill-reason.ts";

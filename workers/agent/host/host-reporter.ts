@@ -1,5 +1,5 @@
-// Reports the node's metrics (every 5 s, as "measured" frames) and any change of its facts (every 30 s) to the
-// connected coordinator.
+// Reports the node's metrics to the connected coordinator every 5 s, in "measured" frames. Every 30 s it also checks
+// the node's facts (Docker version, resources, ports in use) and reports them if they have changed.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { AgentCore } from "../agent-core.ts";

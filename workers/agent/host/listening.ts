@@ -89,8 +89,8 @@ function readTableHead(path: string): string {
 }
 
 /**
- * Returns the sorted ports that are listened on outside loopback, in the planner's format ("tcp/22"). Omits the ports
- * in `ownPorts` ("8080/tcp").
+ * Returns the sorted listening ports in the planner's format ("tcp/22"). Omits loopback-only ports and those in
+ * `ownPorts` ("8080/tcp").
  */
 export function listeningPorts(ownPorts: ReadonlySet<string>, sockets: readonly ListeningSocket[]): readonly string[] {
   const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));

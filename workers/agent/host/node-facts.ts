@@ -9,8 +9,8 @@ import { EngineError } from "../../../src/ports/container-engine.ts";
 import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
 
 /**
- * Timeout for the engine's ping. The session handshake waits for the facts and must finish well within a lease.
- * Otherwise a hung engine would cause the node to be marked as lost.
+ * Timeout for the engine's ping. The handshake with the coordinator waits for the facts and must finish well before the
+ * node's lease expires. Otherwise a hung engine would cause the node to be marked as lost.
  */
 const PING_TIMEOUT_MS = 1_000;
 

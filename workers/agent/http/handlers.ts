@@ -99,7 +99,8 @@ export function handlerOf(name: AgentEndpoint): Handler {
 
 /**
  * Returns the agent's state for debugging. It contains no secrets: tasks are only summarised, and registry logins are
- * omitted. `position` is the version of the assignments, and `underWay` lists the operations in progress.
+ * omitted. `position` is the version of the assignments, `leaseHeld` is true while the node's lease is valid, and
+ * `underWay` lists the operations in progress.
  */
 function debugState(core: AgentCore): object {
   return {

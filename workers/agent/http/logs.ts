@@ -1,5 +1,6 @@
-// Streams a task's logs as JSON lines {stream, at, text, attempt}. Sends the requested attempt, or by default the
-// newest attempt. With `follow`, the default also includes all later attempts.
+// Streams a task's logs as JSON lines {stream, at, text, attempt}. Each restart of a task is a new attempt with its own
+// container. Sends the requested attempt, or by default the newest. With `follow`, the default also includes all later
+// attempts.
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
@@ -46,8 +47,8 @@ export async function sendLogs(
     ...(tail === undefined ? {} : { tail }),
     ...(since === undefined ? {} : { sinceMs: since }),
   };
-  // A function is restarted if it hangs or runs out of memory. The reason is in the previous attempt's log, so that is
-  // sent too.
+  // A serverless function is restarted if it hangs or runs out of memory. The reason is in the previous attempt's log,
+  // so that is sent too.
   if (
     container !== undefined &&
     requestedAttempt === undefined &&

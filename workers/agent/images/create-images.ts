@@ -1,5 +1,5 @@
-// Creates the components that handle the cluster's stored images on this node. The node starts listening for peers only
-// when it has a stored image. Clusters without stored images therefore open no extra port.
+// Creates the components that handle stored images on this node: images that the cluster distributes itself, without a
+// registry. The node starts listening for peers only when it has such an image, so other clusters open no extra port.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
@@ -17,6 +17,7 @@ type CreateImagesInput = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder
   readonly engine: ContainerEngine & ImageArchives;
 };
 
+/** The coordinator counts as connected while the node's lease is valid (`lease.isHeld`). */
 export function createImages(core: AgentCore, input: CreateImagesInput): NodeImages {
   const { clock, log, nodeId } = core;
   const nodes = (): readonly MeshNode[] =>

@@ -1,6 +1,6 @@
-// Manages the cluster's stored images on this node. They are kept only in the container engine. A task waits until the
-// coordinator has sent its image. If the coordinator is disconnected or lacks the image, the node fetches it from other
-// nodes.
+// Manages stored images on this node: images that the cluster distributes itself, without a registry. The node keeps
+// them only in the container engine. A task waits until the coordinator has sent its image. If the coordinator is
+// disconnected or lacks the image, the node fetches it from other nodes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, shortReference } from "../../../src/core/model/image.ts";
@@ -152,7 +152,10 @@ export class NodeImages {
     }
   }
 
-  /** Fetches the image from peers if that is due. Returns true on success, and false to keep waiting. */
+  /**
+   * Fetches the image from peers if the coordinator lacks it, is disconnected or is too slow. Returns true on success,
+   * and false to keep waiting.
+   */
   async #tryPeers(
     reference: string,
     { isMissingOnCoordinator, failures }: PendingImage,

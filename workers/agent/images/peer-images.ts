@@ -1,6 +1,6 @@
-// Transfers stored images between nodes by HTTP over the mesh. The client authenticates as a node with a token. The
-// server is not trusted: the client checks the image against the digest in its reference, and gives the engine a
-// rewritten archive with only that image.
+// Transfers the cluster's stored images between nodes by HTTP over the WireGuard mesh. The client authenticates with a
+// token that signs the server's challenge. The server is not trusted: the client checks the image against the digest in
+// its reference, and gives the engine a rewritten archive with only that image.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";

@@ -1,8 +1,8 @@
-// Applies the routes on this node. It passes the newest view to each network controller in turn, repeats on every
-// change, and retries failures with backoff. There are two stages. The base stage sets up what containers need before
-// they start. The ingress stage follows with the same view and serves external clients. A slow or failing ingress
-// therefore delays no container and no firewall rule. It does delay the report that the routes are applied, because it
-// may still route to a deregistered task.
+// Applies the network configuration (the routes) on this node. It passes the newest view of it to each network
+// controller in turn, repeats on every change, and retries failures with backoff. There are two stages. The base stage
+// sets up the network that containers need before they start. The ingress stage follows and configures the proxy for
+// external clients, so a slow or failing ingress delays no container and no firewall rule. It does delay the report
+// that the routes are applied, because the proxy may still send requests to a deregistered task.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";

@@ -1,4 +1,5 @@
-// Builds the network view, the input of the network controllers, from the node's assignments and routes. Pure.
+// Builds the network view, the input of the network controllers, from the node's task assignments and its routes (the
+// network configuration from the coordinator). Pure.
 
 import type {
   CertificateRoutes,
@@ -16,7 +17,10 @@ import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 
-/** Returns undefined until the node has both its assignments and its routes, and the routes list it in the mesh. */
+/**
+ * Returns undefined until the node has both its assignments and its routes, and the routes list it in the mesh. A
+ * challenge section's `answers` are the responses to ACME challenges.
+ */
 export function networkView(
   node: NodeAssignment | undefined,
   tasks: ReadonlyMap<TaskId, TaskAssignment>,

@@ -1,6 +1,6 @@
-// Receives task readiness reports from other agents. A peer must authenticate as its node with a "speak" frame, and
-// each accepted frame is acknowledged with "heard". Only one report format is accepted. Streams, message sizes and
-// rates are limited, so a compromised peer can do little more than send false reports about its own tasks.
+// Receives task readiness reports from other agents. A peer authenticates with a "speak" frame, which carries a signed
+// token. Each accepted frame is acknowledged with a "heard" frame. Only one report format is accepted. Streams, message
+// sizes and rates are limited, so a compromised peer can do little more than send false reports about its own tasks.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";

@@ -1,6 +1,7 @@
-// Exchanges task readiness directly with the other agents, in addition to the coordinator's routes. It receives and
-// sends reports, and probes the endpoints of silent peers. From these it derives each endpoint's state: "in" (ready),
-// "waiting" (not ready) or "out" (draining). An endpoint's `standing` field is its state according to the routes.
+// Exchanges task readiness directly with the other agents, in addition to the coordinator's network configuration (the
+// routes). It receives and sends reports, and probes the endpoints of silent peers, which have stopped reporting. From
+// these it derives each endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining). An endpoint's
+// `standing` field is its state according to the routes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";

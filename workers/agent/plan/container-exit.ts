@@ -1,5 +1,5 @@
-// Classifies the exit of a container: the attempt completed, failed, or was interrupted by the host or the engine. Has
-// no side effects.
+// Classifies the exit of a container: the task's attempt (one run of its container) completed, failed, or was
+// interrupted by the host or the engine. Has no side effects.
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/facts/restarts.ts";
@@ -15,6 +15,10 @@ import type { PlanInput, ObservedContainer, TaskRun } from "./types.ts";
  */
 const EXTERNAL_STOP_EXIT_CODES: ReadonlySet<number> = new Set([0, 137, 143, 255]);
 
+/**
+ * Ends the attempt of an exited container. `run.condemned` holds the failure reason if the agent itself stopped the
+ * container. `run.unleased` is set if the agent stopped it because the task's lease expired.
+ */
 export function endAttemptOnExit(
   input: PlanInput,
   assignment: TaskAssignment,

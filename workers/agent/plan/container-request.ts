@@ -1,5 +1,5 @@
-// Builds the name and labels of an attempt's container. The labels let the agent identify its containers even if it has
-// lost its state.
+// Builds the name and labels of the container for one attempt (one run) of a task. The labels let the agent identify
+// its containers even if it has lost its state.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";

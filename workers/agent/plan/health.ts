@@ -48,9 +48,9 @@ function agentCheckOf(assignment: TaskAssignment, container: ObservedContainer):
 }
 
 /**
- * Returns the probe that checks whether the container listens. `awaits` holds the task's ports: `called` are the
- * published or routed ports, and `declared` the merely declared ports. Returns undefined if the container has a real
- * health check, or if it has no known ports.
+ * Returns the probe that checks whether the container listens. `awaits` lists the ports to wait for: its field `called`
+ * has the published or routed ports, and `declared` has ports that are only declared. Returns undefined if the
+ * container has a real health check, or if it has no known ports.
  */
 function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): ListenProbe | undefined {
   const { pid, engineHealth, declaredPorts = [] } = container;
@@ -62,7 +62,7 @@ function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): 
 
 type Health =
   /**
-   * `warning` describes a problem for the user, although the task receives connections. `answer` is the output of the
+   * `warning` describes a problem for the user; the task still receives connections. `answer` is the output of the
    * failed probe.
    */
   | { readonly kind: "healthy"; readonly warning?: string }

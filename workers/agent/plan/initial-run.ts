@@ -1,5 +1,5 @@
-// Creates the run record for a task that has none: a new task, or a task of an agent that has lost its state files. Has
-// no side effects.
+// Creates the run record (the agent's stored status of a task) for a task that has none: a new task, or a task of an
+// agent that has lost its state files. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -32,8 +32,8 @@ export function initialRun(input: PlanInput, taskId: TaskId, containers: readonl
 }
 
 /**
- * Restores a run record from the coordinator's status. That status shows whether another attempt follows, but not when.
- * So the next attempt starts now.
+ * Restores a run record from the coordinator's status. `exhausted` means that the task is not restarted. Otherwise the
+ * status does not say when the next attempt is due, so it starts now.
  */
 function fromKnownStatus(knownStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
   const run = { ...newRun, status: knownStatus };

@@ -1,5 +1,5 @@
-// Applies the outcome of an operation to a task's run record. If Docker was unreachable, nothing changes and the
-// operation is planned again. Has no side effects.
+// Applies the outcome of a Docker operation to a task's run record (its stored status). A failed outcome has its error
+// kind in `fault`. If Docker was unreachable, nothing changes and the operation is planned again. Has no side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { startFailureReason } from "./reasons.ts";

@@ -1,12 +1,13 @@
-// Computes the agent's next operations from its assignments, Docker's state and the run records. Once all operations
-// are done and observed, planning again returns none. Has no side effects.
+// Computes the agent's next operations from its assigned tasks, Docker's state and the run records (the stored task
+// statuses). Once all operations are done and observed, planning again returns none. Has no side effects.
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
 import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
- * Plans every assigned task. Also plans the removal of this cluster's containers if their task is no longer assigned.
+ * Plans every assigned task, and the removal of this cluster's containers whose task is no longer assigned. In the
+ * result, `unsettled` holds the tasks that do not match their assignment yet, and `wakeAtMs` is when to plan again.
  */
 export function planAgent(input: PlanInput): AgentPlan {
   const byTask = groupByTask(input);
@@ -23,7 +24,8 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (plan.forget === true) removedTaskIds.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
     if (!plan.settled) unsettled.add(taskId);
-    // Two tasks can need the same image or volume, so operations are deduplicated by subject.
+    // Two tasks can need the same image or volume, so operations are deduplicated by `subject`, the resource that they
+    // act on.
     for (const operation of plan.operations)
       if (!input.busySubjects.has(operation.subject)) operations.set(operation.subject, operation);
     wakeAtMs = Math.min(wakeAtMs, plan.wakeAtMs ?? Infinity);

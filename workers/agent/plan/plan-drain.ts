@@ -23,7 +23,10 @@ export type DrainPlan =
       readonly wakeAtMs: number;
     };
 
-/** Plans the draining before a task's container is stopped. A failed attempt (`condemned`) is not drained. */
+/**
+ * Plans the draining before a task's container is stopped. It is skipped if `run.condemned` is set, which means that
+ * the container is being stopped because it failed.
+ */
 export function planDrain(
   input: PlanInput,
   assignment: TaskAssignment,

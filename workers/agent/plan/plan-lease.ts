@@ -1,6 +1,6 @@
-// Enforces the leases of tasks that must never run twice. When a task's lease expires, its container is stopped, even
-// if another operation for the task is in progress. A container is not started without a lease, or shortly before the
-// lease expires. Has no side effects.
+// Enforces the leases of tasks that must never run on two nodes at once. When a task's lease expires, its container is
+// stopped, even if another operation for the task is in progress. A container is not started without a lease, or
+// shortly before the lease expires. Has no side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { stop } from "./task-operations.ts";
@@ -13,8 +13,8 @@ import { isUp, type Operation, type PlanInput, type ObservedContainer, type Task
 const START_MARGIN_MS = 5_000;
 
 /**
- * Returns stop operations for containers whose lease has expired. They have their own subject, so that a hanging
- * operation of the task cannot delay them.
+ * Returns stop operations for containers whose lease has expired. Operations with the same `subject` run one at a time,
+ * so these get their own subject: a hanging operation of the task cannot delay them.
  */
 export function stopsOnLeaseExpiry(
   input: PlanInput,
@@ -56,8 +56,8 @@ export function leaseExpiredReason(leaseMs: number): string {
 }
 
 /**
- * Clears the `unleased` flag (stopping because the lease expired) if the lease was renewed before the container was
- * stopped. A later exit then counts as an ordinary exit of the task.
+ * `run.unleased` means that the container is being stopped because its lease expired. Clears that flag if the lease was
+ * renewed before the stop began. A later exit then counts as an ordinary exit of the task.
  */
 export function afterLeaseRenewal(
   input: PlanInput,

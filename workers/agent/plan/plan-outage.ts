@@ -40,8 +40,8 @@ export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInpu
 }
 
 /**
- * Applies a probe's verdict. `condemned` is the reason why the attempt is already being stopped as failed, and `answer`
- * is the output of the failed probe.
+ * Applies a probe's result to the run record. `run.condemned`, if set, is the failure for which the container is
+ * already being stopped. `verdict.answer` is the output of the failed probe.
  */
 function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): TaskRun {
   if (run.condemned !== undefined) return markDown(run, "unhealthy", run.condemned);

@@ -57,8 +57,8 @@ function isBridgeRetryDue(atMs: number, nowMs: number): boolean {
 }
 
 /**
- * Returns whether a fact was recorded during this attempt. A timestamp in the future is stale: it was recorded before
- * the wall clock was set back.
+ * Returns whether an inspection result (a fact) was recorded during this attempt. A timestamp in the future is stale:
+ * it was recorded before the wall clock was set back.
  */
 function isFromThisAttempt(atMs: number, run: TaskRun, nowMs: number): boolean {
   return atMs >= run.attemptAtMs && atMs <= nowMs;
@@ -104,8 +104,8 @@ function prepareBridge(input: PlanInput): Preparation {
 }
 
 /**
- * Whether a bridge with the wrong options may stay in use. After a Docker upgrade, containers remain on the old bridge.
- * A tolerable mismatch is accepted until they are gone, and the bridge is then recreated.
+ * Whether a bridge with the wrong options (`fault`) may stay in use. After a Docker upgrade, containers remain on the
+ * old bridge. A tolerable mismatch is accepted until they are gone, and the bridge is then recreated.
  */
 function isMismatchTolerated({
   fault,
@@ -117,7 +117,10 @@ function isMismatchTolerated({
   return fault?.isTolerable === true && containers > 0;
 }
 
-/** Needs no timer: applying the network configuration wakes the planner. */
+/**
+ * Waits until the node's network is configured for the task. It sets no timer, because applying the network
+ * configuration triggers planning again.
+ */
 function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskAssignment): Preparation {
   if (network.isConfiguredFor(taskId)) return { kind: "ready" };
   const reason = `waits for its network on ${node?.nodeName ?? "this node"}: ${network.reason}`;
@@ -219,7 +222,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   if (fact !== undefined && isFromThisAttempt(fact.atMs, run, input.nowMs))
     return { kind: "rejected", reason: fact.reason };
   if (!input.isConnected) {
-    // Needs no timer: a new session wakes the planner.
+    // No timer is needed: planning runs again when a coordinator connects.
     const reason = `${isSecret === true ? "secret" : "config"} ${name} has not arrived on ${input.node?.nodeName ?? "this node"}, and no coordinator is connected that could send it`;
     return { kind: "waiting", reason, wakeAtMs: Infinity };
   }

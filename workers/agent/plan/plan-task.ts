@@ -1,6 +1,7 @@
-// Plans one task: updates its run record from the state of its containers, and returns its next operation. The first
-// rule that applies decides. While an operation for the task is in progress, only a stop on lease expiry is planned.
-// Has no side effects.
+// Plans one task: updates its run record (its stored status) from the state of its containers, and returns its next
+// operation. The first rule that applies decides. While an operation for the task is in progress, only a stop on lease
+// expiry is planned. In the run record, `unleased` means that the container is being stopped because its lease expired,
+// and `condemned` is the failure for which it is being stopped. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -237,8 +238,8 @@ function planAttempt(
 }
 
 function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun): TaskPlan {
-  // Facts are compared with the attempt's start time. If the wall clock was set back, move that time back too, or the
-  // inspections would repeat forever.
+  // Inspection results must be newer than the attempt's start time. If the wall clock was set back, move that time back
+  // too, or the inspections would repeat forever.
   const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
   const preparing = advance(clampedRun, "preparing", input.nowMs);
   const preparation = planPrepare(input, assignment, preparing);
@@ -290,7 +291,8 @@ function planCreatedContainer(
   const reason = leaseWaitReason(input, assignment);
   if (reason !== undefined)
     return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
-  // The container may have been created before a reboot. That reboot must not be blamed if it exits later.
+  // The container may have been created before a reboot. Record the current boot, so that a later exit is not
+  // attributed to that reboot.
   const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
   // The wait is over, so clear its reason. Later attempts keep the reason why the previous attempt ended.
   const clearedReason = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};

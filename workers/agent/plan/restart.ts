@@ -1,6 +1,6 @@
-// Applies a task's restart policy: decides whether an ended attempt is retried, and when. The backoff doubles up to a
-// cap, and resets after a long-running attempt. Even with a delay of 0, the second consecutive failure waits, so that a
-// crash loop cannot spin. Has no side effects.
+// Applies a task's restart policy: decides whether an ended attempt (one run of its container) is retried, and when.
+// The backoff doubles up to a cap, and resets after a long-running attempt. Even with a configured delay of 0, retries
+// are delayed from the second consecutive failure on, which slows a crash loop. Has no side effects.
 
 import { backoffMs } from "../../../src/core/facts/restarts.ts";
 import type { RestartPolicy } from "../../../src/core/model/service-spec.ts";

@@ -1,4 +1,5 @@
-// Builds the operations on a task's containers for the planner (plan-task.ts).
+// Builds the operations on a task's containers for the planner (plan-task.ts). Operations with the same `subject` run
+// one at a time, and each `pool` has its own concurrency limit.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
@@ -30,6 +31,7 @@ export function remove(taskId: TaskId, container: ObservedContainer, reason: str
   return { kind: "remove", pool: "change", subject: taskSubject(taskId), taskId, containerId: container.id, reason };
 }
 
+/** Reads the exit details and last log lines of an exited container. The operation's kind is "examine". */
 export function collectExitInfo(taskId: TaskId, container: ObservedContainer): Operation {
   return { kind: "examine", pool: "inspect", subject: taskSubject(taskId), taskId, containerId: container.id };
 }

@@ -1,6 +1,7 @@
-// Defines the state transitions of a task's run record. Within an attempt, the state only moves forward. A new attempt
-// starts over with a higher number. In the record, `condemned` is the reason why a running attempt must be stopped as
-// failed, and `streak` counts consecutive short attempts. Has no side effects.
+// Defines the state transitions of a task's run record (its stored status). Within an attempt (one run of its
+// container), the state only moves forward. A new attempt starts over with a higher number. In the record, `condemned`
+// is the failure for which the container must be stopped, `streak` counts consecutive short attempts, and `exhausted`
+// means that no attempt follows. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
@@ -66,7 +67,10 @@ export type AttemptEnd = {
   readonly changes?: Partial<TaskStatus>;
 };
 
-/** Ends an attempt and records whether and when it is retried. */
+/**
+ * Ends an attempt and records whether and when it is retried. Clears the fields that apply only to a running attempt,
+ * such as `unleased` (being stopped because the lease expired).
+ */
 export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: AttemptEnd, nowMs: number): TaskRun {
   const succeeded = end.state === "complete";
   const decision = decideRetry(run, {
@@ -103,7 +107,10 @@ export function markStartFailed(run: TaskRun, reason: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, reason } };
 }
 
-/** Marks an unhealthy attempt as failed. The planner then stops it. */
+/**
+ * Marks an unhealthy attempt as failed, and stores the probe's output as `probeAnswer`. The planner then stops the
+ * container.
+ */
 export function markFailed(run: TaskRun, reason: string, probeOutput: string): TaskRun {
   return { ...run, condemned: reason, status: { ...run.status, healthy: false, reason, probeAnswer: probeOutput } };
 }

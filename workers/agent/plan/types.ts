@@ -1,4 +1,5 @@
-// Defines the input and output types of the agent's planner.
+// Defines the input and output types of the agent's planner. An attempt is one run of a task's container. A "fact" is a
+// cached inspection result.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -168,8 +169,9 @@ export type PlanInput = {
 };
 
 /**
- * An action for the agent to execute. At most one operation per `subject` runs at a time. Each `pool` has its own
- * concurrency limit; the pool `change` is for quick changes.
+ * An action for the agent to execute. `subject` names the resource that it acts on; at most one operation per subject
+ * runs at a time. Each `pool` has its own concurrency limit; the pool `change` is for quick changes. "examine" reads
+ * the exit details of a container.
  */
 export type Operation = { readonly subject: string; readonly taskId?: TaskId } & (
   | { readonly kind: "inspectBridge"; readonly pool: "inspect" }
@@ -234,7 +236,7 @@ export type Operation = { readonly subject: string; readonly taskId?: TaskId } &
 );
 export type Pool = Operation["pool"];
 
-/** The result of an operation. */
+/** The result of an operation. On failure, `fault` is the error kind. */
 export type Outcome =
   | {
       readonly ok: true;

@@ -1,7 +1,8 @@
 // Implements the agent's side of one session with a coordinator: the handshake, heartbeats and lease renewals, incoming
 // assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments) is in
 // SessionShared. A newer session closes the older session. In the protocol, "beat" is a heartbeat, "grant" a lease
-// renewal, "work" the assignments, "observe" a status report, and "held" the state that the agent has stored.
+// renewal, "work" the assignments, "observe" a status report, and "leaving" announces a host shutdown. "held" is the
+// state that the agent has stored: `tellsHeld` says that it can report that state, and "askHeld" requests it.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";

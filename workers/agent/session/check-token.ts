@@ -1,6 +1,6 @@
 // Validates the claims of the coordinator's tokens after the verifier has checked the signature. A token must be for
-// this node and scope. A request token must be valid by the issuer's clock, and a handshake token must contain this
-// session's challenge.
+// this node and scope. A request token must be unexpired by the clock of its issuer, the coordinator. A handshake token
+// must contain this session's challenge.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -14,8 +14,9 @@ const LEEWAY_SECONDS = 2;
 export type HandshakeClaims = { readonly epoch: Epoch; readonly issuedAtMs: number };
 
 /**
- * Validates a handshake token and returns its epoch. The scope "agent:work" allows opening a session. Throws
- * `unauthenticated` or `forbidden`. Expiry is not checked, because the challenge proves that the token is fresh.
+ * Validates a handshake token and returns its epoch, which identifies one start of the coordinator. The scope
+ * "agent:work" allows opening a session. Throws `unauthenticated` or `forbidden`. Expiry is not checked, because the
+ * challenge proves that the token is fresh.
  */
 export async function checkHandshakeToken(
   verifier: Verifier,

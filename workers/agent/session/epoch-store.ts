@@ -1,6 +1,7 @@
-// Stores the newest coordinator epoch (number and nonce) that this node has accepted. A coordinator is accepted only if
-// its epoch chain contains that epoch. The epoch is saved to disk before the agent acts for that coordinator. A
-// coordinator with old data therefore cannot take over the node.
+// Stores the newest epoch that this node has accepted. An epoch (a number and a nonce) identifies one start of the
+// coordinator. A coordinator is accepted only if its chain, the list of all its epochs, contains the stored epoch. The
+// epoch is saved to disk before the agent acts for that coordinator. A coordinator with old data therefore cannot take
+// over the node.
 
 import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
@@ -44,8 +45,8 @@ export class EpochStore {
   }
 
   /**
-   * Accepts the head of a chain if the chain contains the newest accepted epoch. The head is on disk when this
-   * resolves.
+   * Accepts `head`, the chain's last epoch, if the chain contains the newest accepted epoch; otherwise the result is
+   * "forked". An accepted head is on disk when this resolves.
    */
   accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
     // Calls are queued, so that each call is checked against the epoch that the previous call stored.

@@ -1,5 +1,5 @@
-// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. It stops waiting when they have
-// moved, when the coordinator is unreachable, or after a timeout.
+// Delays a host shutdown while the coordinator moves the node's tasks to other nodes. A "leaving" frame asks it to do
+// so. The wait ends when the tasks have moved, when the coordinator is unreachable, or after a timeout.
 
 import type { LeavingFrame } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";

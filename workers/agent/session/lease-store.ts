@@ -1,6 +1,6 @@
-// Tracks the agent's side of the node's lease. A lease is measured from the time when the granted heartbeat was SENT,
-// on the boot clock (Gray and Cheriton, 1989). No other frame renews it. It is stored on tmpfs, so its remaining time
-// survives an agent restart but not a reboot.
+// Tracks the agent's side of the node's lease. The coordinator renews the lease by acknowledging a heartbeat; no other
+// frame renews it. The lease runs from the time when that heartbeat was SENT, measured as time since boot (Gray and
+// Cheriton, 1989). It is stored on tmpfs, so its remaining time survives an agent restart but not a reboot.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
@@ -10,8 +10,8 @@ import type { AgentDisk } from "../state/disk.ts";
 
 const LEASE_FILE = "lease.json";
 /**
- * The format of the lease file. A fence (an external safeguard) also reads it, to stop tasks with an expired lease if
- * the agent fails to do so.
+ * The format of the lease file. An external safeguard also reads it, to stop tasks with an expired lease if the agent
+ * fails to do so.
  */
 type StoredLease = { readonly endsBootMs: number; readonly confirmedBootMs?: number };
 
@@ -63,8 +63,8 @@ export class LeaseStore {
   }
 
   /**
-   * Applies a lease renewal. `requiredVersion` is the assignments version that it was granted for, and `storedVersion`
-   * is the version that this node has.
+   * Applies a lease renewal. `requiredVersion` is the assignments version that the node must have before the renewal
+   * extends task leases. `storedVersion` is the version that it has.
    */
   renew(seq: number, leaseMs: number, requiredVersion?: DocumentVersion, storedVersion?: DocumentVersion): void {
     this.#setLease(confirmLease(applyRenewal(this.#lease, seq, leaseMs, requiredVersion), storedVersion));
@@ -108,19 +108,22 @@ function toStoredLease({ endsBootMs, confirmedBootMs }: AgentLease): StoredLease
 export const MAX_TRACKED_HEARTBEATS = 64;
 
 export type AgentLease = {
-  /** The expiry in boot-time milliseconds. 0 if no lease has been granted in this boot. */
+  /**
+   * The expiry in boot-time milliseconds. 0 if no lease has been granted in this boot. `grantedSeq` is the sequence
+   * number of the last acknowledged heartbeat.
+   */
   readonly endsBootMs: number;
   readonly grantedSeq: number;
   /** The send time (boot time) of each heartbeat of the current session, by sequence number. */
   readonly sent: ReadonlyMap<number, number>;
   readonly nextSeq: number;
   /**
-   * The start of all task leases: the send time of the newest confirmed heartbeat. A granted heartbeat is confirmed
-   * once this node has stored the assignments that it was granted for. In boot-time milliseconds, and -Infinity if
-   * there was none in this boot.
+   * The start of all task leases: the send time of the newest confirmed heartbeat. An acknowledged heartbeat is
+   * confirmed once this node has stored the assignments version named in the acknowledgement. In boot-time
+   * milliseconds, and -Infinity if there was none in this boot.
    */
   readonly confirmedBootMs: number;
-  /** Granted heartbeats whose assignments version has not arrived yet, oldest first. */
+  /** Acknowledged heartbeats whose assignments version has not arrived yet, oldest first. */
   readonly unconfirmed: readonly PendingRenewal[];
 };
 
@@ -132,8 +135,8 @@ export function initialLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_I
 }
 
 /**
- * Starts a new session. Heartbeats of the previous session can no longer be granted, but time that was already granted
- * remains.
+ * Starts a new session. Acknowledgements for the previous session's heartbeats are ignored from now on, but the
+ * remaining lease time is kept.
  */
 export function beginSession(lease: AgentLease): AgentLease {
   return { ...lease, grantedSeq: lease.nextSeq - 1, sent: new Map(), unconfirmed: [] };
@@ -149,7 +152,8 @@ export function sendHeartbeat(lease: AgentLease, bootMs: number): { readonly lea
 }
 
 /**
- * Applies a lease renewal. It is ignored if its heartbeat was never sent, or is not newer than the last granted one.
+ * Applies a lease renewal. It is ignored if its heartbeat was never sent, or is not newer than the last acknowledged
+ * one.
  */
 export function applyRenewal(
   lease: AgentLease,
@@ -165,8 +169,8 @@ export function applyRenewal(
 }
 
 /**
- * Confirms the renewals that were granted for the stored assignments version or an earlier one. Only confirmed renewals
- * extend task leases.
+ * Confirms the renewals that require the stored assignments version or an earlier one. Only confirmed renewals extend
+ * task leases.
  */
 export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion | undefined): AgentLease {
   const isStored = ({ requiredVersion: work }: PendingRenewal): boolean =>
@@ -177,7 +181,10 @@ export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion |
   return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmedTimes) };
 }
 
-/** Returns whether the node's lease is valid. Check it again after every await that precedes a side effect. */
+/**
+ * Returns whether the node's lease is held, meaning that it has not expired. Check it again after every await that
+ * precedes a side effect.
+ */
 export function isLeaseHeld(lease: AgentLease, bootMs: number): boolean {
   return bootMs < lease.endsBootMs;
 }

@@ -17,8 +17,9 @@ export interface OpenSession {
   /** Reports changed and removed tasks. */
   observe(statuses: readonly TaskStatus[], removed: readonly string[]): void;
   /**
-   * Sends a report frame to the coordinator. "measured" has the node's metrics, and "called" reports traffic to
-   * services.
+   * Sends a report frame to the coordinator. "node" has the node's facts, "measured" its metrics, and "applied" the
+   * versions that it has applied. "called" reports traffic to scale-to-zero services, and "leaving" announces a host
+   * shutdown.
    */
   sendFrame(
     frame: Extract<AgentFrame, { readonly type: "node" | "measured" | "applied" | "called" | "leaving" }>,

@@ -1,6 +1,6 @@
 // Reports this node's stored state (called "held" in the protocol) to a coordinator that is being restored from a
-// backup. The report contains container environments, so it requires a token from the cluster's issuer. The challenge
-// in the token prevents a replay.
+// backup. The report contains the containers' environment variables, so it requires a token signed with the cluster's
+// key. The challenge in the token prevents a replay.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
@@ -39,12 +39,16 @@ export class StateReporter {
   }
 }
 
-/** Builds the report. `isDriven` means that a coordinator is connected, and `copies` lists the state backups. */
+/**
+ * Builds the report. `chain` lists the epochs (coordinator starts) that this node has seen. `isDriven` means that a
+ * coordinator is connected, and `copies` lists the backups of the coordinator's state on this node.
+ */
 async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
   const { assignments, routes, epochs, lease } = shared;
   return {
     chain: await epochs.chain(),
-    // Check the lease too, because a connection to a machine that has lost power looks open for a long time.
+    // The lease must also be valid (`isHeld`), because a connection to a machine that has lost power looks open for a
+    // long time.
     isDriven: shared.isConnected && lease.isHeld,
     tasks: [...assignments.tasks.values()],
     statuses: shared.statuses(),

@@ -1,5 +1,6 @@
-// Stores the last assignments that the node received. Deltas are applied in the order of (epoch, generation), and
-// written to disk before the agent acts on them. Registry logins are kept on tmpfs only.
+// Stores the last task assignments that the node received; `position` is their version, a pair of epoch and generation.
+// Deltas are applied in version order, and written to disk before the agent acts on them. Registry logins are kept on
+// tmpfs only.
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";

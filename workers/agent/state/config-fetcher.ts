@@ -1,7 +1,7 @@
-// Fetches configs over the control stream in chunks. Each chunk is requested after the previous chunk has arrived, so
-// that large configs do not delay heartbeats and lease renewals. Configs are fetched one at a time, because three
-// queued chunks would make the coordinator close the stream. A fetcher belongs to one session. When that session ends,
-// all fetches fail.
+// Fetches configs from the coordinator over the control stream in chunks. A "wantConfig" frame requests each chunk
+// after the previous chunk has arrived, so that large configs do not delay heartbeats and lease renewals. Configs are
+// fetched one at a time, because three queued chunks would make the coordinator close the stream. A fetcher belongs to
+// one session. When that session ends, all fetches fail.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";

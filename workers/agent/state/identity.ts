@@ -1,5 +1,5 @@
-// Records which node and cluster the agent's state belongs to. After a new join the node has a new id, so the old state
-// is deleted before anything reads it.
+// Records which node and cluster the agent's state belongs to. A host that joins a cluster again gets a new node id, so
+// its old state is deleted before anything reads it.
 
 import type { Log } from "../../../src/ports/log.ts";
 import type { NodeConfig } from "../config.ts";
@@ -20,7 +20,10 @@ const STATE_FILES = [
   "images.json",
 ];
 
-/** Assigns the state directory to this node, deleting the state of any other join. Resolves when that is on disk. */
+/**
+ * Assigns the state directory to this node. If it belonged to another node id or cluster, that state is deleted.
+ * Resolves when the change is on disk.
+ */
 export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
   const identity = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });
   const storedIdentity = await disk.read(IDENTITY_FILE);

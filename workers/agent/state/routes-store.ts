@@ -1,6 +1,6 @@
-// Stores the last routes that the node received; `position` is their version. They are written to disk before they are
-// applied, so that a reboot never restores outdated routes. Sections with the key prefix "secret/" are kept on tmpfs
-// only.
+// Stores the last routes (network configuration) that the node received; `position` is their version. They are written
+// to disk before they are applied, so that a reboot never restores outdated routes. Sections whose name starts with
+// "secret/" are kept on tmpfs only.
 
 import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
 import type { DocumentVersion } from "../../../src/core/model/assignments.ts";

@@ -1,6 +1,6 @@
 // Keeps the agent's record of each task in memory and on disk. Writes are batched: a `flush` during a write waits for
-// the next write, which contains all changes so far. A task's final status (`exhausted`) is reported only after it is
-// on disk. If the agent lost that status, it would run the task again.
+// the next write, which contains all changes so far. A status with `exhausted` set is final: the task is not restarted.
+// It is reported only after it is on disk, because an agent that lost it would run the task again.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";

@@ -1,5 +1,6 @@
-// Applies a delta to a document that consists of sections, such as assignments or routes. A delta applies only in the
-// order of (epoch, generation), and only to the base version that it was made for. Pure.
+// Applies a delta to a document that consists of sections, such as a node's task assignments or its network
+// configuration. A version is a pair of epoch and generation. A delta applies only in version order, and only to the
+// base version that it was made for. Pure.
 
 import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
 

@@ -50,7 +50,7 @@ export class EngineView {
     this.#containers.delete(id);
   }
 
-  /** Clears the cached facts that may have changed while Docker was unreachable. */
+  /** Clears the cached inspection results, which may have become outdated while Docker was unreachable. */
   clearFacts(): void {
     this.images.clear();
     this.volumes.clear();

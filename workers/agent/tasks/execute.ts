@@ -47,7 +47,10 @@ export type ExecuteContext = {
   readonly warn: (text: string) => void;
 };
 
-/** Never rejects. The view's containers are updated before the outcome is returned. */
+/**
+ * Runs the operation and never rejects: a failed outcome has its error kind in `fault`. The cached containers in `view`
+ * are updated before the outcome is returned.
+ */
 export async function execute(context: ExecuteContext, operation: Operation): Promise<Outcome> {
   try {
     return await dispatch(context, operation);
@@ -263,6 +266,7 @@ async function stop(context: ExecuteContext, operation: OperationOf<"stop">): Pr
   }
 }
 
+/** Runs the "examine" operation: caches an exited container's state and last log lines. */
 async function collectExitInfo(context: ExecuteContext, containerId: string): Promise<void> {
   const { engine, view } = context;
   await view.inspect(containerId);

@@ -7,13 +7,13 @@ import type { ListenProbe } from "../plan/types.ts";
 import type { ProbeResult } from "./prober.ts";
 
 /**
- * How long to wait if only some ports listen, or if the ports are only declared. Some programs use fewer ports than are
- * published, and many images declare ports for several programs.
+ * How long to wait if the container listens on only some of its ports, or if the ports are only declared. Some programs
+ * use fewer ports than are published, and many images declare ports for several programs.
  */
 const PARTIAL_LISTEN_GRACE_MS = 10_000;
 /**
- * How long to wait if none of the published ports is reachable. Such a task is useless, so the longer wait gives the
- * user time to see the reason.
+ * How long to wait if none of the published ports is reachable. Such a task cannot serve clients, so the longer wait
+ * gives the user time to see the reason.
  */
 const NO_LISTEN_GRACE_MS = 60_000;
 
@@ -35,7 +35,9 @@ export function evaluateListening(probe: ListenProbe, sockets: readonly Listenin
   return { ok: false, answer: explainMissingPorts(missingPorts, sockets), graceMs: NO_LISTEN_GRACE_MS };
 }
 
-/** Clients connect to the container's own IPv4 address. */
+/**
+ * Whether clients can reach a socket that is bound to this address. They connect to the container's own IPv4 address.
+ */
 function isReachable(address: string): boolean {
   return address === "any" || (address.includes(".") && !isLoopback(address));
 }

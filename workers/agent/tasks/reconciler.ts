@@ -1,6 +1,7 @@
 // Runs the agent's reconcile loop: plans, starts operations within the concurrency limits, and plans again whenever an
-// operation ends or something changes. Only one operation per subject runs at a time. Each pool has its own limit, so
-// that slow stops never delay starts.
+// operation ends or something changes. Only one operation runs at a time for each subject (the task, image or other
+// resource that it acts on). Operations are grouped into pools with separate limits, so that slow stops never delay
+// starts.
 
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";

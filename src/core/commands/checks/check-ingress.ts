@@ -47,8 +47,8 @@ function routeProblems(route: IngressSpec): readonly string[] {
 }
 
 /**
- * Returns conflicts with other routes. `otherServices` are the services outside this stack. Wildcard certificates need
- * `hasDnsHook`.
+ * Returns conflicts with other routes. `otherServices` are the services outside this stack. `hasDnsHook` says whether
+ * the coordinator can set DNS records, which public wildcard certificates need.
  */
 export function findIngressConflicts(
   specs: readonly ServiceSpec[],

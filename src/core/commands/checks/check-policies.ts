@@ -82,7 +82,7 @@ function validateSideBySide(
       ...validationError(name, `update: ${kind} runs two versions side by side, and both would write to its volume`),
       hint: "mount the volume read-only, or leave the strategy out: the old task then stops first",
     });
-  // Only host-mode ports belong to a single task. Every node serves an ingress-mode port, whatever runs there.
+  // Only host-mode ports belong to a single task. Ingress-mode ports are open on every node, independently of tasks.
   const fixedHostPort = template.ports.find(
     (port) => port.mode === "host" && port.published.from === port.published.to,
   );

@@ -142,7 +142,10 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
   return [...errors, ...validateFailover(spec, context)];
 }
 
-/** Validates the settings that control what happens to tasks on a lost node. */
+/**
+ * Validates the settings that control what happens to tasks on a lost node. `hasFence` is true if nodes have a watchdog
+ * that stops tasks when their lease expires, even if the agent is dead.
+ */
 function validateFailover(
   { name, mode, template, replaceAfterMs }: ServiceSpec,
   { hasFence }: CommandContext,

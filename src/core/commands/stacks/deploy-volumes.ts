@@ -19,6 +19,10 @@ import { planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent, addStep } from "./deployment.ts";
 import { mountsVolume } from "../volumes/volume-users.ts";
 
+/**
+ * Creates or updates a volume. `settingsStack` records which stack set the backup and replica settings of a volume that
+ * it does not own.
+ */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
   if (existing === undefined) {

@@ -7,7 +7,10 @@ import { placementWarnings } from "../checks/placement-warnings.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
 
-/** `state` is the state before the deployment. */
+/**
+ * `state` is the state before the deployment. Volumes with `replacedIn` cause no warning, because they only preserve
+ * data that an import or a restore replaced.
+ */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
   const orphanedVolumes = volumesWithData(state).filter(

@@ -30,8 +30,8 @@ export type DueBackupsInput = {
 };
 
 /**
- * Returns the next due time, or 0 if a schedule has not been evaluated yet. Times in the past are ignored, because
- * those runs are waiting for the active run to finish.
+ * Returns the next due time, or 0 if a schedule has not been evaluated yet. Due times in the past are ignored, because
+ * those runs cannot start until the volume's active run has finished.
  */
 export function nextDueMs({ volume, volumeBackup }: State, nowMs: number): number {
   let nextMs = Infinity;
@@ -177,8 +177,9 @@ export function repositoryStage(
 }
 
 /**
- * Returns the repositories that may have a volume's backups. After a change in the Compose file there are two: first
- * that of the last backup, then the new one, to which the user may have moved the backups.
+ * Returns the repositories that may have a volume's backups, each with the next action for reading it. If the Compose
+ * file has changed the repository, there are two: first the one of the last backup (`record.used`), then the new one,
+ * to which the user may have moved the backups.
  */
 export function readStages(
   world: World,

@@ -50,7 +50,10 @@ function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSp
   return spec;
 }
 
-/** Drops the initial files of volumes that already exist. */
+/**
+ * Drops the initial files of volumes that already exist. These files are sent as configs, whose IDs are listed in
+ * `folder.parts`.
+ */
 function withoutUnneededFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
   const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);
   const mountedIds = mountedConfigs(spec.services.map(({ template }) => template));

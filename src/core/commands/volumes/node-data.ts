@@ -1,7 +1,7 @@
 // Tracks volume data when a node is removed and when its host rejoins. Data belongs to the host, not to the node ID. So
-// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. In a
-// volume pin, `madeOn` lists the nodes where the volume was created, and `old` lists the nodes with stale data. In a
-// pending deletion, `copies` lists the nodes that must still delete the data. Pure.
+// the record of a removed node is kept while a volume has data there, and its host is recognised when it rejoins. A
+// volume pin records which nodes hold a volume's data: `madeOn` lists those where the volume was created, and `old`
+// those with stale data. In a pending deletion, `copies` lists the nodes that must still delete the data. Pure.
 
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
@@ -30,8 +30,8 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
 
 /**
  * Whether only this node has the volume's data. Being pinned to the node is not enough: the volume must have been
- * created there. An external volume may have existed there already, and so may a volume whose node a user chose
- * (`isRenewed`).
+ * created there. There are two exceptions, because their data may have existed on the node before: external volumes,
+ * and volumes that were moved or reassigned to the node (`isRenewed`).
  */
 function isOnlyOn(
   state: State,
@@ -161,7 +161,7 @@ export type RecoveredData = {
   readonly changes: readonly Change[];
   /** The names of the volumes whose data is on the host. */
   readonly found: readonly string[];
-  /** The names of the volumes that wait for data that the host no longer has. */
+  /** The names of the volumes that are pinned to the host, although it no longer has their data. */
   readonly missing: readonly string[];
 };
 

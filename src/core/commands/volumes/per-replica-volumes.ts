@@ -58,8 +58,8 @@ function validateMounts(
 }
 
 /**
- * Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. `replica.of` is the
- * name of a per-replica volume's declared volume.
+ * Throws `conflict` if the name of a new volume collides with the names of per-replica volumes. For the per-replica
+ * volume `data.1`, `replica.of` is `data`, the name in the Compose file.
  */
 export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeSpec): void {
   const baseName = /^(.*)\.\d+$/.exec(name)?.[1];

@@ -18,8 +18,8 @@ import { nodeName } from "./volume-deletions.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
 
 /**
- * How long the primary node must be silent before its replica is promoted automatically. A host that is only rebooting
- * returns within this time, with all of its data.
+ * How long the primary node must be unresponsive before its replica is promoted automatically. A host that is only
+ * rebooting returns within this time, with all of its data.
  */
 const AUTO_PROMOTE_DELAY_MS = 300_000;
 
@@ -81,6 +81,7 @@ export function autoPromote(
   };
 }
 
+/** `copy.promoteMs` is the largest replication lag that a volume's settings allow for an automatic promotion. */
 export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: number): boolean {
   const { state, failoverSuspended } = world;
   const maxLagsMs = replica.volumeIds.flatMap((id) => state.volume.get(id)?.copy?.promoteMs ?? []);
@@ -94,8 +95,8 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
 }
 
 /**
- * Pins the volumes to the replica's node (`madeOn`: they exist there), and marks the previous nodes as holding stale
- * data (`old`).
+ * Pins the volumes to the replica's node. In the pin, `madeOn` records that they exist there, `old` lists the previous
+ * nodes, whose data is now stale, and `isRenewed` records that earlier data was abandoned.
  */
 function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
   const { id, volumeIds, nodeId } = replica;

@@ -187,7 +187,7 @@ export type CompletedBackup = FinishedRun & {
   readonly bytes: number;
   /** A summary for the event, like "2 MiB of 10 MiB were new". */
   readonly description: string;
-  /** The IDs of incomplete snapshots that still lack their mark. */
+  /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly unmarked?: readonly string[];
 };
 
@@ -271,7 +271,10 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
   };
 }
 
-/** Records a failed attempt. `isPermanent` means that a retry would fail in the same way. */
+/**
+ * Records a failed attempt. `isPermanent` means that a retry would fail in the same way. `failedSpan` is the period in
+ * which backups have failed, and is used to find their incomplete snapshots.
+ */
 export function recordRunFailure({ id, runId, nowMs }: FinishedRun, message: string, isPermanent: boolean): Update {
   return (state) => {
     const stored = backupOf(state, id);

@@ -46,8 +46,8 @@ function isRemoved(state: State, id: NodeId): boolean {
 }
 
 /**
- * Marks the volume's data for deletion on `nodesWithData`. On `otherNodeIds`, the volume is deleted only if davit
- * created it. `askedAtMs` is the time of the request.
+ * Marks the volume's data for deletion on `nodesWithData`, which get the flag `wasUsed`. On `otherNodeIds`, the volume
+ * is deleted only if davit created it. `askedAtMs` is the time of the request.
  */
 export function planDeletionOn(
   state: State,
@@ -181,8 +181,8 @@ export function checkNoPendingDeletion(state: State, volume: string, nodeId: Nod
 }
 
 /**
- * Cancels the deletion of a volume's data on a node, if it still waits for the node or for a task. Throws `conflict` if
- * it may be running.
+ * Cancels the deletion of a volume's data on a node, if it cannot have started because the node is disconnected or a
+ * task uses the volume. Throws `conflict` if the deletion may be running.
  */
 export function cancelDeletionOn(
   state: State,

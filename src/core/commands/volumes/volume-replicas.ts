@@ -77,6 +77,10 @@ export type ReplicaStage =
   | { readonly kind: "place"; readonly atMs: number }
   | { readonly kind: "copy"; readonly from: NodeId };
 
+/**
+ * Returns the next action for a replica. `doneAtMs` is when its last sync ended. A replica without `hasEmptyVolumes`
+ * was made by version 0.2.0, which skipped empty volumes, so it is synced at once.
+ */
 export function replicaStage({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaStage {
   const canRunCommands = (id: NodeId): boolean =>
     presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;

@@ -1,7 +1,7 @@
 // Defines the commands that transfer volume data to a node: moves from another node, and imports from a user. A
 // transfer is a stored record, so it survives a coordinator restart. `VolumeTransferController` copies the data. A
-// transfer's `isHeld` means that its volumes are locked and their services must stop. In a volume pin, `madeOn` lists
-// the nodes where the volume was created, and `old` lists the nodes with stale data. Pure.
+// transfer's `isHeld` means that its volumes are locked and their services must stop. A volume pin records which nodes
+// hold a volume's data: `madeOn` lists those where the volume was created, and `old` those with stale data. Pure.
 
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
@@ -348,6 +348,9 @@ function importedPin(
   });
 }
 
+/**
+ * Pins the volume to its new node. `isRenewed` means that tasks from before the move no longer show where the data is.
+ */
 function movedPin({ id, old: previousStaleNodeIds = [] }: VolumePin, from: NodeId, to: NodeId): Change {
   const staleNodeIds = new Set([...previousStaleNodeIds, from]);
   staleNodeIds.delete(to);

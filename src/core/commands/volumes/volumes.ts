@@ -51,7 +51,7 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
   };
 }
 
-/** False for a per-replica volume whose replica no longer exists. */
+/** False for a per-replica volume whose service replica no longer exists, because the service was scaled down. */
 function hasReplica({ mode }: Service, { replica }: Volume): boolean {
   return replica === undefined || mode.kind !== "replicated" || replica.slot <= mode.replicas;
 }
@@ -106,8 +106,9 @@ export function removeStaleData(ref: string): Command<Volume> {
     } = planDeletionOn(state, volume, new Set(staleNodeIds), nowMs);
     throwIfAgentsTooOld(`delete old copies of ${volume.name}`, keptOn);
     const changeSet = new ChangeSet();
-    // Remove the nodes from the pin's list of nodes with stale data (`old`). Keep the pin even if it then lists no
-    // node, because its `isRenewed` flag stops terminated tasks from being taken as evidence of current data.
+    // Update the pin's list of nodes with stale data (`old`). Keep the pin even if it then lists no node: its
+    // `isRenewed` flag records that earlier data was abandoned, so that ended tasks do not count as proof that data
+    // exists.
     const { id, nodeIds } = pin;
     const remainingStaleNodeIds = (pin.old ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
     if (nodeIds.length + remainingStaleNodeIds.length > 0)
@@ -200,7 +201,7 @@ export function stopTasksOnOtherNodes(
 
 /**
  * Pins the volume to node `to`, or to no node. Other nodes where it was created (`madeOn`) are recorded as having stale
- * data.
+ * data (`old`). `isRenewed` records that the earlier data was abandoned.
  */
 function repin(
   { id, nodeIds, madeOn: createdOnNodeIds = [], old: previousStaleNodeIds = [] }: VolumePin,

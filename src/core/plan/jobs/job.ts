@@ -26,15 +26,15 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
 }
 
 /**
- * Returns the initial state of a new job. `followed` records the existing successes of the jobs in its `after` list, so
- * that they do not start it. `made` is the key of the last deployment that started a run.
+ * Returns the initial state of a new job. `followed` records the past successes of the jobs in its `after` list, so
+ * that those successes trigger no run. `made` identifies the last deployment that started a run.
  */
 function initialJobState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
   const handledSuccesses = view.successesOf(spec.after);
   return { id: service.id, runs: 0, succeeded: 0, requested: 0, made: "", scheduleKey: "", followed: handledSuccesses };
 }
 
-/** Removes runs beyond the history limit: first their tasks, then the run itself. */
+/** Removes runs beyond the history limit: first their tasks, then the run's record (the "forgetRun" step). */
 function planRunHistory(context: JobContext): void {
   const { builder, runs, spec, snapshot } = context;
   const endedRuns = runs.filter(({ state }) => state !== "running");

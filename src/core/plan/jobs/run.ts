@@ -41,6 +41,7 @@ export function createRun(
   return next;
 }
 
+/** The state of one slot of a run. "open" means that the slot needs a new task. */
 type SlotState =
   | { readonly kind: "done" }
   | { readonly kind: "failed"; readonly task: EvaluatedTask }
@@ -129,8 +130,8 @@ function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
   if (last === undefined) return { kind: "open" };
   if (current === undefined) return { kind: "open", replaces: last };
   if (hasFailedPermanently(current)) return { kind: "failed", task: current };
-  // a task for one node waits for that node
-  // a stranded task is replaced after `stopIfNodeUnavailable` has ended it
+  // A task that is bound to one node waits for that node. A stranded task (its node's engine is down) is replaced after
+  // `stopIfNodeUnavailable` has stopped it.
   return current.isOnLostNode && !current.isStranded && current.record.onlyNode === undefined
     ? { kind: "open", replaces: current }
     : { kind: "active" };
@@ -206,7 +207,10 @@ function fillOpenSlots(
   }
 }
 
-/** Fails a scheduled run that no node could start within its starting deadline. Returns true if it did. */
+/**
+ * Fails a scheduled run that no node could start within the starting deadline, measured from the scheduled time
+ * (`tickAtMs`). Returns true if the run was failed.
+ */
 function failIfStartDeadlineMissed(context: JobContext, run: JobRun, tasks: readonly EvaluatedTask[]): boolean {
   const { builder, spec } = context;
   if (run.tickAtMs === undefined || tasks.length === 0) return false;

@@ -21,8 +21,9 @@ const SCHEDULE_RESOLUTION_MS = 1_000;
 const MAX_ACTIVE_RUNS = 50;
 
 /**
- * Starts at most one run, which becomes visible in the next planner pass. In the job state, `made` is the key of the
- * last deployment that started a run, and `followed` holds the handled successes of `after` jobs.
+ * Starts at most one run, which becomes visible in the next planner pass. In the job state, `made` identifies the last
+ * deployment that started a run, `followed` holds the handled successes of the jobs in the `after` list, and
+ * `nextTickAtMs` is the next scheduled time.
  */
 export function planStarts(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;
@@ -144,7 +145,7 @@ function planRunAfterJobs(context: JobContext): void {
   const successes = builder.view.successesOf(spec.after);
   const entries = Object.entries(successes);
   if (entries.length === 0 || !entries.every(([id, succeeded]) => succeeded > (job.followed[id] ?? 0))) return;
-  // The successes stay pending while a run is active.
+  // While a run is active, leave the successes unhandled, so that they trigger a run later.
   if (spec.overlap === "forbid" && runs.some(({ state }) => state === "running")) return;
   startRun(context, "after", { followed: successes });
 }

@@ -1,6 +1,6 @@
 // Decides which slots a rollout updates next, and how: start-first, stop-first, in place, or not yet because the new
-// task does not fit. A replacement is prepared before the old task stops. The plan respects the parallelism and keeps
-// enough tasks healthy. Pure.
+// task does not fit. A replacement is prepared (its container is created but not started) before the old task stops.
+// The plan respects the parallelism and keeps enough tasks healthy. Pure.
 
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";

@@ -12,6 +12,10 @@ import type { PlanBuilder } from "../plan-builder.ts";
 import { isPrepared } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 
+/**
+ * The states in which a rollout can fail. "trial" is the canary or preview phase, "switched" follows the blue-green
+ * switch, and "watching" is the monitor period after all tasks were updated.
+ */
 const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
   "trial",
   "switched",
@@ -151,7 +155,7 @@ export function failOnProgressDeadline(
 function describeWait(view: ClusterView, slots: readonly Slot[]): string {
   const [task] = slots
     .flatMap((slot) => [...slot.active, ...slot.terminating])
-    // A prepared task is only waiting for its turn.
+    // Skip prepared tasks (created but not started): they only wait for their predecessor to stop.
     .filter((candidate) => !candidate.isHealthy && !isPrepared(candidate))
     .sort(({ record: a }, { record: b }) => b.createdAtMs - a.createdAtMs || (a.id < b.id ? -1 : 1));
   if (task === undefined) return slots.length === 1 ? "one slot" : `${slots.length} slots`;

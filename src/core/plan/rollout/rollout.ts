@@ -12,7 +12,11 @@ import { isProgressDeadlineExceeded, planFailures, failOnProgressDeadline, recor
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planSwitched, planTrial } from "./trial.ts";
 
-/** Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. */
+/**
+ * Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. The state
+ * "trial" is the canary or preview phase, "switched" follows the blue-green switch, and "watching" is the monitor
+ * period.
+ */
 export function planRollout(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -133,7 +137,8 @@ function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProg
 
 /**
  * Whether the next batch may start. Without a delay, the next slot starts as soon as one is done. With a delay, the
- * wait begins when the whole batch is done.
+ * wait begins when the whole batch is done. Calling `view.isDue` with a future time also schedules the planner to run
+ * then, so the bare call sets that timer.
  */
 function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy, progress: SlotProgress): boolean {
   const { view } = builder;
@@ -149,6 +154,10 @@ function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy
   return false;
 }
 
+/**
+ * Completes a rollout whose slots are all updated, or starts its monitor period. The bare `view.isDue` call sets a
+ * timer that runs the planner when that period ends.
+ */
 function converge(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,

@@ -55,7 +55,9 @@ function wasOnTrial({ version, versionOf, rollout }: ServiceSnapshot): boolean {
   return versionOf(rollout.toVersion)?.templateHash === version.templateHash;
 }
 
-/** The states in which a rollout still starts slot updates. */
+/**
+ * The states in which a rollout still starts slot updates. "switched" is the phase after the blue-green traffic switch.
+ */
 const PAUSABLE_STATES: ReadonlySet<RolloutState> = new Set(["trial", "switched", "updating", "rolling_back"]);
 
 /**
@@ -104,8 +106,8 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
 };
 
 /**
- * Resumes a rollout. The paused time does not count towards its timers. After a pause that was not manual (`byHand`),
- * the failures so far are ignored (`forgiven`).
+ * Resumes a rollout. The paused time does not count towards its timers. `byHand` is true if a user paused it. Otherwise
+ * a failure paused it, and the failures so far are ignored from now on (`forgiven` is their number).
  */
 function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
   const { nowMs } = builder.view;

@@ -10,7 +10,7 @@ import type { ServiceSnapshot } from "../service-snapshot.ts";
 import { isProgressDeadlineExceeded, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { type TaskSets, workingSlots } from "./task-sets.ts";
 
-/** Promotes the new tasks once they have been healthy for long enough, or on request. */
+/** Promotes the new tasks once they have been healthy for `strategy.holdMs`, or on request. */
 export function planTrial(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
@@ -88,7 +88,10 @@ function promote(builder: PlanBuilder, rollout: Rollout, reason: string, strateg
   );
 }
 
-/** After the blue-green switch, releases the old tasks when their retention time is over or on request. */
+/**
+ * After the blue-green switch, lets the rollout stop the old tasks once their retention time (`keepMs`) is over, or on
+ * request.
+ */
 export function planSwitched(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,

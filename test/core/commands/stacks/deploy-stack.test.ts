@@ -135,7 +135,7 @@ describe("stack deploy", () => {
     expect([...state.service.values()][0]).toMatchObject({ version: 1, index: 3, mode: { replicas: 2 } });
   });
 
-  test("a service keeps ten versions, including the current, the previous and the last stable one", () => {
+  test("a service keeps ten versions, which always include its current, previous and last stable versions", () => {
     const state = initialState();
     for (let at = 1; at <= 15; at++) {
       run(state, deployStack(stackOf("shop", [serviceOf("shop", "web", { image: `web:v${at}` })])));
@@ -159,7 +159,7 @@ describe("stack deploy", () => {
     expect(state.volume.size).toBe(1);
   });
 
-  test("a deploy does not warn about the data that an import has replaced", () => {
+  test("a deploy does not warn about the leftover volume that keeps the data replaced by a volume import", () => {
     const state = initialState();
     run(state, deployStack(stackOf("shop", [serviceOf("shop", "store", { volume: "shop_data" })])));
     for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, replacedIn: "shop_other" });
@@ -340,7 +340,7 @@ describe("configs", () => {
     expect(run(state, deployStack(mounting(contents("a"), contents("b")))).changes).toEqual([]);
   });
 
-  test("a changed config is named in the deploy plan and replaces the tasks", () => {
+  test("when a config changes, the deploy plan names it, and the tasks that mount it are replaced", () => {
     const state = initialState();
     run(state, deployStack(mounting(contents("a"), contents("b"))));
     const [step] = run(state, deployStack(mounting(contents("a"), contents("c")))).result.steps;

@@ -37,7 +37,7 @@ test("a mounted local folder keeps the volume from its first deploy, even if a l
   expect(mounted(state)).toEqual(["shop_data"]);
 });
 
-test("a mounted local folder does not reuse the volume of a removed declaration while that volume's data is still kept", () => {
+test("a mounted local folder does not reuse a volume that was removed from the Compose file while that volume's data is still kept", () => {
   const state = initialState();
   deploy(state, stack("shop_data", {}));
   deploy(state, stack("shop_data"));
@@ -54,14 +54,14 @@ test("a declared volume cannot take over the data of a volume that was created f
   );
 });
 
-test("after a stack is removed with its volumes, a declared volume can use the name of a former folder volume", () => {
+test("after a stack is removed with its volumes, a declared volume can reuse the name of a volume that was created from a local folder", () => {
   const state = initialState();
   deploy(state, stack("shop_data"));
   applyChanges(state, removeStack({ name: "shop", volumes: true })(state, commandContext(2_000)).changes);
   expect(deploy(state, stack("shop_data", {}))).toEqual(["create shop_data", "create shop_web"]);
 });
 
-test("a folder volume keeps the initial files of its first deploy when a later deploy brings other files", () => {
+test("a volume created from a local folder keeps the initial files of its first deploy, even if a later deploy uploads other files", () => {
   const state = initialState();
   const withFile = (text: string): StackSpec => {
     const data = Buffer.from(encodeFolder([{ kind: "file", path: "a", mode: 0o644, data: btoa(text) }]));
@@ -76,7 +76,7 @@ test("a folder volume keeps the initial files of its first deploy when a later d
   expect([...state.volume.values()].map(({ folder }) => folder?.parts)).toEqual([[first]]);
 });
 
-test("a deploy is rejected if the files of a folder volume are missing or have paths outside the folder", () => {
+test("a deploy is rejected if the files uploaded from a local folder for a volume are missing or have paths outside that folder", () => {
   const data = Buffer.from(JSON.stringify([{ kind: "file", path: "../a", mode: 0o644, data: "" }]));
   const id = createHash("sha256").update(data).digest("hex");
   const spec = stack("shop_data", { folder: { path: "./data", parts: [id] } });

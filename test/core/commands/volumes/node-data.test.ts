@@ -15,7 +15,7 @@ import { Shop } from "../shop-with-data.ts";
 const ADDRESS = { host: "10.0.0.99", port: 22 };
 
 describe("removal of a node that has volume data", () => {
-  test("when the node with a volume's data is removed, the service waits, names the volume, and does not start empty elsewhere", () => {
+  test("when the node with a volume's data is removed, the service waits with a reason that names the volume, and does not start elsewhere without its data", () => {
     const shop = new Shop();
     expect(volumesOnlyOn(shop.world.state, shop.dataNode).map(({ name }) => name)).toEqual(["data"]);
     expect(shop.remove(shop.dataNode)).toEqual(["data"]);
@@ -59,7 +59,7 @@ describe("rejoin of a removed host", () => {
     return found;
   };
 
-  test("a service resumes with its data when the removed host rejoins, even under another name and address", () => {
+  test("when the removed host with a service's data rejoins, the service resumes with that data, even if the host's name and address have changed", () => {
     const shop = new Shop();
     shop.remove(shop.dataNode);
     expect(joinedAgain(shop, true)).toEqual(["data"]);
@@ -94,7 +94,7 @@ describe("rejoin of a removed host", () => {
 });
 
 describe("volume forget", () => {
-  test("after `volume forget`, the service starts with an empty volume on another node, and the old data is reused only if the user names its node", () => {
+  test("after `volume forget`, a service starts with an empty volume on another node, and the old data is reused only if the user selects the old node", () => {
     const shop = new Shop();
     shop.world.lose(shop.dataNode);
     shop.world.run(2_000);

@@ -61,7 +61,7 @@ function stack(replicas: number, image?: string): StackSpec {
 }
 
 describe("per-replica volumes", () => {
-  test("per-replica volumes are spread over the nodes, tasks return to them after an update, and agents see ordinary volumes", () => {
+  test("per-replica volumes are spread over the nodes, each task gets its own volume again after an update, and agents treat them as ordinary volumes", () => {
     const shop = new Shop(3);
     expect(shop.run(deployStack(stack(3))).warnings).toEqual([]);
     const { volumeNodes } = shop;
@@ -80,7 +80,7 @@ describe("per-replica volumes", () => {
     expect(work.volumes).toMatchObject([{ name: "shop_data.2", mustExist: true }]);
   });
 
-  test("when the node of one per-replica volume is lost, its replica waits while the others keep running", () => {
+  test("when the node with one per-replica volume is lost, the task that uses that volume waits while the service's other tasks keep running", () => {
     const shop = new Shop(3);
     shop.run(deployStack(stack(2)));
     const home = shop.volumeNodes["shop_data.1"] ?? "";
@@ -155,7 +155,7 @@ test("a deploy is rejected if it asks for per-replica volumes or replication on 
   expect(refusal(stack(1))).toContain("per_replica of a volume cannot change");
 });
 
-test("under random node and task events, a per-replica volume stays on its node and only tasks of its slot use it", () => {
+test("under random node and task events, a per-replica volume stays on its node and is used only by tasks with its replica number", () => {
   const events = fc.array(
     anyEvent.filter(({ kind }) => kind !== "deploy" && kind !== "remove"),
     { minLength: 5, maxLength: 25 },

@@ -25,7 +25,7 @@ test("a deploy warns when several replicas write to one volume", () => {
   expect(result.warnings).toEqual([WARNING]);
 });
 
-test("there is no shared-volume warning for one writer at a time, one writer per node, or read-only mounts", () => {
+test("a deploy does not warn about a shared volume that has one writer at a time, one writer per node, or only read-only mounts", () => {
   expect(sharedVolumeWarning(db({ kind: "replicated", replicas: 1 }))).toBeUndefined();
   expect(sharedVolumeWarning(db({ kind: "global" }))).toBeUndefined();
   const job = (concurrency: number): ServiceSpec => ({

@@ -83,7 +83,7 @@ class ShopWithBackups extends Shop {
   }
 }
 
-test("a backup schedule starts when it is deployed, and several missed backups are made up with a single one", () => {
+test("a backup schedule starts when it is deployed, and a single backup catches up on several missed ones", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   expect(shop.record.run).toBeUndefined();
   expect(nextDueMs(shop.world.state, shop.world.nowMs)).toBe(shop.record.due?.backup?.atMs);
@@ -109,7 +109,7 @@ test("when a wrong clock has scheduled the next backup far in the future, the ti
   expect(shop.record.due?.backup?.atMs).toBeLessThanOrEqual(shop.world.nowMs + HOUR_MS);
 });
 
-test("a backup waits for a lost node, and one overdue event is sent after more than an hour", () => {
+test("a volume backup waits while its node is lost, and a single event reports it as overdue after more than an hour", () => {
   const shop = new ShopWithBackups({ schedule: HOURLY });
   shop.world.lose(shop.other);
   shop.startDue(HOUR_MS);
@@ -119,7 +119,7 @@ test("a backup waits for a lost node, and one overdue event is sent after more t
   expect([shop.record.run?.isOverdue, shop.events]).toEqual([true, ["volume.backup_overdue"]]);
 });
 
-test("a failed backup run is tried three times in total, and a permanent failure is not retried", () => {
+test("a failing volume backup is attempted three times in total, but a permanent failure is not retried", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   const { currentRun } = shop;
@@ -200,7 +200,7 @@ test("backup commands are rejected with a clear message if the repository is mis
   );
 });
 
-test("the time of a failed try is kept until a backup succeeds, even if the run has not ended", () => {
+test("a volume records when a backup attempt failed, even while retries remain, and keeps that time until a backup succeeds", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   const fromMs = shop.world.nowMs;
@@ -210,7 +210,7 @@ test("the time of a failed try is kept until a backup succeeds, even if the run 
   expect(shop.record.failedSpan).toBeUndefined();
 });
 
-test("a backup to a damaged repository warns about the damage, and a backup to another one ends the warning", () => {
+test("starting a backup to a damaged repository gives a warning, which is cleared by a backup to another repository", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   shop.completeBackup("aa");
@@ -231,12 +231,15 @@ test("a backup to a damaged repository warns about the damage, and a backup to a
 test.each([
   ["no room", false],
   ["ciphertext verification failed", true],
-])("a restore that failed with '%s' is still reported after a day: %s", (message, isKept) => {
-  const shop = new ShopWithBackups();
-  shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf: shop.worldOf, isConnected: shop.isInContact }));
-  shop.run(recordRunFailure(shop.currentRun, message, true));
-  shop.startDue(23 * HOUR_MS);
-  expect(shop.record.failed?.restore).toBeDefined();
-  shop.startDue(HOUR_MS);
-  expect(shop.record.failed !== undefined).toBe(isKept);
-});
+])(
+  "the cause of a failed volume restore decides whether it is still reported after a day (cause: '%s', reported: %s)",
+  (message, isKept) => {
+    const shop = new ShopWithBackups();
+    shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf: shop.worldOf, isConnected: shop.isInContact }));
+    shop.run(recordRunFailure(shop.currentRun, message, true));
+    shop.startDue(23 * HOUR_MS);
+    expect(shop.record.failed?.restore).toBeDefined();
+    shop.startDue(HOUR_MS);
+    expect(shop.record.failed !== undefined).toBe(isKept);
+  },
+);

@@ -24,7 +24,7 @@ function copiesOf({ world }: Shop): readonly PendingDataDeletion[] {
 }
 
 describe("stack removal with volumes", () => {
-  test("removing a stack with its volumes schedules the deletion on every node, and marks the node where the data was used", () => {
+  test("removing a stack with its volumes schedules the deletion of their data on every node, and records on which node the data was used", () => {
     const shop = new Shop();
     const { steps, warnings } = shop.run(REMOVE);
     expect(steps.at(-1)).toMatchObject({
@@ -35,7 +35,7 @@ describe("stack removal with volumes", () => {
     expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }, { nodeId: shop.other }]);
   });
 
-  test("a redeployed stack does not start on a node until its stale data there is deleted", () => {
+  test("when a removed stack is deployed again, it does not start on a node until its old volume data there is deleted", () => {
     const shop = new Shop();
     shop.run(REMOVE);
     shop.settle();
@@ -73,7 +73,7 @@ describe("stack removal with volumes", () => {
     expect(state.removedNode.size).toBe(0);
   });
 
-  test("removing a node drops its pending deletion if the volume was never used there or the data was deleted", () => {
+  test("removing a node cancels a pending deletion of volume data there if the volume was never used on it or the data is already deleted", () => {
     const shop = new Shop();
     shop.run(REMOVE);
     shop.settle();
@@ -114,7 +114,7 @@ describe("stack removal with volumes", () => {
 });
 
 describe("stale volume data", () => {
-  test("stale data is deleted on request, even before the volume is recreated, and the volume can then start empty on that node", () => {
+  test("a volume's outdated data on a node is deleted on request, even before the volume is recreated, and the volume can then start empty there", () => {
     const shop = new Shop();
     shop.run(removeStaleData("data"));
     expect(copiesOf(shop)).toEqual([]);
@@ -131,7 +131,7 @@ describe("stale volume data", () => {
     expect(shop.pin).toEqual({ id: shop.pin?.id, nodeIds: [shop.dataNode], madeOn: [shop.dataNode], isRenewed: true });
   });
 
-  test("stale data can be deleted once the task that used it on that node has ended", () => {
+  test("a volume's outdated data on a node can be deleted once the task that used it there has ended", () => {
     const shop = new Shop();
     shop.world.lose(shop.dataNode);
     shop.forget(shop.other);
@@ -146,7 +146,7 @@ describe("stale volume data", () => {
     expect(shop.place).toBe(shop.other);
   });
 
-  test("deleting stale data fails with a clear message if the node's agent is too old", () => {
+  test("deleting a volume's outdated data from a node fails with a clear message if the node's agent is too old", () => {
     const shop = new Shop();
     shop.world.lose(shop.dataNode);
     shop.forget(shop.other);
@@ -177,7 +177,7 @@ function shopWithPendingDeletion(): Shop {
   return shop;
 }
 
-test("choosing a node for a volume cancels the deletion that waits there", () => {
+test("pinning a volume to a node cancels the pending deletion of the volume's data on that node", () => {
   const shop = shopWithPendingDeletion();
   shop.forget(shop.dataNode);
   expect(copiesOf(shop)).toEqual([]);
@@ -186,7 +186,7 @@ test("choosing a node for a volume cancels the deletion that waits there", () =>
   expect(shop.place).toBe(shop.dataNode);
 });
 
-test("a node on which a volume's data is being deleted cannot be chosen for it, and takes no import", () => {
+test("while a volume's data is being deleted on a node, the volume cannot be pinned to that node or imported there", () => {
   const shop = shopWithPendingDeletion();
   shop.world.reconnect(shop.dataNode);
   shop.settle();

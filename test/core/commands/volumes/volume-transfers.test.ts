@@ -66,7 +66,7 @@ describe("volume move", () => {
     expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ failure: "no answer" });
   });
 
-  test("when a volume move's target node is lost, the service resumes and the move waits; the move ends if the volume is no longer pinned", () => {
+  test("when a volume move's target node is lost, the service resumes and the move waits; the move ends if the volume is no longer pinned to a node", () => {
     const shop = new Shop();
     const transfer = startMove(shop);
     hold(shop, transfer);

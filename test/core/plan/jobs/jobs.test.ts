@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { Jobs, MINUTE_MS, ONCE } from "./jobs-model.ts";
 
 describe("a job without a schedule", () => {
-  test("a job without a schedule runs once when it is deployed, and again only when its template changes", () => {
+  test("a job without a schedule runs once when it is deployed, and again only when its task template changes", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     expect(jobs.states("seed")).toEqual(["1 running"]);
@@ -43,7 +43,7 @@ describe("a job without a schedule", () => {
     expect(jobs.states("parts"), "nobody asked again").toEqual(["1 failed"]);
   });
 
-  test("a job task on a lost node is recreated elsewhere, but its completion still counts if the node returns", () => {
+  test("a job task on a lost node is recreated elsewhere, but if the node returns with the task completed, that completion counts", () => {
     const jobs = new Jobs();
     jobs.job("seed");
     const [first] = jobs.live("seed");
@@ -59,7 +59,7 @@ describe("a job without a schedule", () => {
   });
 
   test.each(["confirmed dead", "removed"])(
-    "a job task that fails just as its node is %s is recreated elsewhere, once",
+    "when a job task fails at the same moment that its node is %s, the task is recreated elsewhere exactly once",
     (how) => {
       const jobs = new Jobs();
       jobs.job("seed");
@@ -163,7 +163,7 @@ describe("a global job", () => {
 });
 
 describe("a job that runs after other jobs", () => {
-  test("a job with `after` runs when all listed jobs have succeeded since its last run, ignoring successes before its deploy", () => {
+  test("a job runs when all jobs in its `after` list have succeeded since its last run, ignoring successes from before it was deployed", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.endAll("a");
@@ -183,7 +183,7 @@ describe("a job that runs after other jobs", () => {
     expect(jobs.states("report")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("a job with `after` is not triggered by a failure, and is triggered again only after its own run has ended", () => {
+  test("a job is not triggered when a job in its `after` list fails, and is triggered again only once its own run has ended", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.job("report", { after: ["a"] });
@@ -198,7 +198,7 @@ describe("a job that runs after other jobs", () => {
     expect(jobs.states("report")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("a job with `after` ignores successes that happened while it was suspended", () => {
+  test("when jobs in a job's `after` list succeed while that job is suspended, those successes do not trigger it", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.job("report", { after: ["a"] });
@@ -212,7 +212,7 @@ describe("a job that runs after other jobs", () => {
     expect(jobs.states("report")).toEqual(["1 running"]);
   });
 
-  test("when a job is added to `after`, only its later successes count", () => {
+  test("when a job is added to another job's `after` list, only its later successes trigger the other job", () => {
     const jobs = new Jobs();
     jobs.job("a");
     jobs.job("b");

@@ -22,14 +22,14 @@ describe("job schedules", () => {
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
   });
 
-  test("after coordinator downtime, a scheduled job runs once and records how many times it missed", () => {
+  test("after coordinator downtime, a scheduled job runs once and records how many runs it missed", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.advance(30 * MINUTE_MS);
     expect(jobs.runs("tick")).toMatchObject([{ state: "running", missed: 29, tickAtMs: Date.UTC(2026, 0, 5, 10, 30) }]);
   });
 
-  test("after a day of downtime, a job scheduled every second runs for the latest time without enumerating all missed times", () => {
+  test("after a day of downtime, a job scheduled every second runs once for the most recent scheduled time, without enumerating all missed times", () => {
     const jobs = new Jobs();
     jobs.job("tick", { schedule: { cron: "* * * * * *", timezone: "UTC" } });
     jobs.nowMs = Date.UTC(2026, 0, 6, 10, 0, 30, 500);
@@ -110,7 +110,7 @@ describe("job schedules", () => {
     expect(jobs.states("tick")).toEqual(["1 running"]);
   });
 
-  test("a scheduled time does not run twice when the clock is set back", () => {
+  test("a job does not run twice for the same scheduled time when the clock is set back", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.advance(30_000);

@@ -29,7 +29,7 @@ function update(world: WorldModel, mode: typeof one | typeof three, policy = STO
 }
 
 describe("stop-first updates", () => {
-  test("a stop-first update keeps the old task until the new one is prepared, and starts the new one after the old has stopped", () => {
+  test("a stop-first update keeps the old task running until the new container is created, and starts that container after the old task has stopped", () => {
     const world = oneOnOneNode();
     update(world, one);
     world.planUntilIdle();
@@ -62,7 +62,7 @@ describe("stop-first updates", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a stop-first update prepares the next task while one is being replaced, within the limit of its parallelism", () => {
+  test("a stop-first update creates the next container in advance while one task is being replaced, within the limit of its parallelism", () => {
     const world = running();
     update(world, three);
     let atOnce = 0;
@@ -76,7 +76,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2, 2, 2]);
   });
 
-  test("when a stop-first update is reverted while the new task is only prepared, no running task is stopped", () => {
+  test("when a stop-first update is reverted while the new container is created but not started, no running task is stopped", () => {
     const world = oneOnOneNode();
     const before = world.running("web").map(({ id }) => id);
     update(world, one);
@@ -87,7 +87,7 @@ describe("stop-first updates", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a paused stop-first update keeps its prepared task, stops nothing, and continues when it is resumed", () => {
+  test("a paused stop-first update keeps the container that it created in advance, stops nothing, and continues when it is resumed", () => {
     const world = oneOnOneNode();
     update(world, one);
     world.planUntilIdle();
@@ -100,7 +100,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("a stop-first update prepares the new task on the old task's node, even if it needs the same memory, port and volume", () => {
+  test("a stop-first update creates the new container in advance on the old task's node, even if it needs the same memory, port and volume", () => {
     const reservations = { cpus: 3, memoryBytes: 6_000_000_000, generic: {} };
     const limits = { cpus: 0, memoryBytes: 0, pids: 0 };
     const ports = [{ target: 80, published: { from: 80, to: 80 }, protocol: "tcp", mode: "host" }] as const;
@@ -121,7 +121,7 @@ describe("stop-first updates", () => {
     expect(world.running("other")).toEqual([]);
   });
 
-  test("a stop-first update prepares the task on another node if the first node is lost", () => {
+  test("when the node on which a stop-first update created a container in advance is lost, the update creates it on another node", () => {
     const world = running(one);
     world.availability(asId("n1"), "pause");
     update(world, one);
@@ -135,7 +135,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("a prepared task starts when the node of the old task is lost", () => {
+  test("in a stop-first update, a container created in advance starts when the node of the old task is lost", () => {
     const world = running(one);
     const [old] = world.running("web");
     world.availability(old?.nodeId ?? asId("n1"), "pause");
@@ -148,7 +148,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("the agent starts a prepared task without the coordinator if the old task is on the same node", () => {
+  test("in a stop-first update, the agent starts the new task without the coordinator if the old task is on the same node", () => {
     const world = oneOnOneNode();
     const [old] = world.running("web");
     update(world, one);
@@ -169,7 +169,7 @@ describe("stop-first updates", () => {
     expect([now?.onlyPrepare, now?.startsAfter, now?.waiting]).toEqual([undefined, undefined, undefined]);
   });
 
-  test("the update parallelism is respected even when a newer update replaces a prepared task just before it starts", () => {
+  test("update parallelism is respected even when a newer update replaces a task that was created in advance and is about to start", () => {
     const world = new WorldModel();
     const node = world.node("n1");
     world.deploy("web", three, template());
@@ -193,7 +193,7 @@ describe("stop-first updates", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the coordinator starts a prepared task if the old task is on another node", () => {
+  test("in a stop-first update, the coordinator triggers the start of the new task if the old task is on another node", () => {
     const world = running(one);
     world.availability(world.running("web")[0]?.nodeId ?? expect.fail("no node"), "pause");
     update(world, one);
@@ -203,7 +203,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
   });
 
-  test("a stop-first update does not prepare the new task in advance on an old agent, because that agent would run both tasks", () => {
+  test("a stop-first update does not create the new container in advance on a node with an old agent, which would run both tasks at once", () => {
     const world = oneOnOneNode();
     world.useOldAgent(asId("n1"));
     update(world, one);
@@ -248,7 +248,7 @@ describe("the last serving task", () => {
   });
 });
 
-test("an update replaces all tasks at once if none of them ever worked", () => {
+test("an update replaces all of a service's tasks at once if none of them ever worked", () => {
   const world = new WorldModel();
   for (const name of ["n1", "n2", "n3"]) world.node(name);
   world.broken.add("web:v1");

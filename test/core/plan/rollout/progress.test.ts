@@ -45,7 +45,7 @@ describe("manually paused rollouts", () => {
     expectSteadyState(world);
   });
 
-  test("a paused rollout does not promote its canaries, and their hold time restarts when it is resumed", () => {
+  test("a paused rollout does not promote its canaries, and the wait before their automatic promotion restarts when the rollout is resumed", () => {
     const world = withSecondVersion({ ...CANARY, holdMs: 20_000 });
     world.run(10_000);
     world.requestRollout("web", "pause");
@@ -151,7 +151,7 @@ describe("progress deadline", () => {
 });
 
 describe("parallelism as a percentage", () => {
-  test("a percentage parallelism updates that share of the tasks at once, rounded down but at least one", () => {
+  test("when update parallelism is a percentage, that share of the tasks is updated at once, rounded down but at least one", () => {
     const world = running();
     world.scale("web", 10);
     world.run(5_000);

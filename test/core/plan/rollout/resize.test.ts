@@ -78,7 +78,7 @@ describe("in-place changes of resource limits", () => {
     expectSteadyState(world);
   });
 
-  test("in-place resizing never overcommits a node, even if several of its tasks grow at once", () => {
+  test("changing resource reservations in place never overcommits a node, even if several of its tasks request more at once", () => {
     const world = nodes(1);
     world.deploy("web", replicated(4), sized(0.5, 0, 0.9), { parallelism: 0 });
     world.run(15_000);

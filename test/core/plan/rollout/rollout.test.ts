@@ -48,7 +48,7 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("when a node is drained, a task of a failed version leaves it without being repeatedly created and removed", () => {
+  test("when a node is drained, a task of a failed service version is taken off that node without being repeatedly created and removed", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }));
     world.run(1_000);
@@ -199,7 +199,7 @@ describe("availability during a rollout", () => {
 });
 
 describe("lost nodes during a rollout", () => {
-  test("an update of a global service does not wait for a lost node, and updates its task when it returns", () => {
+  test("an update of a global service does not wait for a lost node, and updates that node's task when the node returns", () => {
     const world = running({ kind: "global" });
     world.lose(asId("n2"));
     world.deploy("web", { kind: "global" }, template({ image: "web:v2" }));
@@ -224,7 +224,7 @@ describe("lost nodes during a rollout", () => {
 });
 
 describe("a new task that fails in a start-first update", () => {
-  test("with the failure action continue, a failing start-first task leaves its old task running and the rollout completes", () => {
+  test("in a start-first update with the failure action `continue`, an old task keeps running if its replacement fails, and the rollout completes", () => {
     const world = running();
     world.deploy("web", three, template({ image: "web:v2" }), {
       order: "start-first",
@@ -243,7 +243,7 @@ describe("a new task that fails in a start-first update", () => {
 });
 
 describe("slots in restart backoff", () => {
-  test("an update starts replicas that were still waiting for the restart backoff of a failed version", () => {
+  test("an update immediately starts replicas that were waiting for their restart backoff after the previous version failed", () => {
     const world = new WorldModel();
     for (const name of ["n1", "n2", "n3"]) world.node(name);
     world.broken.add("web:v1");

@@ -53,7 +53,7 @@ test("with a fixed host port, an update stops the old task first even if its ord
 });
 
 describe("updates of a task that writes to a volume", () => {
-  test("while an update waits for the node that has its volume, the reported reason follows that node's state", () => {
+  test("while an update waits for the node that has the service's volume, the wait reason changes with that node's state", () => {
     const world = new WorldModel();
     const home = world.node("n1");
     world.node("n2");
@@ -93,7 +93,7 @@ describe("updates of a task that writes to a volume", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("a task record from an older release gets its missing waitsFor field in the next plan", () => {
+  test("the scheduler adds the missing waitsFor field to a task record from an older release", () => {
     const world = new WorldModel();
     world.useOldAgent(world.node("n1"));
     world.volume("data");
@@ -110,7 +110,7 @@ describe("updates of a task that writes to a volume", () => {
     expect(world.state.task.get(next.id)).toEqual(next);
   });
 
-  test("when an update supersedes another whose task was never placed, it still waits for the original task to stop writing to the volume", () => {
+  test("when an update supersedes another whose task was never placed, the newest task still waits for the original task to stop writing to their volume", () => {
     const world = new WorldModel();
     world.useOldAgent(world.node("n1"));
     world.volume("data");

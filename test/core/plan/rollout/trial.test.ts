@@ -39,7 +39,7 @@ describe("canaries", () => {
     expectSteadyState(world);
   });
 
-  test("canaries are promoted automatically after they have been healthy for their hold time", () => {
+  test("canaries are promoted automatically after they have been healthy for the configured time", () => {
     const world = withSecondVersion({ ...CANARY, holdMs: 20_000 });
     const sinceMs = rollout(world).healthySinceMs ?? expect.fail("not healthy");
     world.run(sinceMs + 20_000 - world.nowMs - 500);
@@ -49,7 +49,7 @@ describe("canaries", () => {
     expectSteadyState(world);
   });
 
-  test("the hold time of canaries restarts when they stop being healthy", () => {
+  test("when canaries stop being healthy, the wait before their automatic promotion restarts", () => {
     const world = withSecondVersion({ ...CANARY, holdMs: 20_000 });
     world.run(15_000);
     const [canary] = tasksOfVersion(world, 2);
@@ -111,7 +111,7 @@ describe("canaries", () => {
     expectSteadyState(world);
   });
 
-  test("a newer update replaces the canaries with its own and keeps the same old tasks", () => {
+  test("an update during a canary rollout replaces the existing canaries with canaries of the newest version, and keeps the old tasks", () => {
     const world = withSecondVersion(CANARY);
     const before = ids(tasksOfVersion(world, 1));
     world.deploy("web", four, template({ image: "web:v3" }), { strategy: CANARY });
@@ -123,7 +123,7 @@ describe("canaries", () => {
     expectSteadyState(world);
   });
 
-  test("canaries are kept when only their weight changes, and the update continues as a rolling update when the strategy is removed", () => {
+  test("canaries are kept when only their weight changes, and removing the canary strategy turns the rollout into a rolling update", () => {
     const world = withSecondVersion(CANARY);
     const canaries = ids(tasksOfVersion(world, 2));
     world.deploy("web", four, template({ image: "web:v2" }), { strategy: { ...CANARY, weight: 50 } });
@@ -239,7 +239,7 @@ describe("blue-green updates", () => {
     expectSteadyState(world);
   });
 
-  test("while the old tasks are kept, a manual or automatic blue-green rollback switches back immediately and starts no task", () => {
+  test("until a blue-green update removes its old tasks, a manual or automatic rollback switches traffic back immediately and starts no task", () => {
     for (const isByHand of [true, false]) {
       const world = running();
       const before = ids(world.live("web"));
@@ -311,7 +311,7 @@ describe("blue-green updates", () => {
     expectSteadyState(world);
   });
 
-  test("when a blue-green update is superseded after its switch, its tasks keep serving and the oldest tasks are removed", () => {
+  test("when a new update follows a blue-green update that has switched traffic, the tasks receiving traffic keep serving and the oldest tasks are removed", () => {
     const world = withSecondVersion(GREEN);
     const green = ids(tasksOfVersion(world, 2));
     world.deploy("web", four, template({ image: "web:v3" }), { strategy: GREEN });

@@ -13,7 +13,7 @@ import { gatewayOf } from "../firewall/rule-inputs.ts";
 
 /** How long to wait for a client's first data. After that, the client is assumed to expect the server to send first. */
 const SILENT_CLIENT_WAIT_MS = 100;
-/** The longest time a connection is held. By then the service has a problem, which `davit ps` shows. */
+/** The longest time a connection is held. If no task is ready by then, the connection is reset. */
 const HOLD_TIMEOUT_MS = 60_000;
 /** Limit on held connections per service on one node. */
 const MAX_HELD_CONNECTIONS = 512;
@@ -53,8 +53,8 @@ export class Activator {
   }
 
   /**
-   * Updates listeners and endpoints to match the view. Returns the listening address and ports of each service.
-   * `waking` lists the ports on which a connection wakes a service; only services that can scale to zero have it.
+   * Updates listeners and endpoints to match the network view. Returns the listening address and ports of each service.
+   * `waking` lists the ports on which a connection scales a service up from zero; other services lack that field.
    */
   update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
     const address = gatewayOf(view.node.subnet);
@@ -196,7 +196,7 @@ class ServiceActivator {
 
   /**
    * Holds a connection once it sends data or stays open briefly. A port probe connects and closes without data, so it
-   * does not wake the service.
+   * does not scale the service up.
    */
   #accept(socket: Socket, port: number): void {
     socket.on("error", () => socket.destroy());

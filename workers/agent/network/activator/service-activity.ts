@@ -1,6 +1,7 @@
-// Reports to the coordinator which scale-to-zero services receive traffic on this node. These are the services with
-// `waking` ports. Services with waiting connections are reported immediately, the others every few seconds. If traffic
-// cannot be measured, all services are reported as active, because running longer costs little.
+// Reports to the coordinator which scale-to-zero services receive traffic on this node. Only such services have
+// `waking`: the ports on which a connection scales them up. Services with waiting connections are reported immediately,
+// the others every few seconds. If traffic cannot be measured, all are reported as active, so none is scaled down by
+// mistake.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";

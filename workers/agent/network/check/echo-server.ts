@@ -1,5 +1,6 @@
-// Serves the network measurements of peers on the node's mesh address. It echoes UDP packets, and replies to a TCP
-// stream with the number of bytes received. It serves only the mesh addresses of peers and limits concurrent streams.
+// Runs the echo server that other nodes use to measure the network, on this node's WireGuard mesh address. It echoes
+// UDP packets, and replies to a TCP stream with the number of bytes received. It accepts only the mesh addresses of
+// peers and limits concurrent streams.
 
 import type { Socket } from "bun";
 

@@ -159,7 +159,9 @@ export function resolvConfPath(directory: string, task: Pick<TaskAssignment, "ta
   return `${directory}/${task.taskId}`;
 }
 
-/** Returns input for `nft -f` that redirects port 53 on the bridge's address to the fallback port. */
+/**
+ * Returns input for `nft -f`. Its chain `lead_names` redirects port 53 on the bridge's address to the fallback port.
+ */
 export function renderDnsRedirect(address: string): string {
   return `table ip ${DNS_REDIRECT_TABLE}
 delete table ip ${DNS_REDIRECT_TABLE}

@@ -10,8 +10,9 @@ const DOCKER_RESOLVER_ADDRESS = "127.0.0.11";
 const TABLE = "ip davit_names";
 
 /**
- * Returns input for `nft -f` in a container's network namespace. `resolver` is the address of the node's resolver. The
- * redirect runs before Docker's own rules for 127.0.0.11, which have priority -100.
+ * Returns input for `nft -f` in a container's network namespace. `ask_node` redirects queries to `resolver`, the node's
+ * resolver, before Docker's own rules (priority -100) run. `leave` masquerades their loopback source address.
+ * `keep_loopback` drops packets for loopback addresses that arrive from outside.
  */
 export function renderResolverRules(resolver: string): string {
   return `table ${TABLE}

@@ -8,8 +8,8 @@ import { serverFailureFor, type Responder } from "./respond.ts";
 import type { DnsClient, Zone } from "./zone.ts";
 
 /**
- * The delay for a negative answer to a client on another node. That node's own resolver may have newer data, so its
- * answer must arrive first.
+ * The delay for a negative answer (NXDOMAIN) to a client on another node. That node's resolver may have newer data, and
+ * the delay lets it answer first.
  */
 const NEGATIVE_DELAY_MS = 200;
 const MAX_DELAYED_ANSWERS = 1_024;

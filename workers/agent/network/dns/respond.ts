@@ -43,7 +43,10 @@ export type Response =
   | { readonly kind: "forward" }
   | { readonly kind: "drop" };
 
-/** Size limit of the response cache, which clients of the same scope share. The cache is cleared when it is full. */
+/**
+ * Size limit of the response cache. Clients with the same `scope` get the same answers and share entries. The cache is
+ * cleared when it is full.
+ */
 const MAX_CACHED_RESPONSES = 8_192;
 /** Longer queries are unusual and are not cached. */
 const MAX_CACHED_QUERY_BYTES = 128;
@@ -93,8 +96,8 @@ export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transp
   if (client.kind === "outside" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
   const answer = zone.answer(client, question.name.toLowerCase(), question.type);
   if (answer.kind === "unknown") return { kind: "forward" };
-  // The routes do not list this client yet, but may soon. SERVFAIL makes the client retry, also with its other
-  // resolver.
+  // A "stranger" has a cluster address that the routes do not list yet. SERVFAIL makes the client retry, also with its
+  // other resolver.
   if (client.kind === "stranger") return reply(packet, RESPONSE_CODES.serverFailure);
   if (answer.kind === "absent") return reply(packet, RESPONSE_CODES.noSuchName);
   return reply(

@@ -25,7 +25,7 @@ export class AntiSpoofing {
   readonly #host: BridgePortHost;
   readonly #log: Log;
   #bridgePorts: readonly BridgePort[] = [];
-  /** A key for the list of ports, as of the last check that identified every port. */
+  /** The names and indexes of the ports as one string, from the last check that identified every port. */
   #identifiedPortsKey: string | undefined;
   #appliedRules: Ruleset | undefined;
   #error: string | undefined;

@@ -1,7 +1,7 @@
 // Reads and edits the kernel's connection tracking table with the `conntrack` program. It counts the open connections
-// to a container and deletes the entries of removed containers. If an endpoint is only out of rotation, it deletes just
-// the UDP flows and unanswered TCP attempts, so that the client's next packet is balanced again. A UDP flow would never
-// expire while the client sends.
+// to a container and deletes the entries of removed containers. For an endpoint that still exists but gets no new
+// connections, it deletes only UDP flows and unanswered TCP attempts, so that the client's next packet is load-balanced
+// again. A UDP flow would otherwise never expire while the client sends.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
@@ -130,9 +130,9 @@ export class Conntrack implements ConnectionCounter {
   }
 
   /**
-   * Returns the scale-to-zero services (those with `waking` ports) that received traffic through this node's service
-   * chains. Traffic means established connections, or entries that are new since the previous poll. Old entries do not
-   * count, because closed connections stay in the table for minutes.
+   * Returns the scale-to-zero services that received traffic through this node's load-balancing rules. Only such
+   * services have `waking`, the ports that scale them up. Traffic means established connections, or entries that are
+   * new since the previous poll. Old entries do not count, because closed connections stay in the table for minutes.
    */
   async activeServices(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const mark = `${ACTIVITY_MARK}/${ACTIVITY_MARK}`;

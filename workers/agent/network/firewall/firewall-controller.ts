@@ -1,6 +1,6 @@
-// Maintains the node's nftables rules. It plans the table from the network view, applies the difference in one
-// transaction, and recreates the table if another program removed it. Between views it tracks changes to the bridge and
-// its ports.
+// Maintains the node's nftables rules. It plans the table from the network view (the desired network state), applies
+// the difference in one transaction, and recreates the table if another program removed it. It also tracks changes to
+// the containers' bridge and its ports.
 
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
@@ -85,7 +85,7 @@ export class FirewallController implements NetworkController {
       this.#watchers ??= this.#watchHost();
       await this.#reconcile(view);
       const changes = this.#endpointChanges(view);
-      // A task that left the rotation may be stopped as soon as this view is acknowledged.
+      // A task that was removed from load balancing may be stopped as soon as this view is acknowledged.
       if (changes.hasLostEndpoint) await this.#runCleanup(() => this.#deleteUnansweredAttempts(view));
       // The rules are in effect, so the remaining cleanup runs in the background.
       if (changes.hasLostEndpoint || changes.removed.size > 0) {
@@ -142,8 +142,8 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Shortens the kernel's TIME_WAIT timeout. Without that, a connection fails only very rarely, so an error is logged
-   * once and blocks nothing.
+   * Shortens the kernel's TIME_WAIT timeout. The default timeout only very rarely breaks a connection, so a failure
+   * here is just logged, once.
    */
   async #shortenTimeWait(): Promise<void> {
     const { host, log } = this.#deps;
@@ -208,8 +208,8 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Returns the addresses that were removed since the last view, and whether any endpoint left the rotation. After an
-   * agent start there is no last view, so `hasLostEndpoint` is true.
+   * Returns the addresses that were removed since the last view, and whether any endpoint was removed from load
+   * balancing. After an agent start there is no last view, so `hasLostEndpoint` is true.
    */
   #endpointChanges(view: NetworkView): { readonly removed: ReadonlySet<string>; readonly hasLostEndpoint: boolean } {
     const previousView = this.#lastSweptView;

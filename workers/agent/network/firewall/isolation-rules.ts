@@ -113,8 +113,8 @@ export function isolationChains(
 }
 
 /**
- * Allows containers to reach only these services on the host: DNS, the activator for sleeping services, host ports
- * published through Docker, and the ingress.
+ * Allows containers to reach only these services on the host: DNS, the activator (which holds connections for services
+ * that are scaled to zero), host ports published through Docker, and the ingress.
  */
 function hostRules({ gateway, pool }: NodeAddresses, activations: NetworkView["activations"]): readonly string[] {
   const activatorPorts = [...(activations?.values() ?? [])]

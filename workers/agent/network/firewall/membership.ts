@@ -63,7 +63,11 @@ function addressSet(addresses: Iterable<string>): NamedSet {
   return { type: "ipv4_addr", elements: setElements(addresses) };
 }
 
-/** Allows traffic to members of the same networks, and to the outside unless all those networks are internal. */
+/**
+ * Allows traffic to members of the same networks, and to the outside unless all those networks are internal. The chain
+ * `passed` accepts, `refused` rejects, and `outward` accepts only traffic that leaves the cluster or uses a published
+ * port.
+ */
 function egressRules(networks: readonly string[], internalNetworks: ReadonlySet<string>): readonly string[] {
   const isInternalOnly = networks.length > 0 && networks.every((network) => internalNetworks.has(network));
   return [

@@ -31,8 +31,9 @@ export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
 }
 
 /**
- * Returns the sets that every node has. `entries` maps each peer's tunnel MAC address to its mark. `own` matches a
- * container that connects to itself.
+ * Returns the nftables sets that every node has. `underlay` holds the nodes' addresses on the hosts' own network.
+ * `entries` maps each peer's tunnel MAC address to the mark for connections that entered the cluster there. `own`
+ * matches a container that connects to itself.
  */
 function fixedSets(view: NetworkView, addresses: NodeAddresses): readonly (readonly [string, NamedSet])[] {
   const peerMarks = addresses.peers.map(

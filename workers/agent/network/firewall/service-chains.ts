@@ -1,7 +1,7 @@
 // Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
 // address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
-// chain. A service without endpoints gets no chain, so its connections are rejected. The exception is a service that is
-// scaled to zero: its connections go to the activator. Pure.
+// chain. A service without endpoints gets no chain, so its connections are rejected. If the service is scaled to zero,
+// they go to the activator instead, which holds them until a task is ready. Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
@@ -79,15 +79,18 @@ function skipNonMembers(service: ServiceRoutes): readonly string[] {
   return [[`iifname "${BRIDGE}"`, ...notInAnyNetwork, "return"].join(" ")];
 }
 
-/** Marks the connections of a scale-to-zero service (it has `waking` ports), so that its traffic can be detected. */
+/**
+ * Marks the connections of a scale-to-zero service, so that its traffic can be detected. Only such a service has
+ * `waking`, the ports that scale it up.
+ */
 function activityMarkRules(service: ServiceRoutes): readonly string[] {
   return service.waking === undefined ? [] : [`ct mark set ct mark | ${hex(ACTIVITY_MARK)}`];
 }
 
 /**
- * Redirects connections for a sleeping service to the activator. The service's policy is enforced here, because the
- * activator connects from the node's address, which every service accepts. Other ports and disallowed clients are not
- * redirected.
+ * Redirects connections to the activator while a service is scaled to zero. The service's policy is enforced here,
+ * because the activator connects from the node's address, which every service accepts. Other ports and disallowed
+ * clients are not redirected.
  */
 function activatorRules({ policy }: ServiceRoutes, activation: Activation): readonly string[] {
   const redirectRules = (ports: readonly number[] | undefined): readonly string[] =>

@@ -10,7 +10,11 @@ import type { Chain } from "./ruleset.ts";
 
 const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
 
-/** Returns the base chains in the order in which a packet passes them. */
+/**
+ * Returns the base chains in the order in which a packet passes them. `part_entries` and `mark_entries` record a
+ * connection's entry node, as a conntrack zone and a mark. `enter` does destination NAT for incoming connections, and
+ * `enter_here` for the host's own. `leave` does source NAT.
+ */
 export function translationChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   const { pool } = addresses;
   const matchHostAddress = `ip daddr != ${pool} fib daddr type local`;
@@ -72,10 +76,10 @@ function entryZonesChain(matchFromTunnel: string, zones: readonly string[]): Cha
 }
 
 /**
- * Returns the source NAT rules. They rewrite the source in these cases: a container is balanced to itself; the source
- * is a loopback address; a node connects to another node's published port and would get its own address back through
- * the tunnel; a host program uses an address that the mesh does not route; a container sends traffic out of the
- * cluster.
+ * Returns the source NAT rules. They rewrite the source in these cases: a container is load-balanced to itself (the set
+ * `own`); the source is a loopback address; a node connects to another node's published port and would get its own
+ * address back through the tunnel; a host program uses an address that the mesh does not route; a container sends
+ * traffic out of the cluster.
  */
 function sourceNatRules({ pool, subnet, self, isEncrypted }: NodeAddresses): readonly string[] {
   const snatToMeshAddress = `snat to ${self.meshAddress}`;

@@ -11,7 +11,7 @@ export type Backend = {
   readonly signature: string;
   /** The number of server slots. */
   readonly slots: number;
-  /** Key of the route that it serves. Absent for a spare backend. */
+  /** The host and path of the route that uses this backend. Absent for a spare backend. */
   readonly route?: string;
 };
 
@@ -29,7 +29,7 @@ export type BackendPool = {
   /** The number of the next backend to create. */
   readonly next: number;
   readonly backends: readonly Backend[];
-  /** The global settings that the proxy runs with. */
+  /** The global settings that the proxy runs with. `frame` is their stored name. */
   readonly frame: GlobalSettings;
 };
 

@@ -1,6 +1,6 @@
-// Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there is something to
-// serve, and applies changes at run time. Changes that need a reload are applied at most once a minute. A problem with
-// one route, one certificate or the host's ports is reported and blocks nothing else.
+// Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there are HTTP routes
+// or ACME challenges, and applies changes at run time. Changes that need a reload are applied at most once a minute. A
+// problem with one route, one certificate or the host's ports is reported and blocks nothing else.
 
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -88,7 +88,7 @@ export class IngressController implements NetworkController {
   readonly #counters: TrafficCounters;
   #sampleTimer: Timer | undefined;
   #pendingSample: Promise<void> = Promise.resolve();
-  /** The view that the current backend pool serves. */
+  /** The network view from which the current backend pool was planned. */
   #servedView: NetworkView | undefined;
   /** The samples from the previous call of `activeServices`. */
   #previousSamples: ReadonlyMap<string, BackendSample> = new Map();

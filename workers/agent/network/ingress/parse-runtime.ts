@@ -120,8 +120,8 @@ export function parseFingerprint(text: string): string | undefined {
 }
 
 /**
- * A worker's counters for one backend since the worker started. `open` is the number of open requests, and `tookMs`
- * their average total time.
+ * A worker's counters for one backend since the worker started. `open` is the number of open requests. `firstByteMs`
+ * and `tookMs` are the average time to the first byte and the average total time of recent requests.
  */
 export type BackendSample = Pick<TrafficStats, "open" | "firstByteMs" | "tookMs"> & {
   readonly counts: TrafficCounts;

@@ -82,7 +82,10 @@ function withReducedWeights(servers: readonly ProxyServer[]): ProxyServer[] {
   return servers.map((server) => ({ ...server, weight: server.weight / unit }));
 }
 
-/** Returns the activator as the only server of a sleeping service, so that requests wait there. */
+/**
+ * Returns the activator as the only server of a service that is scaled to zero. The activator holds requests until a
+ * task is ready.
+ */
 function activatorServers(activation: Activation | undefined, port: number): readonly ProxyServer[] {
   const activatorPort = activation?.ports.get(port);
   return activation === undefined || activatorPort === undefined

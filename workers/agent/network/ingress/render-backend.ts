@@ -11,8 +11,8 @@ import { quoteFormat, quoteWord } from "./quote.ts";
 import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
 
 /**
- * Tests whether a request's route has one of the flags in maps.ts. A substring match is safe, because no backend or
- * service name contains a flag.
+ * The HAProxy condition that tests a flag of the request's route, such as +m for maintenance (see maps.ts). A substring
+ * match is safe, because no backend or service name contains a flag.
  */
 export const ROUTE_HAS_FLAG = "var(txn.route) -m sub";
 
@@ -31,8 +31,8 @@ const DEFAULT_MAINTENANCE_PAGE =
 
 /**
  * HAProxy's health check options. A server is marked down after ten failed checks in a row, because single checks can
- * fail under overload. A failed request only makes the next check run sooner. Under overload it says nothing about the
- * server, and removing servers would make every request fail. The agents remove dead tasks sooner than these checks do.
+ * fail under overload. A failed request only makes the next check run sooner: under overload, marking servers down for
+ * failed requests would remove them all. The agents remove dead tasks sooner than these checks do.
  */
 const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
@@ -162,8 +162,8 @@ function renderHeaderRules(directive: string, values: Readonly<Record<string, st
 }
 
 /**
- * Renders the sticky session cookie. Its value is derived from the server's address and a key that is the same on all
- * nodes, so every node sends a client to the same task.
+ * Renders the sticky session cookie. Its value is derived from the server's address and HAProxy's `dynamic-cookie-key`,
+ * which is the same on all nodes. Every node therefore sends a client to the same task.
  */
 function renderStickyCookie(
   { options, isTls, route }: BackendInput,

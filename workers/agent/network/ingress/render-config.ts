@@ -165,7 +165,7 @@ export type RenderInput = {
   readonly hash: (text: string) => string;
 };
 
-/** Renders the whole configuration file. */
+/** Renders the whole configuration file. The pool's `frame` field holds the global settings. */
 export function renderConfig({ paths, pool, routes, hash }: RenderInput): string {
   const byKey = new Map(routes.map((route) => [route.key, route]));
   const parts = pool.backends.map(({ name, slots, route: key }) => {

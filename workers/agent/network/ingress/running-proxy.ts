@@ -49,7 +49,7 @@ export type SyncTarget = {
 export type SyncResult = {
   /** Keys of the routes that need a reload. */
   readonly pendingRoutes: readonly string[];
-  /** Whether the running proxy has other global settings than the target. */
+  /** Whether the running proxy's global settings differ from the target's. */
   readonly isOutdated: boolean;
   /** Messages for the commands that HAProxy rejected. Everything else was applied. */
   readonly errors: readonly string[];

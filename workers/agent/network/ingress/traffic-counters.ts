@@ -16,7 +16,10 @@ import type { IngressFiles } from "./ingress-files.ts";
 import type { BackendSample } from "./parse-runtime.ts";
 
 export const TRAFFIC_STATS_FILE = "ingress-figures.json";
-/** Time between saves. Nothing is lost while the workers run, because their counters keep growing. */
+/**
+ * Time between saves. Unsaved counts are not lost while the workers run, because they can be read from the workers
+ * again.
+ */
 const SAVE_INTERVAL_MS = 60_000;
 
 type CounterState = {

@@ -40,8 +40,8 @@ type MeshView = Pick<NetworkView, "mesh" | "node">;
 
 const UNIT_TIMEOUT_MS = 30_000;
 /**
- * How often to poll for the interface. wireguard-go creates it some milliseconds after systemd reports the unit as
- * running.
+ * The maximum number of polls for the interface. wireguard-go creates it some milliseconds after systemd reports the
+ * unit as running.
  */
 const LINK_POLL_ATTEMPTS = 100;
 const LINK_POLL_MS = 50;

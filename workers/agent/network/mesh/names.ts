@@ -1,5 +1,5 @@
-// Defines the interface names, routing tables and marks that the mesh uses in the kernel. They are chosen to avoid
-// conflicts with other software.
+// Defines the interface names, routing tables and packet marks of the mesh, the network that connects the nodes. They
+// are chosen to avoid conflicts with other software.
 
 /** The WireGuard interface, shared by all peers. */
 export const MESH_LINK = "davit-wg";

@@ -1,5 +1,5 @@
-// Renders the mesh's own small nftables table, separate from the firewall's. It accepts tunnel packets only from peers,
-// and clamps the TCP segment size to the mesh's MTU. Pure.
+// Renders the nftables table of the mesh (the network between nodes), which is separate from the firewall's table. It
+// accepts tunnel packets only from peers, and clamps the TCP segment size to the mesh's MTU. Pure.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { MESH_LINK, MESH_TABLE, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";

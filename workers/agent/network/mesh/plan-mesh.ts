@@ -64,7 +64,7 @@ export type MeshPlan = {
  */
 const WIREGUARD_OVERHEAD_BYTES = 80;
 const VXLAN_OVERHEAD_BYTES = 50;
-/** The minimum MTU that IPv6-capable software expects. A smaller one would not work, so it is never used. */
+/** The minimum MTU that IPv6-capable software expects. The bridge's MTU is never set lower. */
 const MIN_MTU = 1_280;
 const MAIN_ROUTING_TABLE = 254;
 /**
