@@ -119,7 +119,7 @@ function DraftFields({
         <textarea {...textFieldProps("variables")} rows={2} placeholder="NAME=value on each line, as in .env" />
       </label>
       <label>
-        More files that the Compose file uses, such as configs
+        More files that the stack uses, such as configs
         <input type="file" multiple onChange={onFilesSelected(addFile)} />
       </label>
       {draft.files.map((file) => (
