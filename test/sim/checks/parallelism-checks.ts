@@ -2,11 +2,11 @@
 // change starts with its new task, or with the stop of the old task if the new one was prepared. If no old task ever
 // worked, all slots may change at once.
 
+import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import type { MutableState } from "../../../src/core/model/world.ts";
 import { areAllOldTasksBroken, isOnlyPrepared } from "../../fakes/preparation.ts";
-import { isEngineDown } from "./node-gone.ts";
 import { hasFailed, isFinished, nameOf, type Slot } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
@@ -16,6 +16,7 @@ export type PlanQueries = {
   readonly slotsOf: (state: MutableState, service: Service) => readonly Slot[];
   readonly isHealthy: (state: MutableState, task: Task) => boolean;
   readonly isGone: (state: MutableState, task: Task) => boolean;
+  readonly isSkipped: (state: MutableState, id: NodeId) => boolean;
 };
 
 export class ParallelismChecks {
@@ -59,8 +60,9 @@ export class ParallelismChecks {
   }
 
   #mayReplaceAll(state: MutableState, service: Service): boolean {
-    // a rollout of a global service leaves out nodes whose engine is down, so their tasks are not at risk
-    const isCounted = ({ onlyNode }: Task): boolean => !isEngineDown(state, onlyNode);
+    // a rollout of a global service skips nodes that are gone or whose engine is down, so their tasks are not at risk
+    const isCounted = ({ onlyNode }: Task): boolean =>
+      onlyNode === undefined || !this.#queries.isSkipped(state, onlyNode);
     if (areAllOldTasksBroken(state, service, (one) => this.#queries.isHealthy(state, one), isCounted))
       this.#brokenServices.add(service.id);
     return this.#brokenServices.has(service.id);

@@ -45,6 +45,7 @@ export class PlanChecks extends BaseObserver {
       slotsOf: (state, service) => this.#slotsOf(state, service),
       isHealthy: (state, task) => this.#isHealthy(state, task),
       isGone: (state, task) => isTaskGone(this.#coordinating, state, task),
+      isSkipped: (state, id) => this.#isSkipped(state, id),
     });
   }
 

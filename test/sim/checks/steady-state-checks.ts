@@ -282,7 +282,19 @@ function hasBadSuccessor(state: State, container: SimContainer): boolean {
 
 /** Reports steps that a full plan contains but the coordinator's incremental planner missed. */
 export function missedPlanSteps(cluster: Cluster): readonly UnmetCondition[] {
-  return cluster.running?.coordinator.isIdle === true ? checkPlanIsEmpty(cluster) : [];
+  return cluster.running?.coordinator.isIdle === true && !isPausedInClockStep(cluster) ? checkPlanIsEmpty(cluster) : [];
+}
+
+/**
+ * Whether the wall clock was stepped and the coordinator cannot notice it, because its process is paused. `isIdle` then
+ * compares times from before and after the step, and can be true although the planner's timer is due.
+ */
+function isPausedInClockStep({ running, simulation }: Cluster): boolean {
+  if (running === undefined || running.lifetime.pausedUntilMs <= simulation.nowMs) return false;
+  const { queue, clock } = running;
+  return (
+    clockChanges(queue.state, { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() }).length > 0
+  );
 }
 
 function checkPlanIsEmpty({ running }: Cluster): readonly UnmetCondition[] {
