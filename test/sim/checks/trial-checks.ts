@@ -27,7 +27,8 @@ export class TrialChecks {
   readonly #findings: ViolationRecorder;
   /**
    * The healthy periods of each task as reported to the coordinator, oldest first. Under the ID of a node are the
-   * outages of its engine: a global service does not wait for that node, so they count like healthy periods.
+   * periods in which it was lost or its engine was down: a global service does not wait for that node, so they count
+   * like healthy periods.
    */
   #healthy = new Map<string, readonly HealthyPeriod[]>();
   readonly #tasks = new Map<string, Task>();
@@ -57,8 +58,8 @@ export class TrialChecks {
     this.#recordPeriod(status.id, status.state === "running" && status.healthy === true, nowMs);
   }
 
-  nodeStatus({ id, conditions }: NodeStatus, nowMs: number): void {
-    this.#recordPeriod(id, conditions?.engine !== undefined, nowMs);
+  nodeStatus({ id, conditions, unseenSinceMs }: NodeStatus, nowMs: number): void {
+    this.#recordPeriod(id, conditions?.engine !== undefined || unseenSinceMs !== undefined, nowMs);
   }
 
   #recordPeriod(id: string, isHealthy: boolean, nowMs: number): void {
