@@ -61,11 +61,18 @@ export class ParallelismChecks {
 
   #mayReplaceAll(state: MutableState, service: Service): boolean {
     // a rollout of a global service skips nodes that are gone or whose engine is down, so their tasks are not at risk
-    const isCounted = ({ onlyNode }: Task): boolean =>
-      onlyNode === undefined || !this.#queries.isSkipped(state, onlyNode);
+    const isCounted = (task: Task): boolean =>
+      (task.onlyNode === undefined || !this.#queries.isSkipped(state, task.onlyNode)) &&
+      !this.#isUnhealthyInFailedSlot(state, service, task);
     if (areAllOldTasksBroken(state, service, (one) => this.#queries.isHealthy(state, one), isCounted))
       this.#brokenServices.add(service.id);
     return this.#brokenServices.has(service.id);
+  }
+
+  /** Whether an old task is unhealthy and its replacement has failed in this rollout, which has moved on from the slot. */
+  #isUnhealthyInFailedSlot(state: MutableState, service: Service, task: Task): boolean {
+    const failedIds = state.rollout.get(service.id)?.failedTaskIds ?? [];
+    return !this.#queries.isHealthy(state, task) && failedIds.some((id) => state.task.get(id)?.replaces === task.id);
   }
 
   #checkParallelism(state: MutableState, service: Service, task: Task): void {

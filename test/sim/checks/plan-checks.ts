@@ -13,7 +13,7 @@ import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinato
 import { BaseObserver } from "../world/simulation.ts";
 import { isEngineDown, isNodeGone, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
-import { isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
+import { hasHandedOver, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
@@ -213,7 +213,7 @@ export class PlanChecks extends BaseObserver {
       () => `${cpus} CPUs are reserved on ${node.name}`,
     );
     const ports = tasks
-      .filter((task) => predecessorOnSameNode(state, task) === undefined)
+      .filter((task) => predecessorOnSameNode(state, task) === undefined && !hasHandedOver(state, task))
       .flatMap((task) => task.hostPorts.map((port) => `${port.published}/${port.protocol}`));
     this.#findings.check(
       "S12",

@@ -37,3 +37,15 @@ export function hasFailed(state: State, task: Task): boolean {
   const isOne = status.state === "failed" || status.state === "rejected" || status.healthy === false;
   return status.attempt - (isOne ? 0 : 1) > (status.interrupted ?? 0);
 }
+
+/**
+ * Whether a stopped task's process has exited and its replacement already runs on the same node, with its resources.
+ * While the engine is down, the old task's stored state stays `running`.
+ */
+export function hasHandedOver(state: State, task: Task): boolean {
+  if (task.desired === "running" || state.taskStatus.get(task.id)?.outage !== "exited") return false;
+  return [...state.task.values()].some(
+    ({ id, replaces, nodeId }) =>
+      replaces === task.id && nodeId === task.nodeId && state.taskStatus.get(id)?.state === "running",
+  );
+}
