@@ -21,6 +21,7 @@ import { AgentCore } from "./agent-core.ts";
 import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./config.ts";
 import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
+import { DockerVolumes } from "./engine/docker-volumes.ts";
 import { FunctionEngine } from "./engine/function-engine.ts";
 import { createImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
@@ -108,7 +109,8 @@ async function serve(paths: AgentPaths): Promise<number> {
   const { core, reporter, collector, engine, ingress, images } = await createComponents(paths, config);
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
-  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress, images });
+  const volumes = new DockerVolumes(paths.engineSocket);
+  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress, images, volumes });
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);

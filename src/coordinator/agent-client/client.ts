@@ -36,7 +36,8 @@ export type AgentClientInput = {
 
 /**
  * All methods reject with `not_found` if the agent responds with 404, as an older agent does for unknown endpoints.
- * Other failures reject with `unavailable`.
+ * They reject with `conflict` and the agent's hint if it refuses because of the state of its host. Other failures reject
+ * with `unavailable`.
  */
 export type AgentClient = {
   /** `timeoutMs` limits the whole exchange. Without it, the request ends only with the response or the connection. */
@@ -195,8 +196,12 @@ async function withTimeout<Result>(
 async function statusError(node: Node, response: IncomingMessage): Promise<DavitError> {
   let message = await readText(node, response);
   try {
-    const problem = JSON.parse(message) as { message?: string; detail?: string };
+    const problem = JSON.parse(message) as { message?: string; detail?: string; hint?: string };
     message = problem.detail ?? problem.message ?? message;
+    if (response.statusCode === 409)
+      return new DavitError("conflict", `${node.name}: ${message.slice(0, 500)}`, {
+        ...(problem.hint !== undefined && { hint: problem.hint }),
+      });
   } catch {
     // The body is not JSON, so use it as plain text.
   }

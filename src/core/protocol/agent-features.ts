@@ -21,6 +21,9 @@ const FIRST_PROTOCOL_WITH_SECRETS = 2;
 
 export const FIRST_PROTOCOL_WITH_FUNCTIONS = 4;
 
+/** The first protocol version whose agents copy, back up and restore volumes, and record the history of their data. */
+export const FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS = 5;
+
 /**
  * The first protocol version that supports tasks that are prepared but not started yet. An older agent would start them
  * next to the tasks that they replace.

@@ -14,7 +14,7 @@ import type { NodeMetrics } from "../model/world.ts";
  * The protocol version of this build. It increases with each feature that older agents would misread (see
  * agent-features.ts). An agent reports its own version in `NodeStatus.protocol`.
  */
-export const PROTOCOL_VERSION = 4;
+export const PROTOCOL_VERSION = 5;
 /**
  * The version of the handshake. Both sides refuse any other. It changes only if sessions with older versions become
  * impossible.

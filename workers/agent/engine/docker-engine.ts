@@ -343,7 +343,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
  * Resolves with the result, or with undefined if the error's kind (`fault`) is one of `ignoredKinds` (default: not
  * found).
  */
-async function ignoreNotFound<Result>(
+export async function ignoreNotFound<Result>(
   call: Promise<Result>,
   ignoredKinds: readonly string[] = ["not_found", "image_not_found"],
 ): Promise<Result | undefined> {

@@ -3,6 +3,7 @@
 
 import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { NodeImages } from "../images/node-images.ts";
 
@@ -10,5 +11,6 @@ export type BulkContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
   readonly engine: ContainerEngine;
+  readonly volumes: EngineVolumes;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
 };

@@ -20,6 +20,7 @@ const HTTP_STATUS_BY_CODE: Readonly<Record<string, number>> = {
   forbidden: 403,
   not_found: 404,
   invalid_input: 400,
+  conflict: 409,
   too_many: 429,
   not_yet: 503,
   unavailable: 503,
@@ -149,10 +150,12 @@ function toProblemDetails(error: unknown): {
   readonly status: number;
   readonly code: string;
   readonly detail: string;
+  readonly hint: string | undefined;
 } {
   const code = error instanceof DavitError ? error.code : error instanceof EngineError ? "engine_failed" : "internal";
   const status = HTTP_STATUS_BY_CODE[code] ?? 500;
-  return { type: "about:blank", title: code.replaceAll("_", " "), status, code, detail: reasonOf(error) };
+  const hint = error instanceof DavitError ? error.hint : undefined;
+  return { type: "about:blank", title: code.replaceAll("_", " "), status, code, detail: reasonOf(error), hint };
 }
 
 function sendJson(response: ServerResponse, status: number, value: object): void {

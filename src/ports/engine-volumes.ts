@@ -1,0 +1,33 @@
+// Defines the agent's interface to the volumes of a node's container engine. All methods reject with EngineError and
+// never retry.
+
+import type { ContainerState } from "./container-engine.ts";
+
+export type EngineVolume = {
+  readonly name: string;
+  /** The host path of the volume's data. */
+  readonly path: string;
+  readonly driver: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly options: Readonly<Record<string, string>>;
+};
+
+/** A container that mounts a volume. It may not be managed by davit. */
+export type VolumeUser = {
+  readonly id: string;
+  readonly name: string;
+  readonly state: ContainerState;
+  readonly labels: Readonly<Record<string, string>>;
+};
+
+export interface EngineVolumes {
+  list(): Promise<readonly EngineVolume[]>;
+  /** Returns undefined if the volume does not exist. */
+  inspect(name: string): Promise<EngineVolume | undefined>;
+  /** Creates a volume on the local disk. An existing volume of that name is returned unchanged. */
+  create(name: string, labels: Readonly<Record<string, string>>): Promise<EngineVolume>;
+  /** Deletes a volume and its data. Succeeds if it does not exist. Rejects with `conflict` if a container mounts it. */
+  remove(name: string): Promise<void>;
+  /** Lists the containers that mount a volume, running or not. */
+  users(name: string): Promise<readonly VolumeUser[]>;
+}

@@ -1,0 +1,60 @@
+// Implements the EngineVolumes interface with Docker's HTTP API.
+
+import type { EngineVolume, EngineVolumes, VolumeUser } from "../../../src/ports/engine-volumes.ts";
+import { ignoreNotFound } from "./docker-engine.ts";
+import { EngineHttp } from "./http-client.ts";
+import { type ListJson, readListedContainer } from "./wire.ts";
+
+/** Timeout for deleting a volume. Docker responds only after it has deleted every file. */
+const REMOVE_TIMEOUT_MS = 30 * 60_000;
+
+type VolumeJson = {
+  readonly Name: string;
+  readonly Mountpoint: string;
+  readonly Driver: string;
+  readonly Labels?: Readonly<Record<string, string>> | null;
+  readonly Options?: Readonly<Record<string, string>> | null;
+};
+
+export class DockerVolumes implements EngineVolumes {
+  readonly #http: EngineHttp;
+
+  constructor(socketPath: string) {
+    this.#http = new EngineHttp(socketPath);
+  }
+
+  async list(): Promise<readonly EngineVolume[]> {
+    const json = await this.#http.json("/volumes", { description: "list volumes" });
+    return ((json as { readonly Volumes?: readonly VolumeJson[] | null }).Volumes ?? []).map(readVolume);
+  }
+
+  async inspect(name: string): Promise<EngineVolume | undefined> {
+    const json = await ignoreNotFound(this.#http.json(volumePath(name), { description: `inspect volume ${name}` }));
+    return json === undefined ? undefined : readVolume(json as VolumeJson);
+  }
+
+  async create(name: string, labels: Readonly<Record<string, string>>): Promise<EngineVolume> {
+    const body = { Name: name, Labels: labels };
+    const call = { method: "POST", body, description: `create volume ${name}` } as const;
+    return readVolume((await this.#http.json("/volumes/create", call)) as VolumeJson);
+  }
+
+  async remove(name: string): Promise<void> {
+    const call = { method: "DELETE", timeoutMs: REMOVE_TIMEOUT_MS, description: `remove volume ${name}` } as const;
+    await ignoreNotFound(this.#http.json(volumePath(name), call));
+  }
+
+  async users(name: string): Promise<readonly VolumeUser[]> {
+    const query = { all: "1", filters: JSON.stringify({ volume: [name] }) };
+    const call = { query, description: `list the containers of volume ${name}` };
+    return ((await this.#http.json("/containers/json", call)) as readonly ListJson[]).map(readListedContainer);
+  }
+}
+
+function volumePath(name: string): string {
+  return `/volumes/${encodeURIComponent(name)}`;
+}
+
+function readVolume({ Name, Mountpoint, Driver, Labels, Options }: VolumeJson): EngineVolume {
+  return { name: Name, path: Mountpoint, driver: Driver, labels: Labels ?? {}, options: Options ?? {} };
+}
