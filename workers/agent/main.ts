@@ -30,6 +30,7 @@ import { HostReporter } from "./host/host-reporter.ts";
 import { createPortOwnerLookup } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeFactsReader } from "./host/node-facts.ts";
+import { applyPriorities } from "./host/priorities.ts";
 import { readBootId } from "./host/proc.ts";
 import { isHostStopping } from "./host/host-stopping.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
@@ -69,6 +70,7 @@ const WATCHDOG_INTERVAL_MS = 10_000;
 const MESH_RECHECK_INTERVAL_MS = 25_000;
 /** While tasks move away during a host shutdown, each notification extends systemd's stop timeout by this much. */
 const STOP_TIMEOUT_EXTENSION_MS = 3 * WATCHDOG_INTERVAL_MS;
+const UNIT_DIRECTORY = "/etc/systemd/system";
 
 /** Runs `davit agent …`; resolves with the exit code. */
 export async function runAgent(argv: readonly string[]): Promise<number> {
@@ -115,6 +117,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
   reporter.start();
+  applyPriorities(runOnHost, UNIT_DIRECTORY).catch((error: unknown) =>
+    core.log.warn("cannot give davit priority over containers", { reason: reasonOf(error) }),
+  );
   collector.start();
   await core.run(stopRequest);
   systemd.stopping();
@@ -240,7 +245,7 @@ function createNetworkControllers(
       log: createLog("mesh"),
       keyPath: meshKeyPath(paths),
       directory: `${paths.stateDir}/mesh`,
-      unitDirectory: "/etc/systemd/system",
+      unitDirectory: UNIT_DIRECTORY,
       recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
     }),
     new FirewallController({

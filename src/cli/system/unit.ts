@@ -19,7 +19,7 @@ const OPTIONS_VARIABLE = "DAVIT_OPTIONS";
 /**
  * Renders the unit for the davit binary at the path `binary`. The unit also works with older davit versions. The
  * coordinator starts before an agent on the same machine, and therefore stops after the agent. So tasks can move to
- * other nodes when the machine shuts down.
+ * other nodes when the machine shuts down. Restarts have no limit, so it comes back once a full disk has room again.
  */
 export function renderUnit(binary: string): string {
   return `[Unit]
@@ -27,6 +27,7 @@ Description=davit coordinator
 After=network-online.target
 Before=davit-agent.service
 Wants=network-online.target
+StartLimitIntervalSec=0
 
 [Service]
 Environment=DAVIT_DATA_DIR=${DATA_DIR}
@@ -35,6 +36,7 @@ ExecStart=${binary} up $${OPTIONS_VARIABLE}
 Restart=always
 RestartSec=1
 TimeoutStopSec=20
+OOMScoreAdjust=-800
 LimitNOFILE=65536
 
 [Install]

@@ -8,6 +8,7 @@ import {
   CONFIG_DIR,
   ISSUERS_FILE,
   NODE_FILE,
+  PRIORITY_FILE,
   RUNTIME_DIR,
   SESSIONS_FILE,
   STATE_DIR,
@@ -79,6 +80,7 @@ ${SCRIPT_PREAMBLE}
 ${TEARDOWN_SCRIPT}
 rm -rf ${UNIT_FILE} ${SESSIONS_FILE} ${STATE_DIR} ${RUNTIME_DIR} ${CONFIG_DIR} /run/davit-bootstrap
 rmdir ${SESSIONS_FILE.slice(0, SESSIONS_FILE.lastIndexOf("/"))} 2>/dev/null
+for file in /etc/systemd/system/*.d/${PRIORITY_FILE}; do rm -f "$file"; rmdir "\${file%/*}" 2>/dev/null; done
 echo "removed ${UNIT}, ${CONFIG_DIR}, ${STATE_DIR} and ${RUNTIME_DIR}"
 rm -rf ${USER_HOME}
 userdel -f ${USER} 2>/dev/null

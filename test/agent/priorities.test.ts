@@ -1,0 +1,25 @@
+// Tests the systemd drop-ins that give davit priority over containers.
+
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { expect, onTestFinished, test } from "vitest";
+import { applyPriorities } from "../../workers/agent/host/priorities.ts";
+import type { HostCommand } from "../../workers/agent/network/run-command.ts";
+
+test("the agent, the coordinator and their SSH connection get priority, and systemd reloads only after a change", async () => {
+  const directory = mkdtempSync(`${tmpdir()}/davit-units-`);
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  let reloads = 0;
+  const run: HostCommand = (argv) => {
+    if (argv.includes("daemon-reload")) reloads += 1;
+    return Promise.resolve({ exitCode: 0, stdout: argv[0] === "id" ? "997\n" : "", stderr: "" });
+  };
+  await applyPriorities(run, directory);
+  await applyPriorities(run, directory);
+  expect(reloads).toBe(1);
+  const dropIn = (unit: string): string => readFileSync(`${directory}/${unit}.d/10-davit-priority.conf`, "utf8");
+  for (const unit of ["davit-agent.service", "davit.service", "ssh.service", "sshd.service", "user-997.slice"])
+    expect(dropIn(unit)).toMatch(/CPUWeight=500\nIOWeight=500\nMemoryLow=\d+M/);
+  for (const parent of ["system.slice", "user.slice"]) expect(dropIn(parent)).toContain("MemoryLow=");
+  expect(dropIn("davit.service")).toContain("StartLimitIntervalSec=0");
+});

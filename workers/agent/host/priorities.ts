@@ -1,0 +1,49 @@
+// Gives the agent, the coordinator and their SSH connection priority over containers for CPU, disk and memory, so that
+// a busy host still sends heartbeats. The agent writes systemd drop-ins at each start, because one of them needs the
+// user ID that this host chose. systemd converts the weights for cgroup v1, which has no memory protection.
+
+import { chmod, mkdir, readFile, rename, writeFile } from "node:fs/promises";
+import { PRIORITY_FILE, UNIT, USER } from "../../../src/ssh/paths.ts";
+import { type HostCommand, mustRun } from "../network/run-command.ts";
+
+/**
+ * A container has the weight 100. A higher weight would slow containers down too much during volume backups and moves,
+ * which run in the agent's unit.
+ */
+const WEIGHTS = "CPUWeight=500\nIOWeight=500";
+
+/** Returns the drop-in's settings for each unit. `userId` belongs to the user as whom the coordinator logs in. */
+function prioritySettings(userId: string): Readonly<Record<string, string>> {
+  const sshServer = `[Service]\n${WEIGHTS}\nMemoryLow=16M`;
+  return {
+    [UNIT]: `[Service]\n${WEIGHTS}\nMemoryLow=128M`,
+    // An upgrade keeps the coordinator's unit file, so units of earlier versions get the first two settings here.
+    "davit.service": `[Unit]\nStartLimitIntervalSec=0\n[Service]\nOOMScoreAdjust=-800\n${WEIGHTS}\nMemoryLow=192M`,
+    "ssh.service": sshServer,
+    "sshd.service": sshServer,
+    [`user-${userId}.slice`]: `[Slice]\n${WEIGHTS}\nMemoryLow=32M`,
+    // The kernel protects a unit's memory only up to the protection of its parent.
+    "system.slice": "[Slice]\nMemoryLow=336M",
+    "user.slice": "[Slice]\nMemoryLow=32M",
+  };
+}
+
+/** Writes the drop-ins that differ, and applies them to the running units. */
+export async function applyPriorities(run: HostCommand, unitDirectory: string): Promise<void> {
+  const action = "set davit's priority";
+  const userId = (await mustRun(run, action, ["id", "-u", USER])).trim();
+  let hasChanged = false;
+  for (const [unit, settings] of Object.entries(prioritySettings(userId))) {
+    const path = `${unitDirectory}/${unit}.d/${PRIORITY_FILE}`;
+    const text = `# Written by davit. To override a setting, run: systemctl edit ${unit}\n${settings}\n`;
+    if ((await readFile(path, "utf8").catch(() => "")) === text) continue;
+    await mkdir(`${unitDirectory}/${unit}.d`, { recursive: true });
+    await writeFile(`${path}.new`, text, { flush: true });
+    // The agent's umask would hide the file from `systemctl cat` for other users.
+    await chmod(`${unitDirectory}/${unit}.d`, 0o755);
+    await chmod(`${path}.new`, 0o644);
+    await rename(`${path}.new`, path);
+    hasChanged = true;
+  }
+  if (hasChanged) await mustRun(run, action, ["systemctl", "daemon-reload"], { timeoutMs: 60_000 });
+}
