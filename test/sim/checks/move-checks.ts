@@ -10,6 +10,7 @@ import type { Commit } from "../../../src/ports/store.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
 import { isNodeGone, isTaskGone } from "./node-gone.ts";
+import { hasHandedOver } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 export class MoveChecks extends BaseObserver {
@@ -136,6 +137,7 @@ export class MoveChecks extends BaseObserver {
     for (const task of state.task.values()) {
       // This also skips a completed task that stays in its slot.
       if (task.nodeId !== id || hasTerminated(state.taskStatus.get(task.id)) || task.onlyPrepare === true) continue;
+      if (hasHandedOver(state, task)) continue;
       const { generic = {} } = specOf(state, task.serviceId, task.specVersion)?.template.resources.reservations ?? {};
       for (const [kind, amount] of Object.entries(generic)) taken.set(kind, (taken.get(kind) ?? 0) + amount);
     }

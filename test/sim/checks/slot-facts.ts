@@ -39,11 +39,13 @@ export function hasFailed(state: State, task: Task): boolean {
 }
 
 /**
- * Whether a stopped task's process has exited and its replacement already runs on the same node, with its resources.
- * While the engine is down, the old task's stored state stays `running`.
+ * Whether a stopped task has no process and its replacement already runs on the same node, with its resources. While
+ * the engine is down, the old task's status is not final: it stays `running`, or at an attempt that never ran.
  */
 export function hasHandedOver(state: State, task: Task): boolean {
-  if (task.desired === "running" || state.taskStatus.get(task.id)?.outage !== "exited") return false;
+  const status = state.taskStatus.get(task.id);
+  const mayHaveProcess = (status?.state === "running" || status?.state === "starting") && status.outage !== "exited";
+  if (task.desired === "running" || status === undefined || mayHaveProcess) return false;
   return [...state.task.values()].some(
     ({ id, replaces, nodeId }) =>
       replaces === task.id && nodeId === task.nodeId && state.taskStatus.get(id)?.state === "running",
