@@ -17,6 +17,7 @@ import { createAgentCalls } from "./agent-client/agent-calls.ts";
 import { createAgentShell } from "./agent-client/agent-shell.ts";
 import { type AgentClient, createAgentClient } from "./agent-client/client.ts";
 import { createHostStream } from "./agent-client/host-stream.ts";
+import { createVolumeOperations } from "./agent-client/volume-operations.ts";
 import { type BackendInput, commandContextFactory } from "./backend.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
@@ -30,7 +31,8 @@ import { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import { createHostCleanupController } from "./nodes/clean-host.ts";
 import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
 import { NodeJoiner } from "./nodes/join.ts";
-import { createNodePipe } from "./volumes/node-pipes.ts";
+import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
+import { createPeerPipe } from "./volumes/peer-pipes.ts";
 import { createResticClient, type ResticClient } from "./volumes/restic-client.ts";
 import { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import { VolumeReplicaController } from "./volumes/volume-replica-controller.ts";
@@ -114,8 +116,15 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
 
 function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: AgentClient): VolumeClientInput {
   const stream = createHostStream(agents);
-  const pipe = createNodePipe({ stream, clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") });
-  return { clusterId: clusterOf(queue.state).id, shell: (node) => createAgentShell(agents, node), stream, pipe };
+  const pipeInput = { clock, log: log.with({ part: "volumes" }), newKey: () => createKeyPair("") };
+  return {
+    clusterId: clusterOf(queue.state).id,
+    shell: (node) => createAgentShell(agents, node),
+    stream,
+    pipe: createNodePipe({ ...pipeInput, stream }),
+    operations: createVolumeOperations(agents),
+    peerPipe: createPeerPipe(pipeInput),
+  };
 }
 
 /** Creates the controller that deletes the data of removed volumes through the nodes' container engines. */

@@ -112,7 +112,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   const groupId = groupIdOf("davit");
   const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
   const volumes = new DockerVolumes(paths.engineSocket);
-  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, { core, engine, ingress, images, volumes });
+  const volumeHost = { ...paths, volumes, clock: core.clock, clusterId: config.clusterId };
+  const bulkContext = { core, engine, ingress, images, volumes, volumeHost };
+  const bulk = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, bulkContext);
   const stopRequest = stopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);

@@ -10,7 +10,7 @@ import type { AgentClient } from "./client.ts";
 
 const FRAME_BYTES = 256 * 1024;
 
-type InputChunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+export type InputChunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 /** Yields the program's output as it arrives, until the program exits. Aborting `signal` kills the program. */
 export type HostStream = (
@@ -30,7 +30,7 @@ export function createHostStream(client: AgentClient): HostStream {
     const socket = await open(client, node, argv, action);
     let failure: unknown;
     // Not awaited, because the input may stay idle long after the program has exited.
-    void send(socket, input).catch((error: unknown) => {
+    void sendInput(socket, input).catch((error: unknown) => {
       failure = error;
       socket.destroy();
     });
@@ -68,7 +68,8 @@ async function open(client: AgentClient, node: Node, argv: readonly string[], ac
   }
 }
 
-async function send(socket: Duplex, input: InputChunks): Promise<void> {
+/** Sends the input as frames, followed by the empty frame that ends it. */
+export async function sendInput(socket: Duplex, input: InputChunks): Promise<void> {
   for await (const bytes of input) {
     for (let offset = 0; offset < bytes.length; offset += FRAME_BYTES) {
       if (socket.destroyed) return;
@@ -92,7 +93,7 @@ export function waitForDrain(socket: Duplex): Promise<void> {
   });
 }
 
-async function* readFrames(socket: Duplex): AsyncGenerator<ExecFrame> {
+export async function* readFrames(socket: Duplex): AsyncGenerator<ExecFrame> {
   const decoder = new ExecFrameDecoder();
   try {
     for await (const bytes of socket) yield* decoder.push(bytes as Uint8Array);

@@ -24,8 +24,8 @@ import {
   sftpServerArgv,
   snapshotsArgv,
   verifyBackupArgv,
-} from "../../ssh/volumes/restic-scripts.ts";
-import { incomingVolumeName } from "../../ssh/volumes/volume-scripts.ts";
+} from "./legacy/restic-scripts.ts";
+import { incomingVolumeName } from "./legacy/volume-scripts.ts";
 import { discardOutput } from "../agent-client/host-stream.ts";
 import { describeFileError, type FileError, parseFileError, hasVanished } from "./restic-errors.ts";
 import { differencesOf } from "./trial-restore.ts";

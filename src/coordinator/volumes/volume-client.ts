@@ -6,7 +6,7 @@ import type { Node, Volume } from "../../core/model/records.ts";
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
 import { readAsText } from "../../images/streams.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { checkMove, type MoveCheck } from "../../ssh/volumes/check-move.ts";
+import { checkMove, type MoveCheck } from "./legacy/check-move.ts";
 import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
 import {
@@ -24,9 +24,11 @@ import {
   sendArgv,
   unpackArgv,
   verifyArgv,
-} from "../../ssh/volumes/volume-scripts.ts";
+} from "./legacy/volume-scripts.ts";
 import { discardOutput, type HostStream } from "../agent-client/host-stream.ts";
-import type { NodePipe } from "./node-pipes.ts";
+import type { NodePipe } from "./legacy/node-pipes.ts";
+import type { VolumeOperations } from "../agent-client/volume-operations.ts";
+import type { PeerPipe } from "./peer-pipes.ts";
 
 export type VolumeClient = {
   /**
@@ -75,6 +77,8 @@ export type VolumeClientInput = {
   readonly shell: (node: Node) => HostCommands;
   readonly stream: HostStream;
   readonly pipe: NodePipe;
+  readonly operations: VolumeOperations;
+  readonly peerPipe: PeerPipe;
 };
 
 export function createVolumeClient({ clusterId, shell, stream, pipe }: VolumeClientInput): VolumeClient {

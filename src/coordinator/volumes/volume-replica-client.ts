@@ -14,9 +14,9 @@ import {
   resumeArgv,
   syncTimeArgv,
   verifyReplicaArgv,
-} from "../../ssh/volumes/replica-scripts.ts";
+} from "./legacy/replica-scripts.ts";
 import { STATE_DIR } from "../../ssh/paths.ts";
-import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "../../ssh/volumes/volume-scripts.ts";
+import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "./legacy/volume-scripts.ts";
 import { discardOutput } from "../agent-client/host-stream.ts";
 import type { VolumeClientInput } from "./volume-client.ts";
 

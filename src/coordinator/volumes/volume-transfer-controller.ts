@@ -16,7 +16,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
-import { INCOMING_DATA_MISSING_MESSAGE } from "../../ssh/volumes/volume-scripts.ts";
+import { INCOMING_DATA_MISSING_MESSAGE } from "./legacy/volume-scripts.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeClient } from "./volume-client.ts";

@@ -61,6 +61,8 @@ type Messages = {
   usage: { request: object; json: UsageReading };
   hostCommand: { request: { bytes: ByteStream }; json: HostCommandResult };
   hostStream: { request: { query: Pick<ExecQuery, "argv"> }; frames: true };
+  /** See volume-operations.ts. */
+  volumeOperation: { request: { query: { readonly name: string } }; frames: true };
   offerImage: { request: { json: ImageOffer }; json: ImageOfferResponse };
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
@@ -104,6 +106,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   usage: { method: "GET", path: "/v1/usage", scope: "agent:observe" },
   hostCommand: { method: "POST", path: "/v1/host/command", scope: "agent:host" },
   hostStream: { method: "POST", path: "/v1/host/stream", scope: "agent:host" },
+  volumeOperation: { method: "POST", path: "/v1/volumes/operation", scope: "agent:host" },
   offerImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
   keepImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },

@@ -40,6 +40,7 @@ export function localHosts(...hosts: readonly LocalNode[]): VolumeClientInput {
     }) as HostCommands;
   return {
     clusterId: "c",
+    ...({} as Pick<VolumeClientInput, "operations" | "peerPipe">),
     stream,
     shell,
     // As between real nodes, the data arrives even if the sender then fails.

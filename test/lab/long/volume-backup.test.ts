@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
 import { quoteArgv } from "../../../src/ssh/quote.ts";
-import { backupArgv, restoreArgv, resultFile } from "../../../src/ssh/volumes/restic-scripts.ts";
+import { backupArgv, restoreArgv, resultFile } from "../../../src/coordinator/volumes/legacy/restic-scripts.ts";
 import { killedAt } from "../../ssh/script-host.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { VolumeView } from "../../../src/contract/volumes.ts";
-import { acceptArgv } from "../../../src/ssh/volumes/direct-scripts.ts";
+import { acceptArgv } from "../../../src/coordinator/volumes/legacy/direct-scripts.ts";
 import { quoteArgv } from "../../../src/ssh/quote.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";

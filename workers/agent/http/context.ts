@@ -6,11 +6,13 @@ import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { NodeImages } from "../images/node-images.ts";
+import type { VolumeHost } from "../volumes/operation.ts";
 
 export type BulkContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
   readonly engine: ContainerEngine;
   readonly volumes: EngineVolumes;
+  readonly volumeHost: VolumeHost;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
 };

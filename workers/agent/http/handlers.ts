@@ -81,6 +81,14 @@ const HANDLERS: {
   usage: { format: "json", handle: readUsage },
   hostCommand: { format: "json", isLong: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
   hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },
+  volumeOperation: {
+    format: "frames",
+    handle: async ({ volumeHost }, { query }, socket, head) => {
+      // Loaded on demand, so that an idle agent stays small.
+      const { serveVolumeOperation } = await import("../volumes/serve-operation.ts");
+      await serveVolumeOperation(volumeHost, query.get("name") ?? "", socket, head);
+    },
+  },
   offerImage: { format: "json", handle: async ({ images }, { json }) => await images.offer(await json()) },
   loadImage: {
     format: "json",

@@ -13,9 +13,14 @@ import {
   resumeArgv,
   syncTimeArgv,
   verifyReplicaArgv,
-} from "../../../src/ssh/volumes/replica-scripts.ts";
-import { swapInArgv, removeArgv, sendArgv, unpackArgv } from "../../../src/ssh/volumes/volume-scripts.ts";
-import { killedAt, LIST, ScriptHost } from "../script-host.ts";
+} from "../../../../src/coordinator/volumes/legacy/replica-scripts.ts";
+import {
+  swapInArgv,
+  removeArgv,
+  sendArgv,
+  unpackArgv,
+} from "../../../../src/coordinator/volumes/legacy/volume-scripts.ts";
+import { killedAt, LIST, ScriptHost } from "../../../ssh/script-host.ts";
 
 const host = new ScriptHost();
 beforeEach(() => {

@@ -1,7 +1,7 @@
 // Tests the check of both hosts before a volume moves.
 
 import { expect, test } from "vitest";
-import { checkMove, type MoveCheck } from "../../../src/ssh/volumes/check-move.ts";
+import { checkMove, type MoveCheck } from "../../../../src/coordinator/volumes/legacy/check-move.ts";
 
 type HostFacts = { containers?: string; hasVolume?: boolean; files?: string; mark?: string; isDockerDown?: boolean };
 

@@ -2,7 +2,7 @@
 // into a separate incoming volume, and a rename puts it in place at the end. Each script can be killed at any point and
 // run again.
 
-import type { VolumeId } from "../../core/model/ids.ts";
+import type { VolumeId } from "../../../core/model/ids.ts";
 
 /** Returns the name of the incoming volume: the Docker volume that collects a volume's new data. */
 export function incomingVolumeName(id: VolumeId): string {

@@ -3,7 +3,7 @@
 // the replica only when the sync is complete. The shell functions `place` (prints a volume's directory) and `open`
 // (also creates a missing volume) come from volume-scripts.ts.
 
-import type { VolumeId } from "../../core/model/ids.ts";
+import type { VolumeId } from "../../../core/model/ids.ts";
 import {
   COMPARE_LISTS_SCRIPT,
   LIST_FUNCTION,

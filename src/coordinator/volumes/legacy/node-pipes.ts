@@ -3,13 +3,13 @@
 // three times the CPU time.
 
 import { PassThrough } from "node:stream";
-import { reasonOf } from "../../core/model/errors.ts";
-import type { Node } from "../../core/model/records.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Log } from "../../ports/log.ts";
-import { acceptArgv, connectArgv } from "../../ssh/volumes/direct-scripts.ts";
-import type { SshKeyPair } from "../../ssh/key-pair.ts";
-import { discardOutput, waitForDrain, type HostStream } from "../agent-client/host-stream.ts";
+import { reasonOf } from "../../../core/model/errors.ts";
+import type { Node } from "../../../core/model/records.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import type { Log } from "../../../ports/log.ts";
+import { acceptArgv, connectArgv } from "./direct-scripts.ts";
+import type { SshKeyPair } from "../../../ssh/key-pair.ts";
+import { discardOutput, waitForDrain, type HostStream } from "../../agent-client/host-stream.ts";
 
 /**
  * How long the data between two nodes is relayed through the coordinator after their direct connection has failed. A

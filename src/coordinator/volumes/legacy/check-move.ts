@@ -2,10 +2,10 @@
 // stopped, so a rejected move causes no outage.
 
 import { dirname } from "node:path/posix";
-import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
-import { lastLine } from "../host-shell.ts";
-import { listVolumes } from "./host-volumes.ts";
+import { DavitError } from "../../../core/model/errors.ts";
+import type { HostCommands } from "../../../ports/host-shell.ts";
+import { lastLine } from "../../../ssh/host-shell.ts";
+import { listVolumes } from "../../../ssh/volumes/host-volumes.ts";
 import { TRANSFER_MARKER_FILE } from "./volume-scripts.ts";
 
 type Host = { readonly name: string; readonly shell: HostCommands };

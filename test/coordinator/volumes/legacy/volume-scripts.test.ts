@@ -14,8 +14,8 @@ import {
   sendArgv,
   unpackArgv,
   verifyArgv,
-} from "../../../src/ssh/volumes/volume-scripts.ts";
-import { killedAt, LIST, ScriptHost } from "../script-host.ts";
+} from "../../../../src/coordinator/volumes/legacy/volume-scripts.ts";
+import { killedAt, LIST, ScriptHost } from "../../../ssh/script-host.ts";
 
 const host = new ScriptHost();
 const { root } = host;

@@ -4,9 +4,9 @@
 // functions `place` (prints a volume's directory) and `open` (also creates a missing volume) come from
 // volume-scripts.ts.
 
-import { SSH_KEY_VARIABLE } from "../../core/model/volume-backup.ts";
-import { RUNTIME_DIR, STATE_DIR } from "../paths.ts";
-import { quoteArgv } from "../quote.ts";
+import { SSH_KEY_VARIABLE } from "../../../core/model/volume-backup.ts";
+import { RUNTIME_DIR, STATE_DIR } from "../../../ssh/paths.ts";
+import { quoteArgv } from "../../../ssh/quote.ts";
 import { CHECKED_FUNCTION, volumeScript } from "./volume-scripts.ts";
 
 /** The settings with which restic on a host accesses a repository. */

@@ -1,0 +1,106 @@
+// Runs volume operations on a node through its agent, with input and output of any size. Backpressure keeps memory use
+// bounded. The agent ends an operation when its connection closes.
+
+import type { Duplex } from "node:stream";
+import { DavitError } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
+import { encodeExecFrame, EXEC_FRAME } from "../../core/protocol/exec-frames.ts";
+import type {
+  VolumeOperationName,
+  VolumeOperationOutcome,
+  VolumeRequest,
+  VolumeResult,
+} from "../../core/protocol/volume-operations.ts";
+import type { AgentClient } from "./client.ts";
+import { type InputChunks, readFrames, sendInput } from "./host-stream.ts";
+
+export type OperationOptions = {
+  readonly input?: InputChunks;
+  /** Aborting it ends the operation. */
+  readonly signal?: AbortSignal | undefined;
+};
+
+/**
+ * Operations reject with the agent's error code and hint, and a message that starts with the node's name. They reject
+ * with `not_supported` if the agent is too old, and rethrow errors of `input`.
+ */
+export type VolumeOperations = {
+  /** Runs an operation and discards its output. */
+  readonly call: <Name extends VolumeOperationName>(
+    node: Node,
+    name: Name,
+    request: VolumeRequest<Name>,
+    options?: OperationOptions,
+  ) => Promise<VolumeResult<Name>>;
+  /** Yields the operation's output as it arrives, and returns its result. */
+  readonly stream: <Name extends VolumeOperationName>(
+    node: Node,
+    name: Name,
+    request: VolumeRequest<Name>,
+    options?: OperationOptions,
+  ) => AsyncGenerator<Uint8Array, VolumeResult<Name>>;
+};
+
+/** An operation failed because of its direct connection to another node. */
+export class DirectConnectionError extends DavitError {}
+
+export function createVolumeOperations(client: Pick<AgentClient, "frames">): VolumeOperations {
+  const stream: VolumeOperations["stream"] = async function* (node, name, request, { input = [], signal } = {}) {
+    const socket = await open(client, node, name);
+    const close = (): void => void socket.destroy();
+    let failure: unknown;
+    socket.write(encodeExecFrame(EXEC_FRAME.stdin, Buffer.from(JSON.stringify(request))));
+    // Not awaited, because the input may stay idle long after the operation has ended.
+    void sendInput(socket, input).catch((error: unknown) => {
+      failure = error;
+      close();
+    });
+    signal?.addEventListener("abort", close);
+    try {
+      signal?.throwIfAborted();
+      for await (const { type, payload } of readFrames(socket)) {
+        if (type === EXEC_FRAME.stdout) yield payload;
+        else if (type === EXEC_FRAME.exit) return resultOf(node, payload) as VolumeResult<typeof name>;
+      }
+      throw new DavitError("unavailable", `the connection to ${node.name} ended during the operation`);
+    } catch (error) {
+      throw failure ?? error;
+    } finally {
+      signal?.removeEventListener("abort", close);
+      close();
+    }
+  };
+  return { stream, call: (node, name, request, options) => finish(stream(node, name, request, options)) };
+}
+
+/** Passes an operation's output to `onOutput`, and returns its result. */
+export async function finish<Result>(
+  operation: AsyncGenerator<Uint8Array, Result>,
+  onOutput?: (bytes: Uint8Array) => void | Promise<void>,
+): Promise<Result> {
+  for (;;) {
+    const step = await operation.next();
+    if (step.done === true) return step.value;
+    await onOutput?.(step.value);
+  }
+}
+
+async function open(client: Pick<AgentClient, "frames">, node: Node, name: VolumeOperationName): Promise<Duplex> {
+  try {
+    return await client.frames(node, "volumeOperation", { query: { name } });
+  } catch (cause) {
+    if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
+    throw new DavitError("not_supported", `the agent of ${node.name} is too old to copy data`, {
+      hint: "run davit upgrade, then try again",
+      cause,
+    });
+  }
+}
+
+function resultOf(node: Node, payload: Uint8Array): unknown {
+  const outcome = JSON.parse(new TextDecoder().decode(payload)) as VolumeOperationOutcome;
+  if (!("error" in outcome)) return outcome.result;
+  const { code, message, hint, isPeerConnectionError } = outcome.error;
+  const ErrorClass = isPeerConnectionError ? DirectConnectionError : DavitError;
+  throw new ErrorClass(code, `${node.name}: ${message}`, hint === undefined ? {} : { hint });
+}

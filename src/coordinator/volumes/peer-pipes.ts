@@ -1,0 +1,119 @@
+// Connects volume operations on two nodes, such as rsync and its server. Data flows directly between the nodes over SSH.
+// If that fails, it is relayed through the coordinator, which can reach every node but needs about three times the CPU
+// time.
+
+import { PassThrough } from "node:stream";
+import type { Node } from "../../core/model/records.ts";
+import type { PeerListener, PeerRoute } from "../../core/protocol/volume-operations.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Log } from "../../ports/log.ts";
+import type { SshKeyPair } from "../../ssh/key-pair.ts";
+import { waitForDrain } from "../agent-client/host-stream.ts";
+import { DirectConnectionError, finish, type OperationOptions } from "../agent-client/volume-operations.ts";
+
+/**
+ * How long the data between two nodes is relayed through the coordinator after their direct connection has failed. A
+ * retry then succeeds even if the direct path connects but drops large packets.
+ */
+export const AVOID_DIRECT_MS = 15 * 60_000;
+/** How long the client gets to report a failure of the server. Its error usually says more. */
+const CLIENT_GRACE_MS = 2_000;
+
+/** One side of a pipe. `start` starts its operation with `VolumeOperations.stream`, and passes on both arguments. */
+type PipeEnd<Peer, Result> = {
+  readonly node: Node;
+  readonly start: (peer: Peer, options: OperationOptions) => AsyncGenerator<Uint8Array, Result>;
+};
+type Client<Result> = PipeEnd<PeerRoute, Result>;
+type Server = PipeEnd<PeerListener, unknown>;
+
+/**
+ * Resolves with the client's result when both operations have succeeded. A failure of one ends the other. Both are
+ * started a second time if the direct connection cannot be opened.
+ */
+export type PeerPipe = <Result>(client: Client<Result>, server: Server, signal?: AbortSignal) => Promise<Result>;
+
+export type PeerPipeInput = { readonly clock: Clock; readonly log: Log; readonly newKey: () => SshKeyPair };
+
+export function createPeerPipe({ clock, log, newKey }: PeerPipeInput): PeerPipe {
+  const avoidedUntilMs = new Map<string, number>();
+  return async (client, server, signal) => {
+    const pair = `${client.node.id} ${server.node.id}`;
+    if (clock.bootMs() >= (avoidedUntilMs.get(pair) ?? 0)) {
+      const progress = { hasConnected: false };
+      try {
+        return await withAbort(signal, (inner) => pipeDirectly(clock, client, server, newKey(), inner, progress));
+      } catch (error) {
+        if (!(error instanceof DirectConnectionError)) throw error;
+        avoidedUntilMs.set(pair, clock.bootMs() + AVOID_DIRECT_MS);
+        const fields = { from: client.node.name, to: server.node.name, reason: error.message };
+        log.info("a direct copy between two nodes failed: their data passes through the coordinator for now", fields);
+        if (progress.hasConnected) throw error;
+      }
+    }
+    return await withAbort(signal, (inner) => relay(clock, client, server, inner));
+  };
+}
+
+/** Aborts the signal that `run` gets when `run` ends, so that no operation outlives it. */
+async function withAbort<Result>(
+  outer: AbortSignal | undefined,
+  run: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  const abort = new AbortController();
+  try {
+    return await run(outer === undefined ? abort.signal : AbortSignal.any([outer, abort.signal]));
+  } finally {
+    abort.abort();
+  }
+}
+
+async function pipeDirectly<Result>(
+  clock: Clock,
+  client: Client<Result>,
+  server: Server,
+  { publicKey, privateKey }: SshKeyPair,
+  signal: AbortSignal,
+  progress: { hasConnected: boolean },
+): Promise<Result> {
+  const { meshEndpoint, address, hostKey } = server.node;
+  const route = { host: meshEndpoint?.host ?? address.host, port: address.port, hostKey, privateKey };
+  const serving = server.start({ kind: "direct", publicKey }, { signal });
+  // The server outputs one byte when the key is authorized, and another when the client has connected.
+  await serving.next();
+  const served = finish(serving, () => void (progress.hasConnected = true));
+  const result = finish(client.start({ kind: "direct", ...route }, { signal }));
+  return await resultOfBoth(clock, result, served);
+}
+
+async function relay<Result>(
+  clock: Clock,
+  client: Client<Result>,
+  server: Server,
+  signal: AbortSignal,
+): Promise<Result> {
+  const [toServer, toClient] = [new PassThrough(), new PassThrough()];
+  const run = <Value>(
+    end: PipeEnd<{ kind: "relay" }, Value>,
+    input: PassThrough,
+    output: PassThrough,
+  ): Promise<Value> =>
+    finish(end.start({ kind: "relay" }, { input, signal }), async (bytes) => {
+      if (!output.destroyed && !output.write(bytes)) await waitForDrain(output);
+    }).finally(() => {
+      output.end();
+      input.destroy();
+    });
+  return await resultOfBoth(clock, run(client, toClient, toServer), run(server, toServer, toClient));
+}
+
+/** A `conflict` of the server, such as a full disk, is reported at once. It is the cause of the client's failure. */
+async function resultOfBoth<Result>(clock: Clock, client: Promise<Result>, server: Promise<unknown>): Promise<Result> {
+  const serverOrTimeout = server.catch(async (error: unknown) => {
+    if ((error as { readonly code?: string }).code !== "conflict")
+      await Promise.race([client, clock.sleep(CLIENT_GRACE_MS)]);
+    throw error;
+  });
+  const [result] = await Promise.all([client, serverOrTimeout]);
+  return result;
+}

@@ -1,0 +1,17 @@
+// Defines the names of staging volumes. New data of a volume is written to a staging volume on the target node, and
+// replaces the volume's data only when it is complete. Pure.
+
+import type { VolumeId } from "./ids.ts";
+
+/** `incoming` holds the data of a move, an import or a restore. `copying` holds the next version of a replica. */
+export type StagingKind = "incoming" | "copying";
+
+export function stagingName(kind: StagingKind, id: VolumeId): string {
+  return `davit-${kind}-${id}`;
+}
+
+/** Returns undefined if the name is not that of a staging volume. */
+export function parseStagingName(name: string): { readonly kind: StagingKind; readonly id: VolumeId } | undefined {
+  const [, kind, id] = /^davit-(incoming|copying)-([0-9a-z]+)$/.exec(name) ?? [];
+  return kind === undefined ? undefined : { kind: kind as StagingKind, id: id as VolumeId };
+}

@@ -1,0 +1,72 @@
+// Authorizes one-time SSH keys for direct connections between nodes. They are added to the authorized_keys file that
+// holds the cluster's key, because that is the only file that every host's SSH server is known to read. The file is
+// replaced atomically, so a crash or a full disk cannot lock the coordinator out.
+
+import { open, readFile, rename } from "node:fs/promises";
+import { readProgram } from "./program.ts";
+
+export const SSH_USER = "davit";
+const SSH_USER_HOME = "/var/lib/davit-ssh";
+const KEY_COMMENT = "davit-one-time";
+
+/** The lines of the keys that are valid now. Each write also drops keys that a killed agent has left behind. */
+const authorizedLines = new Set<string>();
+let lastWrite: Promise<unknown> = Promise.resolve();
+
+/** Allows the key to run `command` and nothing else. Returns the function that revokes it, which never rejects. */
+export async function authorizeKey(publicKey: string, command: string): Promise<() => Promise<void>> {
+  const path = await findKeysFile();
+  const line = `restrict,command="${command}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} ${KEY_COMMENT}`;
+  const save = (): Promise<void> => {
+    const write = lastWrite.then(() => writeKeys(path));
+    lastWrite = write.catch(() => undefined);
+    return write;
+  };
+  const revoke = async (): Promise<void> => {
+    authorizedLines.delete(line);
+    // A key that stays in the file is harmless, because its pipes are deleted.
+    await save().catch(() => undefined);
+  };
+  authorizedLines.add(line);
+  await save().catch((error: unknown) => {
+    authorizedLines.delete(line);
+    throw error;
+  });
+  return revoke;
+}
+
+async function findKeysFile(): Promise<string> {
+  const connection = `user=${SSH_USER},host=localhost,addr=127.0.0.1,laddr=127.0.0.1,lport=22`;
+  const settings = await readProgram("cannot read the settings of sshd", ["sshd", "-T", "-C", connection]).catch(
+    () => "",
+  );
+  for (const path of keysFilesOf(settings)) {
+    const text = await readFile(path, "utf8").catch(() => "");
+    if (text.split("\n").some((line) => line.endsWith(` ${SSH_USER}`))) return path;
+  }
+  throw new Error("no file in AuthorizedKeysFile of sshd has the cluster's key");
+}
+
+/** Returns the paths of the SSH user's authorized_keys files, given the output of `sshd -T`. */
+export function keysFilesOf(settings: string): readonly string[] {
+  const [, files = ".ssh/authorized_keys"] = /^authorizedkeysfile (.*)$/im.exec(settings) ?? [];
+  return files
+    .split(" ")
+    .map((file) => file.replaceAll("%u", SSH_USER).replaceAll("%h", SSH_USER_HOME).replaceAll("%%", "%"))
+    .map((file) => (file.startsWith("/") ? file : `${SSH_USER_HOME}/${file}`));
+}
+
+async function writeKeys(path: string): Promise<void> {
+  const permanentLines = (await readFile(path, "utf8"))
+    .split("\n")
+    .filter((line) => line !== "" && !line.endsWith(` ${KEY_COMMENT}`));
+  const file = await open(`${path}.new`, "w");
+  try {
+    await file.chmod(0o644);
+    await file.writeFile(`${[...permanentLines, ...authorizedLines].join("\n")}\n`);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await rename(`${path}.new`, path);
+}

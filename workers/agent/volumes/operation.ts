@@ -1,0 +1,36 @@
+// Defines what a volume operation gets from the agent: access to the host, and the streams of its request.
+
+import { DavitError } from "../../../src/core/model/errors.ts";
+import type { VolumeOperationName, VolumeRequest, VolumeResult } from "../../../src/core/protocol/volume-operations.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
+
+export type VolumeHost = {
+  readonly volumes: EngineVolumes;
+  readonly clock: Clock;
+  readonly clusterId: string;
+  /** The agent's directory on disk. */
+  readonly stateDir: string;
+  /** The agent's directory on tmpfs. */
+  readonly runtimeDir: string;
+};
+
+export type OperationContext = VolumeHost & {
+  readonly input: AsyncIterable<Uint8Array>;
+  /** Sends bytes to the coordinator. Resolves when more can be sent. */
+  readonly output: (bytes: Uint8Array) => Promise<void>;
+  /** Aborts when the coordinator closes the connection. */
+  readonly signal: AbortSignal;
+};
+
+export type VolumeOperation<Name extends VolumeOperationName> = (
+  context: OperationContext,
+  request: VolumeRequest<Name>,
+) => Promise<VolumeResult<Name>>;
+
+/** The direct connection between two nodes failed. The coordinator then relays their data. */
+export class PeerConnectionError extends DavitError {
+  constructor(message: string, cause?: unknown) {
+    super("unavailable", message, { cause });
+  }
+}

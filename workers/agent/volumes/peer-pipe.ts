@@ -1,0 +1,165 @@
+// Connects a program on this node to a program on another node, such as rsync to its server. The data takes a direct SSH
+// connection with a one-time key, or the coordinator relays it. The key allows no shell and no forwarding, only access
+// to two named pipes.
+
+import { closeSync, constants, openSync } from "node:fs";
+import { chmod, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { PeerListener, PeerRoute } from "../../../src/core/protocol/volume-operations.ts";
+import { authorizeKey, SSH_USER } from "./one-time-keys.ts";
+import { type OperationContext, PeerConnectionError } from "./operation.ts";
+import { mustRunProgram, type ProgramOptions, type ProgramResult, runProgram } from "./program.ts";
+
+const CONNECT_POLL_MS = 20;
+const PROGRESS_BYTE = Uint8Array.of(10);
+
+/** AES is preferred to OpenSSH's default cipher, because most processors accelerate it. */
+const SSH_OPTIONS = [
+  "BatchMode=yes",
+  "IdentitiesOnly=yes",
+  "StrictHostKeyChecking=yes",
+  "HostKeyAlias=peer",
+  "CheckHostIP=no",
+  "UpdateHostKeys=no",
+  "ConnectTimeout=5",
+  "ServerAliveInterval=5",
+  "ServerAliveCountMax=6",
+  "LogLevel=INFO",
+  "Ciphers=^aes128-gcm@openssh.com",
+  "KexAlgorithms=^curve25519-sha256",
+];
+
+/**
+ * Calls `use` with a command line whose standard input and output lead to the peer, for `rsync --rsh` or restic's
+ * `sftp.command`. The command can run once, and ignores further arguments. `use` must reject if its program fails.
+ */
+export async function withPeerCommand<Result>(
+  context: OperationContext,
+  route: PeerRoute,
+  use: (command: string) => Promise<Result>,
+): Promise<Result> {
+  const folder = await createFolder(context);
+  try {
+    return route.kind === "direct" ? await overSsh(folder, route, use) : await overRelay(context, folder, use);
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+async function overSsh<Result>(
+  folder: string,
+  { host, port, hostKey, privateKey }: Extract<PeerRoute, { kind: "direct" }>,
+  use: (command: string) => Promise<Result>,
+): Promise<Result> {
+  await writeFile(`${folder}/key`, privateKey, { mode: 0o600 });
+  await writeFile(`${folder}/known_hosts`, `peer ${hostKey}\n`);
+  const options = [...SSH_OPTIONS, `UserKnownHostsFile=${folder}/known_hosts`].map((option) => `-o ${option}`);
+  const login = `-i ${folder}/key -p ${port} -l ${SSH_USER} -- ${host}`;
+  try {
+    return await use(`ssh -F none -T -E ${folder}/log ${options.join(" ")} ${login} davit`);
+  } catch (error) {
+    // ssh logs only its own failures, and not those of the programs.
+    const log = await readFile(`${folder}/log`, "utf8").catch(() => undefined);
+    const reason =
+      log?.trim().split("\n").at(-1) ??
+      (/\bssh\b.*(No such file|not found)/.test(reasonOf(error)) && "ssh is not installed");
+    throw reason ? new PeerConnectionError(`the connection to ${host} failed: ${reason}`, error) : error;
+  }
+}
+
+async function overRelay<Result>(
+  { input, output, signal }: OperationContext,
+  folder: string,
+  use: (command: string) => Promise<Result>,
+): Promise<Result> {
+  await createPipes(folder);
+  const finished = new AbortController();
+  const options = { signal: AbortSignal.any([signal, finished.signal]) };
+  const relays = Promise.allSettled([
+    runProgram(["cat", `${folder}/in`], { ...options, output }),
+    runProgram(["dd", "bs=64K", `of=${folder}/out`], { ...options, input }),
+  ]);
+  try {
+    return await use(`sh -c '${bridgeCommand(folder)}'`);
+  } finally {
+    finished.abort();
+    await relays;
+  }
+}
+
+/** Waits for the peer, then runs a program whose standard input and output lead to it. */
+export async function servePeer(
+  context: OperationContext,
+  listener: PeerListener,
+  argv: readonly string[],
+  options: Omit<ProgramOptions, "input" | "output"> = {},
+): Promise<ProgramResult> {
+  const { input, output, signal } = context;
+  if (listener.kind === "relay") return await runProgram(argv, { signal, ...options, input, output });
+  const folder = await createFolder(context);
+  const descriptors: number[] = [];
+  try {
+    await createPipes(folder);
+    const revoke = await authorizeKey(listener.publicKey, bridgeCommand(folder)).catch((error: unknown) => {
+      throw new PeerConnectionError(`cannot authorize a one-time SSH key: ${reasonOf(error)}`, error);
+    });
+    await output(PROGRESS_BYTE);
+    const pipes = await waitForPeer(context, folder).catch(async (error: unknown) => {
+      await revoke();
+      throw error;
+    });
+    descriptors.push(pipes.input, pipes.output);
+    const [result] = await Promise.all([
+      runProgram(argv, { signal, ...options, ...pipes }),
+      revoke(),
+      output(PROGRESS_BYTE),
+    ]);
+    return result;
+  } finally {
+    for (const descriptor of descriptors) closeSync(descriptor);
+    await rm(folder, { recursive: true, force: true });
+  }
+}
+
+/** Returns the shell command that copies its standard input to the pipe `in`, and the pipe `out` to its output. */
+function bridgeCommand(folder: string): string {
+  return `exec 2>/dev/null 3>${folder}/in 4<${folder}/out; cat <&4 3>&- & exec cat >&3 4<&-`;
+}
+
+/** Creates a folder on tmpfs that the agent's group, and thus the SSH user, can enter. */
+async function createFolder({ runtimeDir }: OperationContext): Promise<string> {
+  await mkdir(`${runtimeDir}/pipes`, { recursive: true });
+  await chmod(`${runtimeDir}/pipes`, 0o710);
+  const folder = await mkdtemp(`${runtimeDir}/pipes/pipe-`);
+  await chmod(folder, 0o710);
+  return folder;
+}
+
+function createPipes(folder: string): Promise<void> {
+  return mustRunProgram("cannot create named pipes", ["mkfifo", "--mode=660", `${folder}/in`, `${folder}/out`]);
+}
+
+/** Opens the pipes once the peer has opened them. It polls, because a blocking `open` could not be aborted. */
+async function waitForPeer(
+  { clock, signal }: OperationContext,
+  folder: string,
+): Promise<{ readonly input: number; readonly output: number }> {
+  const { O_RDONLY, O_WRONLY, O_NONBLOCK } = constants;
+  const probes = [openSync(`${folder}/in`, O_RDONLY | O_NONBLOCK)];
+  try {
+    while (probes.length === 1) {
+      await clock.sleep(CONNECT_POLL_MS);
+      signal.throwIfAborted();
+      try {
+        probes.push(openSync(`${folder}/out`, O_WRONLY | O_NONBLOCK));
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "ENXIO") throw error;
+      }
+    }
+    // While both ends are open here, the two calls below cannot block, even if the peer has just left.
+    probes.push(openSync(`${folder}/in`, "r+"), openSync(`${folder}/out`, "r+"));
+    return { input: openSync(`${folder}/in`, O_RDONLY), output: openSync(`${folder}/out`, O_WRONLY) };
+  } finally {
+    for (const descriptor of probes) closeSync(descriptor);
+  }
+}

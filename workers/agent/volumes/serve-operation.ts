@@ -1,0 +1,83 @@
+// Serves one volume operation on an upgraded connection. It decodes the request and the input, runs the operation, and
+// sends its output and outcome. Both directions apply backpressure.
+
+import { type Duplex, PassThrough } from "node:stream";
+import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
+import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../../src/core/protocol/exec-frames.ts";
+import type { VolumeOperationName, VolumeOperationOutcome } from "../../../src/core/protocol/volume-operations.ts";
+import { UPGRADE_RESPONSE } from "../http/exec.ts";
+import { type OperationContext, PeerConnectionError, type VolumeHost } from "./operation.ts";
+import { VOLUME_OPERATIONS } from "./operations.ts";
+import { writeWithBackpressure } from "./program.ts";
+
+const FRAME_BYTES = 256 * 1024;
+
+/** Runs until the operation ends. Throws `not_found` before the upgrade if the operation is unknown. */
+export async function serveVolumeOperation(
+  host: VolumeHost,
+  name: string,
+  socket: Duplex,
+  head: Uint8Array,
+): Promise<void> {
+  if (!Object.hasOwn(VOLUME_OPERATIONS, name))
+    throw new DavitError("not_found", `the agent has no volume operation ${name}`);
+  const operation = VOLUME_OPERATIONS[name as VolumeOperationName] as (
+    context: OperationContext,
+    request: unknown,
+  ) => Promise<unknown>;
+  const abort = new AbortController();
+  const disconnect = (): void => abort.abort(new DavitError("unavailable", "the coordinator closed the connection"));
+  socket.on("close", disconnect).on("end", disconnect);
+  socket.write(UPGRADE_RESPONSE);
+  const { request, input } = readInput(socket, head, abort.signal);
+  const output = async (bytes: Uint8Array): Promise<void> => {
+    for (let offset = 0; offset < bytes.length; offset += FRAME_BYTES) {
+      const frame = encodeExecFrame(EXEC_FRAME.stdout, bytes.subarray(offset, offset + FRAME_BYTES));
+      await writeWithBackpressure(socket, frame);
+    }
+  };
+  const outcome = await request
+    .then((json) => operation({ ...host, input, output, signal: abort.signal }, JSON.parse(json)))
+    .then((result): VolumeOperationOutcome => ({ result }), toFailure);
+  input.destroy();
+  socket.end(encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify(outcome))));
+}
+
+/** The first frame is the request. An empty frame ends the input. */
+function readInput(
+  socket: Duplex,
+  head: Uint8Array,
+  signal: AbortSignal,
+): { readonly request: Promise<string>; readonly input: PassThrough } {
+  const { promise: request, resolve, reject } = Promise.withResolvers<string>();
+  const input = new PassThrough();
+  const decoder = new ExecFrameDecoder();
+  let hasRequest = false;
+  const onData = (bytes: Uint8Array): void => {
+    try {
+      for (const { payload } of decoder.push(bytes)) {
+        if (!hasRequest) resolve(Buffer.from(payload).toString());
+        else if (input.destroyed) return;
+        else if (payload.length === 0) input.end();
+        else if (!input.write(payload)) socket.pause();
+        hasRequest = true;
+      }
+    } catch {
+      socket.destroy();
+    }
+  };
+  input.on("drain", () => socket.resume()).on("close", () => socket.resume());
+  signal.addEventListener("abort", () => {
+    reject(signal.reason);
+    input.destroy();
+  });
+  if (head.length > 0) onData(head);
+  socket.on("data", onData);
+  return { request, input };
+}
+
+function toFailure(error: unknown): VolumeOperationOutcome {
+  const { code = "unavailable", hint } = error instanceof DavitError ? error : {};
+  const isPeerConnectionError = error instanceof PeerConnectionError;
+  return { error: { code, message: reasonOf(error), hint, isPeerConnectionError } };
+}

@@ -1,0 +1,36 @@
+// Measures the disk space that a folder occupies and the free space of its file system.
+
+import { statfs } from "node:fs/promises";
+import type { Space } from "../../../src/core/protocol/volume-transfer-calls.ts";
+import { programError, runProgram } from "./program.ts";
+
+/** Copies leave this share of a disk free, up to MAX_RESERVE_BYTES, so that running services can still write. */
+const RESERVE_SHARE = 0.05;
+const MAX_RESERVE_BYTES = 512 * 1024 * 1024;
+const RESERVE_INODES = 100;
+
+/** Returns the space that a copy may use on the file system of `path`: the free space less a reserve. */
+export async function availableSpace(path: string): Promise<Space> {
+  const { bsize, blocks, bavail, files, ffree } = await statfs(path);
+  const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.ceil(blocks * bsize * RESERVE_SHARE));
+  return {
+    bytes: Math.max(0, bavail * bsize - reserveBytes),
+    // File systems without an inode limit, such as Btrfs, report 0 inodes.
+    inodes: files === 0 ? Number.MAX_SAFE_INTEGER : Math.max(0, ffree - RESERVE_INODES),
+  };
+}
+
+/** Returns the space that a folder occupies. Holes do not count, and hard links count once. */
+export async function usedSpace(path: string, signal?: AbortSignal): Promise<Space> {
+  const du = async (unit: string): Promise<number> => {
+    let text = "";
+    const result = await runProgram(["du", "--summarize", unit, "--", path], {
+      signal,
+      output: (bytes) => void (text += Buffer.from(bytes).toString()),
+    });
+    // du also fails if a file is deleted while it runs, but then it still prints the total.
+    if (!/^\d+\t/.test(text)) throw programError(`cannot measure ${path}`, result);
+    return Number.parseInt(text, 10);
+  };
+  return { bytes: await du("--block-size=1"), inodes: await du("--inodes") };
+}

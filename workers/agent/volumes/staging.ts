@@ -1,0 +1,20 @@
+// Creates and deletes staging volumes, in which new data of a volume arrives before it is activated. These functions
+// refuse all other names, so that they cannot delete a volume's data.
+
+import { invariant } from "../../../src/core/model/invariant.ts";
+import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
+import type { VolumeHost } from "./operation.ts";
+
+type StagingHost = Pick<VolumeHost, "volumes" | "clusterId">;
+
+/** Creates an empty staging volume and returns its data directory. Deletes the data of an earlier attempt first. */
+export async function createStaging(host: StagingHost, name: string): Promise<string> {
+  await discardStaging(host, name);
+  return (await host.volumes.create(name, { "davit.cluster": host.clusterId })).path;
+}
+
+/** Deletes a staging volume, if it exists. */
+export async function discardStaging({ volumes }: StagingHost, name: string): Promise<void> {
+  invariant(parseStagingName(name) !== undefined, `${name} is the name of a staging volume`);
+  await volumes.remove(name);
+}
