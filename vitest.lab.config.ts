@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { TEST_LABS } from "./test/lab/lab.ts";
-import { sqlText } from "./vitest.config.ts";
+import { textFiles } from "./vitest.config.ts";
 
 /** Files that share hosts come one after the other, at the end: a file with hosts of its own between them would cost them new ones. */
 class SharedLast extends BaseSequencer {
@@ -16,7 +16,7 @@ class SharedLast extends BaseSequencer {
 
 // Real hosts on a small machine: as many files at a time as there are labs, with time for engines to start.
 export default defineConfig({
-  plugins: [sqlText],
+  plugins: [textFiles],
   test: {
     pool: "threads",
     isolate: false,

@@ -17,6 +17,7 @@ const scratch = mkdtempSync(join(tmpdir(), "davit-test-"));
 const TOOLS = [
   { name: "format", argv: ["oxfmt", "--check"] },
   { name: "lint", argv: ["oxlint"] },
+  { name: "shell", argv: ["bun", "scripts/check-shell.ts"] },
   { name: "types", argv: ["tsc", "--noEmit"] },
   { name: "page types", argv: ["tsc", "--project", "src/dashboard/page"] },
   { name: "unused", argv: ["knip", "--no-progress"] },

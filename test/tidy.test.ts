@@ -228,6 +228,8 @@ describe("style", () => {
       "PATIENCE_MS",
       "wayOut",
     ].map((name) => [`the retired name ${name}`, "src/api/planted.ts", `${HEADER}export const ${name} = 1;\n`]),
+    ["a shell script in a template", "src/ssh/planted.ts", `${HEADER}const a = \`set -eu\nrm -f x\`;\n`],
+    ["a shell script in a string", "workers/agent/planted.ts", `${HEADER}const a = "cd /\\nls 2>/dev/null";\n`],
     ["an enum", "src/api/planted.ts", `${HEADER}export enum Kind {}\n`],
     ["any in a signature", "src/api/planted.ts", `${HEADER}export function f(x: any): void {}\n`],
     ["a default export", "src/api/planted.ts", `${HEADER}export default 1;\n`],

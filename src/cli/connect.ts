@@ -10,6 +10,8 @@ import type { ClientTarget } from "../client/transport.ts";
 import type { DavitClient } from "../client/types.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { INSTALLED_DATA_DIR } from "../ssh/paths.ts";
+import { scriptArgv } from "../ssh/script.ts";
+import findSocketScript from "./find-socket.sh" with { type: "text" };
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -136,8 +138,7 @@ export function withSshHint(error: unknown, target: string): unknown {
 async function findRemoteSocket(shell: {
   exec(argv: readonly string[]): Promise<{ readonly stdout: string }>;
 }): Promise<string> {
-  const script = `for s in "\${XDG_DATA_HOME:-$HOME/.local/share}/davit/davit.sock" ${INSTALLED_SOCKET}; do [ -S "$s" ] && { echo "$s"; exit 0; }; done`;
-  const socketPath = (await shell.exec(["sh", "-c", script])).stdout.trim();
+  const socketPath = (await shell.exec(scriptArgv("davit-socket", findSocketScript, INSTALLED_SOCKET))).stdout.trim();
   if (socketPath === "")
     throw new DavitError("unavailable", "no coordinator runs on that host: its socket is in none of the usual places", {
       hint: "if it is installed there as a service, run systemctl start davit. Otherwise start it with davit up, or give the path of its socket: ssh://user@host/path/davit.sock",

@@ -4,6 +4,8 @@ import { DavitError } from "../core/model/errors.ts";
 import { lastLine, SshHostShell } from "./host-shell.ts";
 import type { Connection } from "./connection.ts";
 import type { RootAccess } from "./quote.ts";
+import { scriptArgv } from "./script.ts";
+import probeRootScript from "./scripts/probe-root.sh" with { type: "text" };
 
 export type RootAccessResult =
   | { readonly access: RootAccess }
@@ -27,9 +29,7 @@ export async function findRootAccess(
   sudoPassword: string | undefined,
 ): Promise<RootAccessResult> {
   const userShell = new SshHostShell(connection, { rootAccess: "is-root" });
-  const probe =
-    "[ $(id -u) = 0 ] && echo is-root && exit; command -v sudo >/dev/null || { echo none; exit; }; LC_ALL=C sudo -k -n true && echo sudo || echo refused";
-  const probeResult = await userShell.exec(["sh", "-c", probe]);
+  const probeResult = await userShell.exec(scriptArgv("davit-probe", probeRootScript));
   const probeOutput = probeResult.stdout.trim();
   if (probeOutput === "is-root" || probeOutput === "sudo") return { access: probeOutput };
   const user = connection.target.user;

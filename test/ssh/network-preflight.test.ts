@@ -2,7 +2,7 @@
 // host's firewall.
 
 import { describe, expect, test } from "vitest";
-import { REMOVE_FIREWALL_RULES_SCRIPT } from "../../src/ssh/bootstrap/host-firewall.ts";
+import { REMOVAL_SCRIPT } from "../../src/ssh/bootstrap/removal.ts";
 import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
 import { planFirewall, planTools } from "../../src/ssh/bootstrap/network-plan.ts";
 import { context, factsOf } from "./host-facts.ts";
@@ -90,15 +90,15 @@ describe("network tools", () => {
     expect(planTools(factsOf())).toEqual({
       kind: "install",
       with: "apt",
-      packages: ["nftables", "wireguard-tools", "conntrack", "haproxy"],
+      packages: ["nftables", "wireguard-tools", "conntrack", "haproxy", "rsync"],
     });
-    expect(planTools(factsOf({ tools: "ip\nnft\nwg\nconntrack\nhaproxy" }))).toEqual({ kind: "present" });
+    expect(planTools(factsOf({ tools: "ip\nnft\nwg\nconntrack\nhaproxy\nrsync" }))).toEqual({ kind: "present" });
   });
 
   test("wireguard-go is installed when WireGuard is not found in the kernel", () => {
     for (const answer of ["no", "unknown"])
       expect(
-        planTools(factsOf({ features: `${FEATURES} ${answer}`, tools: "ip\nnft\nwg\nconntrack\nhaproxy" })),
+        planTools(factsOf({ features: `${FEATURES} ${answer}`, tools: "ip\nnft\nwg\nconntrack\nhaproxy\nrsync" })),
       ).toMatchObject({
         packages: ["wireguard-go"],
       });
@@ -108,7 +108,7 @@ describe("network tools", () => {
     const dnf = { packager: "/usr/bin/dnf", features: `${FEATURES} no`, candidates: "moby-engine" };
     expect(checkPreflight(factsOf(dnf), context)[0]?.message).toContain("has no WireGuard");
     const none = { packager: "", docker: "/usr/bin/dockerd\nserver 26.1.0 1.45" };
-    expect(checkPreflight(factsOf(none), context)[0]?.message).toContain("nft, wg, conntrack, haproxy missing");
+    expect(checkPreflight(factsOf(none), context)[0]?.message).toContain("nft, wg, conntrack, haproxy, rsync missing");
   });
 });
 
@@ -121,7 +121,7 @@ describe("the host's firewall", () => {
       "ufw allow in on davit-vx comment davit-mesh",
       "ufw allow in on davit0 to any port 53 comment davit-mesh",
     ]);
-    expect(REMOVE_FIREWALL_RULES_SCRIPT).toContain("comment 'davit-mesh'");
+    expect(REMOVAL_SCRIPT).toContain("FIREWALL_NAME=davit-mesh\n");
   });
 
   test("firewalld gets both runtime and permanent rules, without a reload that would drop Docker's rules", () => {

@@ -1,12 +1,7 @@
 // Tests how the preflight check evaluates the facts that were gathered from a host.
 
-import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { installArgv, planEngine, refreshArgv, daemonConfigScript } from "../../src/ssh/bootstrap/engine-plan.ts";
-import { installScript } from "../../src/ssh/bootstrap/engine.ts";
+import { installArgv, planEngine } from "../../src/ssh/bootstrap/engine-plan.ts";
 import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
 import { formerIdOf, hasLeftovers } from "../../src/ssh/bootstrap/leftovers.ts";
 import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
@@ -210,15 +205,12 @@ describe("planning the engine installation", () => {
     const plan = planEngine(factsOf({ candidates: "" }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(plan.refresh).toBe(true);
-    expect(refreshArgv(plan)?.join(" ")).toBe("apt-get -q -o Acquire::Retries=3 update");
   });
 
   test("on Fedora, Docker is installed from the Moby packages with dnf", () => {
     const plan = planEngine(factsOf({ os: os("fedora", "41", "Fedora Linux 41"), ...dnfHost }));
     if (plan.kind !== "install") throw new Error(plan.kind);
     expect(installArgv(plan).join(" ")).toBe("dnf -y --setopt=install_weak_deps=False install moby-engine docker-cli");
-    expect(refreshArgv(plan)).toBeUndefined();
-    expect(installScript(plan)).not.toContain("dpkg");
   });
 
   test("preflight reports a Rocky Linux host on which no repository offers Docker", () => {
@@ -227,51 +219,6 @@ describe("planning the engine installation", () => {
       { where: "engine", message: "no repository of Rocky Linux 9.3 offers Docker" },
     ]);
   });
-
-  test("the install script writes daemon.json, waits for the dpkg lock, repairs dpkg, installs Docker and starts it, in that order", () => {
-    const plan = planEngine(factsOf());
-    if (plan.kind !== "install") throw new Error(plan.kind);
-    const script = installScript(plan);
-    const order = [
-      "daemon.json",
-      "lock-frontend",
-      "dpkg --configure -a",
-      "install docker.io",
-      "systemctl enable --now docker",
-    ].map((text) => script.indexOf(text));
-    expect(order).toEqual(order.toSorted((left, right) => left - right));
-    expect(order).not.toContain(-1);
-  });
-});
-
-describe("Docker daemon settings", () => {
-  const logs = { "log-driver": "json-file", "log-opts": { "max-size": "10m", "max-file": "3" } };
-  /** The file as Fedora's package ships it. */
-  const FEDORA = `# Modify these options if you want to change the way the docker daemon runs
-OPTIONS="--selinux-enabled \\
-  --log-driver=journald \\
-  --live-restore \\
-  --default-ulimit nofile=1024:1024 \\
-"
-`;
-
-  test.each([
-    ["nothing is set elsewhere", "", { "live-restore": true, ...logs }],
-    ["the distribution's options set both", FEDORA, {}],
-    ["they set how logs are kept", "OPTIONS=--log-driver=journald", { "live-restore": true }],
-    ["they keep containers running", "OPTIONS=--live-restore", logs],
-    ["they are comments", "#OPTIONS=--live-restore --log-driver=x", { "live-restore": true, ...logs }],
-  ])(
-    "daemon.json omits settings that the Docker daemon already gets as command-line flags: %s",
-    (_, options, expected) => {
-      const root = mkdtempSync(join(tmpdir(), "settings-"));
-      mkdirSync(join(root, "etc/sysconfig"), { recursive: true });
-      mkdirSync(join(root, "etc/docker"));
-      writeFileSync(join(root, "etc/sysconfig/docker"), options);
-      execFileSync("sh", ["-euc", daemonConfigScript(root)]);
-      expect(JSON.parse(readFileSync(join(root, "etc/docker/daemon.json"), "utf8"))).toEqual(expected);
-    },
-  );
 });
 
 test("two networks overlap when one contains the other", () => {

@@ -55,6 +55,26 @@ const RETIRED_NAMES =
 const WRITES_RELEASED_JSON =
   /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/nodes|cli\/node\/check)\.ts$/;
 
+/** Syntax that only a shell script has. */
+const SHELL_SYNTAX =
+  /^\s*(set -[eu]|export [A-Z_]+=|(fi|done|esac)$)|; (then|do)\b|[12]?> ?\/dev\/null|>&2|\|\| (exit|true)\b|"\$[1-9@]"|\$\([a-z]+ /m;
+/** Volume and restic code, whose scripts have not been moved to files. */
+const HAS_INLINE_SHELL = /^src\/(ssh\/volumes\/|coordinator\/volumes\/(restic-client|legacy))|\/legacy[^/]*\//;
+
+/** Returns the first line of a multi-line string that contains shell. Commands in systemd units do not count. */
+function findInlineShell(text: string): string | undefined {
+  const strings = withoutComments(text).match(/"(?:[^"\\\n]|\\.)*"|`(?:[^`\\]|\\[^])*`/g) ?? [];
+  return strings
+    .map((literal) =>
+      literal
+        .slice(1, -1)
+        .replaceAll("\\n", "\n")
+        .replaceAll(/^Exec\w+=.*$/gm, ""),
+    )
+    .find((content) => content.trim().includes("\n") && SHELL_SYNTAX.test(content))
+    ?.split("\n")[0];
+}
+
 export const RULES: readonly Rule[] = [
   {
     name: "opens with one to eight lines of comment",
@@ -81,6 +101,11 @@ export const RULES: readonly Rule[] = [
         .find((line) => RETIRED_NAMES.test(line))
         ?.trim(),
   },
+  {
+    name: "keeps multi-line shell in .sh files",
+    on: (path) => isCode(path) && /^(src|workers)\//.test(path) && !HAS_INLINE_SHELL.test(path),
+    fault: findInlineShell,
+  },
   never(
     "calls a hint `hint`",
     /wayOut/,
@@ -98,7 +123,7 @@ export const RULES: readonly Rule[] = [
     /^export default\b/,
     (path) => isCode(path) && !/^test\/released\/[\d.]+\/project\//.test(path),
   ),
-  never("imports with the file's ending", /from "\.[^"]*(?<!\.(tsx?|sql|json))"/),
+  never("imports with the file's ending", /from "\.[^"]*(?<!\.(tsx?|sql|sh|zsh|fish|json))"/),
   never("makes no HTML of text", /innerHTML|outerHTML|insertAdjacentHTML/i, (path) =>
     path.startsWith("src/dashboard/"),
   ),

@@ -4,27 +4,11 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printResult } from "../context.ts";
+import fish from "./completions/davit.fish" with { type: "text" };
+import bash from "./completions/davit.sh" with { type: "text" };
+import zsh from "./completions/davit.zsh" with { type: "text" };
 
-export const COMPLETION_SCRIPTS = {
-  bash: `_davit() {
-  local IFS=$'\\n'
-  COMPREPLY=($(compgen -W "$(davit __complete -- "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)" -- "\${COMP_WORDS[COMP_CWORD]}"))
-  [[ \${COMPREPLY[0]} == *= ]] && compopt -o nospace
-}
-complete -o default -F _davit davit`,
-  zsh: `#compdef davit
-_davit() {
-  local -a found
-  found=(\${(f)"$(davit __complete -- "\${(@)words[2,CURRENT]}" 2>/dev/null)"})
-  if (( \${#found} )); then compadd -a found; else _files; fi
-}
-if [ "$funcstack[1]" = _davit ]; then _davit; else compdef _davit davit; fi`,
-  fish: `function __davit_complete
-  set -l typed (commandline -opc) (commandline -ct)
-  davit __complete -- $typed[2..-1] 2>/dev/null
-end
-complete -c davit -a '(__davit_complete)'`,
-} as const;
+export const COMPLETION_SCRIPTS = { bash: bash.trimEnd(), zsh: zsh.trimEnd(), fish: fish.trimEnd() } as const;
 const SHELLS = Object.keys(COMPLETION_SCRIPTS);
 
 type Shell = keyof typeof COMPLETION_SCRIPTS;

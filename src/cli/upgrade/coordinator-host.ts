@@ -7,6 +7,9 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { ExecResult, HostCommands } from "../../ports/host-shell.ts";
 import type { CoordinatorAddress } from "../connect.ts";
 import { DATA_DIR, OPTIONS_FILE } from "../system/unit.ts";
+import { scriptArgv, withVariables } from "../../ssh/script.ts";
+import downgradeScript from "./scripts/downgrade-coordinator.sh" with { type: "text" };
+import inspectScript from "./scripts/inspect-coordinator.sh" with { type: "text" };
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -82,51 +85,10 @@ export type CoordinatorFacts = {
 /** Timeout of the inspection script. It hashes binaries of 120 MB, which is slow on a busy host. */
 const INSPECT_TIMEOUT_MS = 180_000;
 
-/**
- * Prints facts about the coordinator. "$1" is the path of its socket, or empty. The coordinator is the process that
- * holds the lock of the data directory.
- */
-const INSPECT_SCRIPT = `set -u
-export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
-hash() { [ -e "$1" ] && sha256sum "$1" | cut -c1-64; }
-unit= exe=
-[ -n "$1" ] && set -- "$(dirname "$1")" || set -- "\${XDG_DATA_HOME:-$HOME/.local/share}/davit" /var/lib/davit-coordinator
-for dir in "$@"; do
-  pid=$(cat "$dir/lock" 2>/dev/null) || continue
-  tr '\\0' ' ' < "/proc/$pid/cmdline" 2>/dev/null | grep -q ' up ' && break
-  pid=
-done
-if [ -n "\${pid:-}" ]; then
-  unit=$(sed -n 's|^.*/system\\.slice/\\([^/]*\\.service\\).*$|\\1|p' "/proc/$pid/cgroup" | head -n 1)
-  exe=/proc/$pid/exe
-  echo "command $(tr '\\0' ' ' < "/proc/$pid/cmdline")"
-elif systemctl cat davit.service >/dev/null 2>&1; then
-  unit=davit.service
-fi
-if [ -n "$unit" ]; then
-  start=$(systemctl show -p ExecStart "$unit")
-  binary=$(readlink -f "$(echo "$start" | sed -n 's/^ExecStart={ path=\\([^ ;]*\\) .*/\\1/p')")
-  if [ -z "\${pid:-}" ]; then
-    dir=$({ cat ${OPTIONS_FILE}; echo "$start"; } 2>/dev/null | sed -n 's/.*[ "]--data-dir[ =]\\([^ ;"]*\\).*/\\1/p' | tail -n 1)
-    dir=\${dir:-${DATA_DIR}}
-  fi
-  echo "unit $unit"
-  echo "binary $binary"
-  installed=$(hash "$binary")
-  [ "$binary" -ef "$exe" ] && running=$installed
-  echo "installed $installed"
-  [ -e "$binary.previous" ] && ! cmp -s "$binary.previous" "$binary" && echo "previous yes"
-  echo "installedFormats $("$binary" up --print-formats 2>/dev/null)"
-  echo "previousFormats $("$binary.previous" up --print-formats 2>/dev/null)"
-  echo "package $(dpkg-query -S "$binary" 2>/dev/null | cut -d: -f1)"
-  echo "free $(df -Pk "$(dirname "$binary")" | awk 'NR == 2 { print $4 }')"
-fi
-echo "running \${running:-$(hash "$exe")}"
-echo "dataDir $dir"
-echo "machine $(uname -m)"`;
+const INSPECT_SCRIPT = withVariables(inspectScript, { DATA_DIR, OPTIONS_FILE });
 
 export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost): Promise<CoordinatorFacts> {
-  const argv = ["sh", "-c", INSPECT_SCRIPT, "davit-look", socketPath];
+  const argv = scriptArgv("davit-look", INSPECT_SCRIPT, socketPath);
   const result = await shell.exec(argv, { root: true, timeoutMs: INSPECT_TIMEOUT_MS });
   const lines = result.stdout.split("\n").map((line) => {
     const [name = "", ...rest] = line.split(" ");
@@ -174,28 +136,13 @@ export async function readSupportedFormats(path: string): Promise<Formats | unde
   return exitCode === 126 || exitCode === 127 ? undefined : parseFormats(stdout.trim());
 }
 
-/**
- * Restores the previous binary. "$1" is the binary, "$2" the unit, "$3" the data directory and "$4" the schema version.
- * The script can be run again after any interruption: until the rename, the newer davit still starts.
- */
-const DOWNGRADE_SCRIPT = `set -eu
-systemctl stop "$2"
-owner=$(stat -c %U "$3")
-if [ "$owner" = root ]; then set -- "$@" env; else set -- "$@" runuser -u "$owner" --; fi
-binary=$1 unit=$2 dir=$3 schema=$4
-shift 4
-"$@" "$binary" up --data-dir "$dir" --to-schema "$schema" >&2 || { systemctl start "$unit"; exit 1; }
-for other in "$(dirname "$binary")"/davit-linux-*.previous; do [ ! -e "$other" ] || mv -f "$other" "\${other%.previous}"; done
-mv -f "$binary.previous" "$binary"
-systemctl start "$unit"`;
-
 /** Restores the previous binary and starts it with the current data. */
 export async function downgradeCoordinator(
   shell: HostCommands,
   { binary, unit, dataDir }: CoordinatorFacts,
   schema: number,
 ): Promise<void> {
-  const argv = ["sh", "-c", DOWNGRADE_SCRIPT, "davit-back", binary, unit, dataDir, String(schema)];
+  const argv = scriptArgv("davit-back", downgradeScript, binary, unit, dataDir, String(schema));
   await execOrThrow(shell, "return to the previous version", argv, 120_000);
 }
 

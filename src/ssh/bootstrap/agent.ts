@@ -6,16 +6,7 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { type PackableBinary, uploadBinary } from "./binary.ts";
 import type { HostFacts } from "./facts.ts";
-import {
-  AGENT_BINARY,
-  AGENT_DIR,
-  CONFIG_DIR,
-  ISSUERS_FILE,
-  NODE_FILE,
-  SESSIONS_FILE,
-  UNIT,
-  UNIT_FILE,
-} from "../paths.ts";
+import { AGENT_BINARY, ISSUERS_FILE, NODE_FILE, SESSIONS_FILE, UNIT, UNIT_FILE } from "../paths.ts";
 import {
   REMOVAL_PROGRAM,
   REMOVAL_SCRIPT,
@@ -26,6 +17,10 @@ import {
 } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 import { AGENT_UNIT, SESSIONS_DROP_IN } from "./units.ts";
+import { SSH_COMMAND_FILE, SSH_COMMAND_SCRIPT } from "./access.ts";
+import { scriptArgv, withVariables } from "../script.ts";
+import startAgentScript from "../scripts/start-agent.sh" with { type: "text" };
+import writeFilesScript from "../scripts/write-files.sh" with { type: "text" };
 
 /**
  * Timeout for starting the agent. It allows for a rollback: a hung agent times out after a minute, and then the
@@ -110,39 +105,18 @@ export function agentFiles(config: AgentConfig): readonly HostFile[] {
 const COMMON_FILES: readonly HostFile[] = [
   { path: UNIT_FILE, mode: 0o644, content: AGENT_UNIT },
   { path: SESSIONS_FILE, mode: 0o644, content: SESSIONS_DROP_IN },
+  { path: SSH_COMMAND_FILE, mode: 0o644, content: SSH_COMMAND_SCRIPT },
   { path: REMOVAL_PROGRAM, mode: 0o755, content: REMOVAL_SCRIPT },
   { path: REMOVAL_SERVICE_FILE, mode: 0o644, content: REMOVAL_SERVICE_UNIT },
   { path: REMOVAL_SOCKET_FILE, mode: 0o644, content: REMOVAL_SOCKET_UNIT },
 ];
-
-/**
- * Writes the files given on standard input, one per line: path, mode and base64 content. Prints the paths of the files
- * that changed.
- */
-const WRITE_SCRIPT = `set -eu
-umask 022
-mkdir -p ${CONFIG_DIR} ${AGENT_DIR}
-while read -r path mode text; do
-  mkdir -p "\${path%/*}"
-  printf %s "$text" | base64 -d > "$path.part"
-  if cmp -s "$path.part" "$path"; then rm -f "$path.part"; continue; fi
-  chmod "$mode" "$path.part"
-  sync "$path.part"
-  mv -f "$path.part" "$path"
-  echo "changed $path"
-done`;
-
-const WRITE_AND_KEYGEN_SCRIPT = `${WRITE_SCRIPT}
-${AGENT_BINARY} agent keygen > ${CONFIG_DIR}/.keygen.part || { cat ${CONFIG_DIR}/.keygen.part; exit 1; }
-echo "key $(tr -d '\\n' < ${CONFIG_DIR}/.keygen.part)"
-rm -f ${CONFIG_DIR}/.keygen.part`;
 
 export type WrittenFiles = { readonly agentKey: string; readonly changed: readonly string[] };
 
 /** Writes the files that differ, generates the agent's key pair if it is missing, and returns the public key. */
 export async function ensureFiles(shell: HostCommands, config: AgentConfig): Promise<StepOutcome<WrittenFiles>> {
   const stdin = toScriptInput(agentFiles(config));
-  const result = await shell.exec(["sh", "-c", WRITE_AND_KEYGEN_SCRIPT], { root: true, stdin });
+  const result = await shell.exec(scriptArgv("davit-files", writeFilesScript, AGENT_BINARY), { root: true, stdin });
   const lines = result.stdout.split("\n");
   const agentKey =
     lines
@@ -165,7 +139,10 @@ export async function ensureFiles(shell: HostCommands, config: AgentConfig): Pro
 
 /** Updates the files that are identical on every node to this davit version. Returns the paths that changed. */
 export async function ensureCommonFiles(shell: HostCommands): Promise<StepOutcome<readonly string[]>> {
-  const result = await shell.exec(["sh", "-c", WRITE_SCRIPT], { root: true, stdin: toScriptInput(COMMON_FILES) });
+  const result = await shell.exec(scriptArgv("davit-files", writeFilesScript), {
+    root: true,
+    stdin: toScriptInput(COMMON_FILES),
+  });
   if (result.exitCode !== 0)
     throw new DavitError(
       "bootstrap_failed",
@@ -202,15 +179,7 @@ function isPublicJwk(text: string): boolean {
   }
 }
 
-/** "$1" is `start` or `restart`. If the new agent fails to start, the previous binary is restored and restarted. */
-const START_SCRIPT = `systemctl daemon-reload && systemctl enable --quiet --no-reload ${UNIT} davit-remove.socket || exit 1
-systemctl "$1" davit-remove.socket
-if systemctl "$1" ${UNIT}; then rm -f ${AGENT_BINARY}.previous; exit 0; fi
-[ -e ${AGENT_BINARY}.previous ] || exit 1
-mv -f ${AGENT_BINARY}.previous ${AGENT_BINARY}
-systemctl restart ${UNIT}
-echo "the new agent did not start, so the one before it runs again" >&2
-exit 1`;
+const START_SCRIPT = withVariables(startAgentScript, { AGENT_BINARY, UNIT });
 
 /**
  * Enables the agent's unit and starts it. Restarts it if its binary or files changed. Resolves when the agent reports
@@ -227,7 +196,7 @@ export async function ensureRunning(
     return { value: false, message: "the agent is running", skipped: true };
   const verb = facts.installed.unitActive ? "restart" : "start";
   const detachPrefix = isInsideAgent ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
-  const result = await shell.exec([...detachPrefix, "sh", "-c", START_SCRIPT, "davit-start", verb], {
+  const result = await shell.exec([...detachPrefix, ...scriptArgv("davit-start", START_SCRIPT, verb)], {
     root: true,
     timeoutMs: START_TIMEOUT_MS,
   });

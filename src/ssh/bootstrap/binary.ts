@@ -6,6 +6,8 @@ import { createReadStream } from "node:fs";
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
+import { scriptArgv } from "../script.ts";
+import uploadScript from "../scripts/upload-binary.sh" with { type: "text" };
 
 export type Binary = {
   /** The gzip-compressed binary. */
@@ -55,25 +57,6 @@ export async function packBinary(path: string): Promise<Binary> {
 /** Timeout for an upload. It allows for about 60 MB over a slow connection. */
 const UPLOAD_TIMEOUT_MS = 15 * 60_000;
 
-/**
- * Reads the compressed binary from standard input. "$1": target path, "$2": expected hash, "$3": the argument for a
- * test run, or empty to skip it.
- */
-const UPLOAD_SCRIPT = `set -eu
-mkdir -p "$(dirname "$1")"
-new=$1.$$.part
-trap 'rm -f "$new"' EXIT
-rm -f "$1".*.part
-nice gzip -dc > "$new"
-[ "$(nice sha256sum "$new" | cut -c1-64)" = "$2" ] || { echo "the hash differs after the upload" >&2; exit 1; }
-chmod 0755 "$new"
-if [ -n "$3" ]; then "$new" "$3" > /dev/null || { echo "the new binary does not run on this host" >&2; exit 1; }; fi
-sync "$new"
-if [ -e "$1" ]; then ln -f "$1" "$1.previous"; fi
-mv -f "$new" "$1"
-if command -v restorecon >/dev/null; then restorecon "$1"; fi
-trap - EXIT`;
-
 type UploadOptions = {
   /** False if the binary is meant for other machines, so that it cannot be test-run on this host. */
   readonly isForHost?: boolean;
@@ -88,7 +71,7 @@ export async function uploadBinary(
   { gz, sha256 }: Binary,
   { isForHost = true, onSent }: UploadOptions = {},
 ): Promise<void> {
-  const argv = ["sh", "-c", UPLOAD_SCRIPT, "davit-upload", path, sha256, isForHost ? "--version" : ""];
+  const argv = scriptArgv("davit-upload", uploadScript, path, sha256, isForHost ? "--version" : "");
   const progressOption = onSent === undefined ? {} : { onSent };
   const result = await shell.exec(argv, { root: true, stdin: gz, timeoutMs: UPLOAD_TIMEOUT_MS, ...progressOption });
   if (result.exitCode === 0) return;

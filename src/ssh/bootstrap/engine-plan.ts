@@ -73,37 +73,10 @@ function planDnf(facts: HostFacts): EnginePlan {
 /** Packages to install, for Docker or for other tools. */
 export type PackageInstallation = Pick<Extract<EnginePlan, { kind: "install" }>, "with" | "packages" | "refresh">;
 
-/** Returns the command that refreshes the package lists, or undefined if the install command refreshes them. */
-export function refreshArgv(plan: Pick<PackageInstallation, "with">): readonly string[] | undefined {
-  return plan.with === "apt" ? ["apt-get", "-q", "-o", "Acquire::Retries=3", "update"] : undefined;
-}
-
 /** Returns the install command. It waits if another process holds the package manager's lock. */
 export function installArgv(plan: Pick<PackageInstallation, "with" | "packages">): readonly string[] {
   if (plan.with === "dnf") return ["dnf", "-y", "--setopt=install_weak_deps=False", "install", ...plan.packages];
   const options =
     "-q -y --no-install-recommends -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold -o Acquire::Retries=3";
   return ["apt-get", ...options.split(" "), "install", ...plan.packages];
-}
-
-/**
- * Returns an `sh` script that writes daemon.json on hosts where davit installs Docker. It enables log rotation and
- * live-restore, so that containers survive daemon restarts. Docker does not start if both a flag and the file set an
- * option, so the script omits options that the package passes as flags. `root` is a path prefix for tests.
- */
-export function daemonConfigScript(root = ""): string {
-  const sources = [
-    "/etc/sysconfig/docker",
-    "/etc/default/docker",
-    "/usr/lib/systemd/system/docker.service",
-    "/etc/systemd/system/docker.service",
-  ].map((path) => `${root}${path}`);
-  return `settings=${root}/etc/docker/daemon.json
-if [ ! -e "$settings" ]; then
-  options=$(cat ${sources.join(" ")} ${root}/etc/systemd/system/docker.service.d/*.conf 2>/dev/null | sed '/^[[:space:]]*#/d' || true)
-  restore='"live-restore": true' logs='"log-driver": "json-file", "log-opts": { "max-size": "10m", "max-file": "3" }'
-  case $options in *--live-restore*) restore= ;; esac
-  case $options in *--log-driver*|*--log-opt*) logs= ;; esac
-  printf '{ %s%s%s }\n' "$restore" "\${restore:+\${logs:+, }}" "$logs" > "$settings"
-fi`;
 }

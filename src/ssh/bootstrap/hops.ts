@@ -5,20 +5,10 @@ import type { Connection } from "../connection.ts";
 import { lastLine, SshHostShell } from "../host-shell.ts";
 import type { SshTarget } from "../target.ts";
 import type { StepRunner } from "./steps.ts";
+import { scriptArgv } from "../script.ts";
+import authorizeKeyScript from "../scripts/authorize-jump-key.sh" with { type: "text" };
 
 export type PinnedHop = SshTarget & { readonly hostKey: string };
-
-/**
- * Appends the line "$2" to the user's authorized_keys. If the file already contains the key "$1", it prints "there"
- * instead.
- */
-const AUTHORIZE_KEY_SCRIPT = `set -eu
-umask 077
-mkdir -p ~/.ssh
-touch ~/.ssh/authorized_keys
-if grep -qF "$1" ~/.ssh/authorized_keys; then echo there; exit; fi
-[ -z "$(tail -c 1 ~/.ssh/authorized_keys)" ] || echo >> ~/.ssh/authorized_keys
-printf '%s\\n' "$2" >> ~/.ssh/authorized_keys`;
 
 /**
  * Authorizes the cluster's key on the jump hosts and returns them with their host keys. Runs one step per jump host.
@@ -33,7 +23,7 @@ export async function authorizeOnHops(
   for (const hop of hops) {
     await steps.run("hop", `allow the cluster's key to connect through ${hop.target.host}`, async () => {
       const shell = new SshHostShell(hop, { rootAccess: "is-root" });
-      const result = await shell.exec(["sh", "-c", AUTHORIZE_KEY_SCRIPT, "davit-hop", key, line]);
+      const result = await shell.exec(scriptArgv("davit-hop", authorizeKeyScript, key, line));
       if (result.exitCode !== 0)
         throw new DavitError(
           "bootstrap_failed",

@@ -5,8 +5,7 @@ import type { HostShell } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { quoteArgv } from "../quote.ts";
 import type { HostFacts } from "./facts.ts";
-import { FIREWALL_NAME, type MeshSettings, planFirewall, TUNNEL_PORT } from "./network-plan.ts";
-import { STATE_DIR } from "../paths.ts";
+import { type MeshSettings, planFirewall } from "./network-plan.ts";
 import type { StepOutcome } from "./steps.ts";
 
 /** Adds the rules that the cluster network needs. Both ufw and firewalld accept rules that already exist. */
@@ -28,18 +27,3 @@ export async function ensureFirewall(
   }
   return { value: undefined, message: `opened in ${plan.firewall}: ${plan.description}` };
 }
-
-/**
- * An `sh` fragment that removes the rules when davit is uninstalled. It must run before the mesh's files are deleted.
- */
-export const REMOVE_FIREWALL_RULES_SCRIPT = `if command -v ufw >/dev/null; then
-  ufw show added 2>/dev/null | sed -n "s/^ufw \\(.*\\) comment '${FIREWALL_NAME}'$/\\1/p" | while read -r rule; do ufw --force delete $rule >/dev/null 2>&1; done
-fi
-if systemctl is-active -q firewalld; then
-  for port in $(sed -n 's/^ListenPort = //p' ${STATE_DIR}/mesh/wireguard.conf 2>/dev/null) ${TUNNEL_PORT}; do
-    firewall-cmd -q --remove-port="$port/udp"; firewall-cmd -q --permanent --remove-port="$port/udp"
-  done
-  for link in davit-wg davit-vx; do
-    firewall-cmd -q --zone=trusted --remove-interface=$link; firewall-cmd -q --permanent --zone=trusted --remove-interface=$link
-  done
-fi 2>/dev/null`;

@@ -6,8 +6,9 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";
 import type { HostFacts } from "./facts.ts";
 import { parseNodeFile } from "./node-file.ts";
-import { LEFTOVERS_SCRIPT, REMOVAL_FAILURE_LINE } from "./removal.ts";
+import { REMOVAL_FAILURE_LINE, REMOVAL_SCRIPT } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
+import { scriptArgv } from "../script.ts";
 
 /** The network interfaces that davit creates on a node. */
 export const DAVIT_INTERFACES: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
@@ -59,7 +60,7 @@ export async function removeLeftovers(
   clusterId: string,
 ): Promise<StepOutcome<void>> {
   const isSameCluster = parseNodeFile(facts.installed.node)?.clusterId === clusterId;
-  const argv = ["sh", "-c", LEFTOVERS_SCRIPT, "davit-leftovers", "keep-volumes", isSameCluster ? "own" : "foreign"];
+  const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", isSameCluster ? "own" : "foreign");
   const result = await shell.exec(argv, { root: true, timeoutMs: TIMEOUT_MS });
   const outputLines = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(
     (line) => line !== "" && line !== REMOVAL_FAILURE_LINE,

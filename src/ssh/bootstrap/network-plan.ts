@@ -12,6 +12,7 @@ const TOOLS: readonly Tool[] = [
   { program: "wg", apt: "wireguard-tools", dnf: "wireguard-tools" },
   { program: "conntrack", apt: "conntrack", dnf: "conntrack-tools" },
   { program: "haproxy", apt: "haproxy", dnf: "haproxy" },
+  { program: "rsync", apt: "rsync", dnf: "rsync" },
 ];
 /** Userspace WireGuard, for kernels without the module. */
 const WIREGUARD_GO: Tool = { program: "wireguard-go", apt: "wireguard-go", dnf: "" };

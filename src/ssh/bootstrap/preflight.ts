@@ -8,10 +8,11 @@ import type { Finding, PreflightContext } from "./findings.ts";
 import { checkPreflight } from "./check-preflight.ts";
 import { formerIdOf, hasLeftovers } from "./leftovers.ts";
 import { PREFLIGHT_SCRIPT } from "./preflight-script.ts";
+import { scriptArgv } from "../script.ts";
 
 /** Runs the preflight script on the host. If `hasRoot` is false, returns the facts that are available without root. */
 export async function gatherFacts(shell: HostCommands, hasRoot: boolean): Promise<HostFacts> {
-  const result = await shell.exec(["sh", "-c", PREFLIGHT_SCRIPT], {
+  const result = await shell.exec(scriptArgv("davit-facts", PREFLIGHT_SCRIPT), {
     root: hasRoot,
     timeoutMs: 60_000,
   });

@@ -3,13 +3,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import {
-  REMOVAL_FAILURE_LINE,
-  REMOVAL_SUCCESS_LINE,
-  REMOVED_VOLUMES_PREFIX,
-  type RemovalMode,
-  removalRequest,
-} from "./removal.ts";
+import { REMOVAL_FAILURE_LINE, REMOVAL_SUCCESS_LINE, REMOVED_VOLUMES_PREFIX, type RemovalMode } from "./removal.ts";
 import { type StepProgress, createStepRunner } from "./steps.ts";
 
 export type RemoveInput = {
@@ -37,7 +31,8 @@ export async function removeHost(input: RemoveInput): Promise<readonly string[]>
     "remove",
     `uninstall davit from ${shell.target}`,
     async () => {
-      const result = await shell.exec(removalRequest(mode).argv, { timeoutMs: REMOVAL_TIMEOUT_MS });
+      // scripts/ssh-command.sh handles this request.
+      const result = await shell.exec(["davit", "remove", mode], { timeoutMs: REMOVAL_TIMEOUT_MS });
       const outputLines = result.stdout.trim().split("\n");
       if (result.exitCode === 0 && outputLines.includes(REMOVAL_SUCCESS_LINE)) {
         const volumes =

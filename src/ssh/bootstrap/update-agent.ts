@@ -48,8 +48,9 @@ export async function updateAgent(
   await steps.run("engine", "install the agent's dependencies", (reportProgress) =>
     ensureEngine(shell, facts, reportProgress),
   );
-  await steps.run("access", "allow logins with the cluster's key", () => ensureAccess(shell, facts, input.clusterKey));
   const changedFiles = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
+  // The key's line names one of those files, so it is written after them.
+  await steps.run("access", "allow logins with the cluster's key", () => ensureAccess(shell, facts, input.clusterKey));
   const wasUploaded = await steps.run("agent", "upload the agent", (reportProgress) =>
     ensureBinary(shell, facts.installed.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
   );

@@ -11,7 +11,7 @@ import {
   type Underlay,
 } from "../../../workers/agent/network/mesh/plan-mesh.ts";
 import { EMPTY_STATE, type MeshState } from "../../../workers/agent/network/mesh/read-state.ts";
-import { renderSetup, renderUnit } from "../../../workers/agent/network/mesh/wireguard-unit.ts";
+import { renderSetupFiles, renderUnit } from "../../../workers/agent/network/mesh/wireguard-unit.ts";
 import { meshNode, meshOf } from "./network-fixtures.ts";
 
 const underlay: Underlay = {
@@ -186,8 +186,9 @@ test("the mesh's packet rules, systemd unit and setup script match their golden 
     renderPacketRules(meshOf(3), "n1", underlay),
     renderPacketRules(meshOf(3, { encryption: "off" }), "n1", underlay),
     renderPacketRules(meshOf(1, { encryption: "off" }), "n1", underlay),
-    renderUnit("/var/lib/davit/mesh/setup"),
-    renderSetup("/var/lib/davit/mesh/wireguard.conf", changes),
+    renderUnit("/var/lib/davit/mesh", "/var/lib/davit/mesh/wireguard.conf"),
+    renderSetupFiles(changes)["ip.batch"],
+    renderSetupFiles(changes)["bridge.batch"],
   ];
   await expect(texts.join("\n=====\n")).toMatchFileSnapshot("../../golden/mesh-texts.txt");
 });

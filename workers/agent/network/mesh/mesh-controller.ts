@@ -19,7 +19,7 @@ import { renderPacketRules } from "./packet-rules.ts";
 import { type MeshPlan, planMesh, renderWireguard, type Underlay } from "./plan-mesh.ts";
 import { EMPTY_STATE, type HostState, type MeshState, readMeshState } from "./read-state.ts";
 import { EndpointResolver, type Lookup, linkMtu } from "./underlay.ts";
-import { renderSetup, renderUnit, WIREGUARD_UNIT_NAME } from "./wireguard-unit.ts";
+import { renderSetupFiles, renderUnit, WIREGUARD_UNIT_NAME } from "./wireguard-unit.ts";
 
 export type MeshControllerDeps = {
   readonly run: HostCommand;
@@ -134,13 +134,17 @@ export class MeshController implements NetworkController {
     const { run, directory, unitDirectory, keyPath } = this.#deps;
     const publicKey = ensureMeshKey(keyPath);
     const config = `${directory}/wireguard.conf`;
-    const setup = `${directory}/setup`;
     const isNewConfig = await writeIfChanged(
       config,
       renderWireguard(wireguard, (await readFile(keyPath, "utf8")).trim()),
     );
-    await writeIfChanged(setup, renderSetup(config, planMeshCommands(plan, EMPTY_STATE)));
-    const isNewUnit = await writeIfChanged(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, renderUnit(setup), 0o644);
+    for (const [name, text] of Object.entries(renderSetupFiles(planMeshCommands(plan, EMPTY_STATE))))
+      await writeIfChanged(`${directory}/${name}`, text);
+    const isNewUnit = await writeIfChanged(
+      `${unitDirectory}/${WIREGUARD_UNIT_NAME}`,
+      renderUnit(directory, config),
+      0o644,
+    );
     if (isNewUnit) {
       await mustRun(run, ACTION, ["systemctl", "daemon-reload"], { timeoutMs: UNIT_TIMEOUT_MS });
       await mustRun(run, ACTION, ["systemctl", "enable", "--quiet", WIREGUARD_UNIT_NAME], {

@@ -3,6 +3,7 @@
 
 import type { MeshCommands } from "./changes.ts";
 import { MESH_LINK } from "./names.ts";
+import restoreMeshScript from "./restore-mesh.sh" with { type: "text" };
 
 export const WIREGUARD_UNIT_NAME = "davit-wireguard.service";
 
@@ -16,7 +17,7 @@ const RECEIVE_BUFFER_BYTES = 4_194_304;
  * Renders the unit. ExecCondition tries to create the interface with the kernel module; if that works, wireguard-go is
  * not started.
  */
-export function renderUnit(setupPath: string): string {
+export function renderUnit(directory: string, configPath: string): string {
   return `[Unit]
 Description=davit mesh (WireGuard)
 Before=davit-agent.service docker.service
@@ -27,7 +28,7 @@ Type=exec
 ExecCondition=/bin/sh -c '! ip link add ${MESH_LINK} type wireguard 2>/dev/null'
 ExecStartPre=-/bin/sh -c '[ "$(cat /proc/sys/net/core/rmem_default)" -ge ${RECEIVE_BUFFER_BYTES} ] || echo ${RECEIVE_BUFFER_BYTES} >/proc/sys/net/core/rmem_default'
 ExecStart=/bin/sh -c 'exec wireguard-go -f ${MESH_LINK}'
-ExecStartPost=-/bin/sh ${setupPath}
+ExecStartPost=-/bin/sh ${directory}/restore-mesh.sh ${MESH_LINK} ${configPath} ${directory}
 Environment=LOG_LEVEL=error
 Restart=always
 RestartSec=1
@@ -39,19 +40,11 @@ WantedBy=multi-user.target
 `;
 }
 
-/** Renders the script that configures a newly created interface. It ignores errors about entries that already exist. */
-export function renderSetup(configPath: string, commands: MeshCommands): string {
-  return `# Written by the davit agent: what the mesh was when it last changed.
-export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
-n=0
-until wg show ${MESH_LINK} >/dev/null 2>&1 || [ $n -ge 100 ]; do sleep 0.05; n=$((n + 1)); done
-wg syncconf ${MESH_LINK} ${configPath}
-ip -4 -force -batch - 2>/dev/null <<'END'
-${commands.ip.join("\n")}
-END
-bridge -force -batch - 2>/dev/null <<'END'
-${commands.bridge.join("\n")}
-END
-exit 0
-`;
+/** Returns the unit's setup script and its input files, by name. */
+export function renderSetupFiles(commands: MeshCommands): Readonly<Record<string, string>> {
+  return {
+    "ip.batch": `${commands.ip.join("\n")}\n`,
+    "bridge.batch": `${commands.bridge.join("\n")}\n`,
+    "restore-mesh.sh": restoreMeshScript,
+  };
 }

@@ -1,0 +1,16 @@
+// Prepares shell scripts to run on hosts. The scripts are `.sh` files that are imported as text, so that shellcheck can
+// check them. They receive values only as arguments and variables.
+
+import { quoteWord } from "./quote.ts";
+
+/** Returns the script with these shell variables assigned after its first line, the `#!` line. */
+export function withVariables(script: string, variables: Readonly<Record<string, string | number>>): string {
+  const [interpreter = "", ...lines] = script.split("\n");
+  const assignments = Object.entries(variables).map(([name, value]) => `${name}=${quoteWord(String(value))}`);
+  return [interpreter, ...assignments, ...lines].join("\n");
+}
+
+/** Returns the command that runs a script. `name` appears in the shell's error messages. */
+export function scriptArgv(name: string, script: string, ...args: readonly string[]): readonly string[] {
+  return ["sh", "-c", script, name, ...args];
+}

@@ -1,0 +1,19 @@
+#!/bin/sh
+# Creates davit's user and writes the line "$1" to its authorized_keys file "$2". The file belongs to root and is
+# readable by all, because sshd reads it as that user, who must not be able to change it.
+# Variables: DAVIT_USER, USER_HOME.
+
+set -eu
+export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+getent group "$DAVIT_USER" >/dev/null || groupadd --system "$DAVIT_USER"
+getent passwd "$DAVIT_USER" >/dev/null ||
+  useradd --system --gid "$DAVIT_USER" --home-dir "$USER_HOME" --no-create-home --shell /bin/sh \
+    --comment "davit cluster access" "$DAVIT_USER"
+usermod --password '*' --shell /bin/sh --home "$USER_HOME" "$DAVIT_USER"
+dir=$(dirname "$2")
+mkdir -p "$dir"
+case $dir in "$USER_HOME"/*) chmod 0755 "$USER_HOME" "$dir" ;; esac
+printf %s "$1" >"$2.part"
+chmod 0644 "$2.part"
+mv -f "$2.part" "$2"
+if command -v restorecon >/dev/null; then restorecon -R "$dir"; fi

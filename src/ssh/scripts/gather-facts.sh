@@ -1,0 +1,148 @@
+#!/bin/sh
+# Collects all facts about a host before a join changes anything. One script needs one round trip instead of thirty.
+# The output has sections ("=== name", then raw lines), which facts.ts parses. A probe that fails leaves its section
+# empty. Without root, some sections are incomplete.
+# Variables: MODULES and TOOLS (lists of names), DAVIT_USER, and the paths and names of paths.ts.
+
+export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+exec 2>/dev/null
+
+section() { echo "=== $1"; }
+has() { command -v "$1" >/dev/null; }
+
+can_add_link() {
+  [ "$(id -u)" = 0 ] && ip link add davitprobe type "$@" && ip link del davitprobe
+}
+
+# Succeeds if the kernel has a feature that its list of modules does not show.
+feature_works() {
+  case $1 in
+    overlay) grep -qw overlay /proc/filesystems ;;
+    ip_tables) [ -e /proc/net/ip_tables_names ] ;;
+    bridge | veth | wireguard) can_add_link "$1" ;;
+    vxlan) can_add_link vxlan id 7373 dstport 0 ;;
+    br_netfilter) [ -e /proc/sys/net/bridge ] ;;
+    *) false ;;
+  esac
+}
+
+# Prints yes, no or unknown.
+module_support() {
+  dir=/lib/modules/$(uname -r)
+  if [ -d "/sys/module/$1" ]; then
+    echo yes
+  elif [ -d "$dir" ] && { grep -q "/$1\.ko" "$dir/modules.builtin" "$dir/modules.dep" || modprobe -n -q "$1"; }; then
+    echo yes
+  elif feature_works "$1"; then
+    echo yes
+  elif [ -d "$dir" ]; then
+    echo no
+  else
+    echo unknown
+  fi
+}
+
+# Prints the ID and the command line of each process that holds a lock on the file "$1".
+lock_holders() {
+  inode=$(stat -c %i "$1") || return 0
+  awk -v inode="$inode" '{ n = split($6, at, ":"); if ($2 != "->" && at[n] == inode) print $5 }' /proc/locks |
+    sort -u | while read -r pid; do
+    echo "$pid $(tr '\0' ' ' <"/proc/$pid/cmdline" | cut -c1-80)"
+  done
+}
+
+section time
+date +%s%3N
+section uid
+id -u
+section hostname
+hostname || cat /proc/sys/kernel/hostname
+section os
+cat /etc/os-release
+section machine
+uname -m
+section kernel
+uname -r
+section init
+cat /proc/1/comm
+[ -d /run/systemd/system ] && echo systemd-is-running
+section features
+for module in $MODULES; do echo "$module $(module_support "$module")"; done
+section cgroups
+cat /sys/fs/cgroup/cgroup.controllers || awk '$4 == 1 { print $1 }' /proc/cgroups
+section disk
+for dir in /var/lib /usr /etc /run; do echo "$dir $(df -Pk "$dir" | awk 'NR == 2 { print $4 }')"; done
+section memory
+awk '/^MemTotal|^MemAvailable/ { print $1, $2 }' /proc/meminfo
+
+section listening
+awk '$4 == "0A" { print "tcp " $2 }' /proc/net/tcp /proc/net/tcp6
+awk '$4 == "07" { print "udp " $2 }' /proc/net/udp /proc/net/udp6
+section addresses
+ip -4 -o addr show | awk '{ print $2, $4 }'
+section routes
+ip -4 route show table main | awk '$1 != "default" { for (i = 1; i < NF; i++) if ($i == "dev") print $(i + 1), $1 }'
+section firewalls
+has ufw && ufw status | grep -q '^Status: active' && echo ufw
+systemctl is-active -q firewalld && echo firewalld
+
+section packager
+command -v apt-get
+command -v dnf
+section dpkg-audit
+if has dpkg; then
+  dpkg --audit | head -c 2000
+  ls /var/lib/dpkg/updates
+fi
+section dpkg-lock
+for lock in /var/lib/dpkg/lock-frontend /var/lib/dpkg/lock; do lock_holders "$lock"; done | sort -u
+section candidates
+if has docker || has dockerd; then
+  :
+elif has apt-get; then
+  apt-cache policy docker.io | grep -q 'Candidate: [0-9]' && echo docker.io
+elif has dnf; then
+  dnf -q repoquery --available --qf '%{name}\n' docker-ce moby-engine docker-cli | sort -u
+fi
+section tools
+for tool in $TOOLS; do has "$tool" && echo "$tool"; done
+
+section docker
+command -v dockerd
+timeout 10 docker version --format 'server {{.Server.Version}} {{.Server.APIVersion}}' ||
+  dockerd --version | awk '{ sub(",", "", $3); print "program", $3 }'
+systemctl is-active docker
+[ -e "$ENGINE_MARKER" ] && echo by-davit
+section sshd
+timeout 5 sshd -T -C "user=$DAVIT_USER,host=localhost,addr=127.0.0.1,laddr=127.0.0.1,lport=22" |
+  grep -E '^(allow(users|groups|tcpforwarding|streamlocalforwarding)|deny(users|groups)|disableforwarding|pubkeyauthentication|authorizedkeysfile|maxsessions) '
+section user
+id -nG "$DAVIT_USER"
+section apparmor
+cat /sys/module/apparmor/parameters/enabled
+command -v apparmor_parser
+
+section node
+cat "$NODE_FILE"
+section issuers
+cat "$ISSUERS_FILE"
+section unit
+cat "$UNIT_FILE"
+section unit-active
+systemctl is-active "$UNIT"
+section unit-stale
+for file in "$NODE_FILE" "$ISSUERS_FILE" "$UNIT_FILE" "$AGENT_BINARY"; do
+  # shellcheck disable=SC3013 # dash and bash have -nt
+  [ "$file" -nt "$CONTROL_SOCKET" ] && echo "$file"
+done
+section keys
+cat "$USER_HOME/.ssh/authorized_keys"
+section binary
+[ -f "$AGENT_BINARY" ] && sha256sum "$AGENT_BINARY" | cut -c1-64
+section containers
+[ -e "$NODE_FILE" ] && timeout 10 docker ps -aq --filter label=davit.cluster
+# A process of davit's user shows that a coordinator is connected.
+section driven
+uid=$(id -u "$DAVIT_USER") &&
+  grep -hs '^Uid:' /proc/[0-9]*/status | awk -v uid="$uid" '$2 == uid { print "yes"; exit }'
+section end

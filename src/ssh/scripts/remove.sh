@@ -1,0 +1,117 @@
+#!/bin/sh
+# Removes davit from this host. Docker stays. Running it again completes an interrupted removal.
+# "$1": keep-volumes or with-volumes.
+# "$2": absent to uninstall davit. A join passes "own" or "foreign" to remove only the leftovers of an earlier
+# membership. "own" keeps node.json, so that a join that is interrupted and run again still finds the previous node ID.
+# Variables: see removal.ts.
+
+set -u
+export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+trap '' HUP PIPE
+
+failed=
+fail() {
+  failed=1
+  echo "$1"
+}
+try() { "$@" >/dev/null || fail "could not run: $*"; }
+docker_answers() { docker version >/dev/null 2>&1; }
+
+# shellcheck disable=SC2086 # the lists are split into names on purpose
+remove_docker_objects() {
+  containers=$(docker ps -aq --filter "label=davit.cluster=$cluster")
+  if [ -n "$containers" ]; then
+    docker stop -t 10 $containers >/dev/null 2>&1
+    try docker rm -f -v $containers
+    echo "removed $(echo "$containers" | wc -l) containers"
+  fi
+  if docker network inspect davit0 >/dev/null 2>&1; then
+    try docker network rm davit0
+    echo "removed the network davit0"
+  fi
+  volumes=$(docker volume ls -q --filter "label=davit.cluster=$cluster" | paste -s -d ' ' -)
+  if [ -z "$volumes" ]; then
+    return
+  elif [ "$1" != with-volumes ]; then
+    echo "kept the volumes: $volumes"
+  elif docker volume rm $volumes >/dev/null; then
+    echo "$REMOVED_VOLUMES_PREFIX $volumes"
+  else
+    fail "could not remove the volumes: $volumes"
+  fi
+}
+
+remove_ufw_rules() {
+  ufw show added | sed -n "s/^ufw \(.*\) comment '$FIREWALL_NAME'$/\1/p" | while read -r rule; do
+    # shellcheck disable=SC2086 # a rule has several words
+    ufw --force delete $rule >/dev/null
+  done
+}
+
+# Reads the mesh's port from its configuration, so this must run before the network is removed.
+remove_firewalld_rules() {
+  mesh_port=$(sed -n 's/^ListenPort = //p' "$STATE_DIR/mesh/wireguard.conf")
+  for port in $mesh_port $TUNNEL_PORT; do
+    firewall-cmd -q --remove-port="$port/udp"
+    firewall-cmd -q --permanent --remove-port="$port/udp"
+  done
+  for link in davit-wg davit-vx; do
+    firewall-cmd -q --zone=trusted --remove-interface=$link
+    firewall-cmd -q --permanent --zone=trusted --remove-interface=$link
+  done
+}
+
+# Stops the agent, and removes the containers, the firewall rules and the network.
+tear_down() {
+  if [ -e "$UNIT_FILE" ]; then
+    try systemctl disable --quiet --now "$UNIT"
+    echo "stopped the agent"
+  fi
+  if [ -n "$cluster" ] && docker_answers; then
+    remove_docker_objects "$1"
+  elif [ -n "$cluster" ] && command -v dockerd >/dev/null; then
+    fail "Docker does not answer: containers of davit may be left"
+  fi
+  if command -v ufw >/dev/null; then remove_ufw_rules 2>/dev/null; fi
+  if systemctl is-active -q firewalld; then remove_firewalld_rules 2>/dev/null; fi
+  # The network goes last, because its rules isolate the containers.
+  if [ -x "$AGENT_BINARY" ]; then
+    if "$AGENT_BINARY" agent network-remove; then echo "removed davit's network from the host"; else failed=1; fi
+  fi
+  if [ -n "$failed" ]; then
+    echo "$REMOVAL_FAILURE_LINE"
+    exit 1
+  fi
+}
+
+remove_leftovers() {
+  if command -v docker >/dev/null && ! docker_answers; then systemctl start docker 2>/dev/null; fi
+  tear_down "$1"
+  rm -rf "$STATE_DIR" "$RUNTIME_DIR" "$CONFIG_DIR"/*.key "$ISSUERS_FILE"
+  if [ "$2" = foreign ]; then rm -f "$NODE_FILE"; fi
+}
+
+uninstall() {
+  tear_down "$1"
+  rm -rf "$UNIT_FILE" "$SESSIONS_FILE" "$STATE_DIR" "$RUNTIME_DIR" "$CONFIG_DIR" /run/davit-bootstrap
+  rmdir "${SESSIONS_FILE%/*}" 2>/dev/null
+  for file in /etc/systemd/system/*.d/"$PRIORITY_FILE"; do
+    rm -f "$file"
+    rmdir "${file%/*}" 2>/dev/null
+  done
+  echo "removed $UNIT, $CONFIG_DIR, $STATE_DIR and $RUNTIME_DIR"
+  rm -rf "$USER_HOME"
+  userdel -f "$DAVIT_USER" 2>/dev/null
+  groupdel "$DAVIT_USER" 2>/dev/null
+  echo "removed the user $DAVIT_USER and the cluster's key"
+  rm -rf "$AGENT_DIR" "$REMOVAL_SERVICE_FILE" "$REMOVAL_SOCKET_FILE" \
+    /etc/systemd/system/sockets.target.wants/davit-remove.socket
+  systemctl stop --quiet davit-remove.socket 2>/dev/null
+  systemctl daemon-reload
+  systemd-run --quiet --collect --on-active=10 rm -f "$REMOVAL_LOG"
+  echo "Docker stays"
+  echo "$REMOVAL_SUCCESS_LINE"
+}
+
+cluster=$(sed -n 's/.*"clusterId" *: *"\([0-9a-z]*\)".*/\1/p' "$NODE_FILE" 2>/dev/null)
+if [ $# -ge 2 ]; then remove_leftovers "$1" "$2"; else uninstall "${1:-keep-volumes}"; fi

@@ -1,0 +1,15 @@
+#!/bin/sh
+# Configures a newly created mesh interface as the davit agent last had it. The mesh's systemd unit runs this at boot
+# and after a crash of wireguard-go. Errors about entries that already exist are ignored.
+# "$1": the interface. "$2": its WireGuard configuration. "$3": the folder with the agent's commands for ip and bridge.
+
+export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+polls=0
+until wg show "$1" >/dev/null 2>&1 || [ "$polls" -ge 100 ]; do
+  sleep 0.05
+  polls=$((polls + 1))
+done
+wg syncconf "$1" "$2"
+ip -4 -force -batch - <"$3/ip.batch" 2>/dev/null
+bridge -force -batch - <"$3/bridge.batch" 2>/dev/null
+exit 0
